@@ -26,12 +26,8 @@ fn trusting(certificate: &str) -> String {
 }
 
 fn acceptor(issued: &Issued, clients: Option<&Authority>) -> TlsAcceptor {
-    let (key, chain) = stores::key(
-        format!("{}{}", issued.key, issued.certificate).as_bytes(),
-        None,
-        None,
-    )
-    .unwrap();
+    let pem = format!("{}{}", issued.key, issued.certificate);
+    let (key, chain) = stores::key(pem.as_bytes(), None, None).unwrap();
     let verifier = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |authority| {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(
@@ -39,13 +35,8 @@ fn acceptor(issued: &Issued, clients: Option<&Authority>) -> TlsAcceptor {
         );
         WebPkiClientVerifier::builder(roots.into()).build().unwrap()
     });
-    Arc::new(
-        ServerConfig::builder()
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(chain, key)
-            .unwrap(),
-    )
-    .into()
+    let config = ServerConfig::builder().with_client_cert_verifier(verifier);
+    Arc::new(config.with_single_cert(chain, key).unwrap()).into()
 }
 
 /// A mock broker that responds to each SASL message with `respond(request)`.
@@ -81,7 +72,8 @@ async fn outcome(connector: &Connector, stream: impl Stream + 'static) -> String
     }
 }
 
-async fn by_tls(settings: &str, acceptor: TlsAcceptor) -> String {
+async fn by_tls(settings: &str, issued: &Issued, clients: Option<&Authority>) -> String {
+    let acceptor = acceptor(issued, clients);
     let (here, there) = tokio::io::duplex(1 << 16);
     tokio::spawn(async move {
         if let Ok(stream) = acceptor.accept(there).await {
@@ -102,14 +94,8 @@ async fn by_sasl(connector: &Connector, respond: fn(&str) -> String) -> String {
 
 #[track_caller]
 fn assert_contains(text: &str, expected: &str) {
-    assert!(
-        if expected == "in" {
-            text == "in"
-        } else {
-            text.contains(expected)
-        },
-        "`{text}` is not `{expected}`"
-    );
+    let matches = text == expected || expected != "in" && text.contains(expected);
+    assert!(matches, "`{text}` is not `{expected}`");
 }
 
 fn expired(authority: &Authority) -> Issued {
@@ -129,10 +115,8 @@ async fn a_broker_certificate_is_accepted_or_rejected_with_a_reason() {
             .issue_with(name, |params| params.subject_alt_names.clear())
             .unwrap()
     });
-    let (old, not_kafka) = (
-        expired(&authority),
-        Authority::new().unwrap().issue("one.test").unwrap(),
-    );
+    let old = expired(&authority);
+    let not_kafka = Authority::new().unwrap().issue("one.test").unwrap();
     let usual = trusting(&authority.certificate());
     let nameless = format!("{usual}ssl.endpoint.identification.algorithm=");
     for (settings, issued, expected) in [
@@ -157,7 +141,7 @@ async fn a_broker_certificate_is_accepted_or_rejected_with_a_reason() {
             "in",
         ),
     ] {
-        assert_contains(&by_tls(settings, acceptor(issued, None)).await, expected);
+        assert_contains(&by_tls(settings, issued, None).await, expected);
     }
 }
 
@@ -165,10 +149,8 @@ async fn a_broker_certificate_is_accepted_or_rejected_with_a_reason() {
 async fn a_client_shows_its_certificate() {
     let authority = Authority::new().unwrap();
     let [broker, client] = ["one.test", "client"].map(|name| authority.issue(name).unwrap());
-    let (old, not_kafka) = (
-        expired(&authority),
-        Authority::new().unwrap().issue("client").unwrap(),
-    );
+    let old = expired(&authority);
+    let not_kafka = Authority::new().unwrap().issue("client").unwrap();
     for (certificate, key, expected) in [
         (client.certificate.as_str(), client.key.as_str(), "in"),
         ("", "", "wants a client certificate"),
@@ -190,10 +172,8 @@ async fn a_client_shows_its_certificate() {
             "{}ssl.certificate.pem={certificate}\nssl.key.pem={key}",
             trusting(&authority.certificate())
         );
-        assert_contains(
-            &by_tls(&settings, acceptor(&broker, Some(&authority))).await,
-            expected,
-        );
+        let outcome = by_tls(&settings, &broker, Some(&authority)).await;
+        assert_contains(&outcome, expected);
     }
 }
 
@@ -229,11 +209,8 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
             .unwrap();
         if made.status.code() == Some(127) {
             // Bypasses the capture of test output.
-            std::io::Write::write_all(
-                &mut std::io::stderr(),
-                format!("SKIPPED: no program for `{command}`\n").as_bytes(),
-            )
-            .unwrap();
+            let notice = format!("SKIPPED: no program for `{command}`\n");
+            std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes()).unwrap();
             return;
         }
         assert!(made.status.success(), "{made:?}");
@@ -246,10 +223,8 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
                 )
             });
             let settings = format!("security.protocol=ssl\n{}", stores.concat());
-            assert_contains(
-                &by_tls(&settings, acceptor(&broker, Some(&authority))).await,
-                expected,
-            );
+            let outcome = by_tls(&settings, &broker, Some(&authority)).await;
+            assert_contains(&outcome, expected);
         }
         let bytes = std::fs::read(path).unwrap();
         for length in 0..200 {

@@ -85,23 +85,21 @@ async fn records_are_deleted_by_librdkafka() {
         producer.send(record, TIMEOUT).await.expect("it is taken");
     }
     assert_eq!(earliest(&node, "kept").await, (0, 100));
+    let delete_before = async |offset| {
+        let mut list = TopicPartitionList::new();
+        let added = list.add_partition_offset("kept", 0, offset);
+        added.expect("a partition");
+        let deleted = admin.delete_records(&list, &options).await;
+        deleted.expect("an answer")
+    };
     for (before, low) in [(Offset::Offset(40), 40), (Offset::End, 100)] {
-        let mut asked = TopicPartitionList::new();
-        asked
-            .add_partition_offset("kept", 0, before)
-            .expect("a partition");
-        let deleted = admin.delete_records(&asked, &options).await;
-        let deleted = deleted.expect("an answer");
+        let deleted = delete_before(before).await;
         let found = deleted.find_partition("kept", 0).expect("the partition");
         assert_eq!(found.error(), Ok(()));
         assert_eq!(found.offset(), Offset::Offset(low), "the low watermark");
         assert_eq!(earliest(&node, "kept").await, (low, 100));
     }
-    let mut beyond = TopicPartitionList::new();
-    let added = beyond.add_partition_offset("kept", 0, Offset::Offset(101));
-    added.expect("a partition");
-    let refused = admin.delete_records(&beyond, &options).await;
-    let refused = refused.expect("an answer");
+    let refused = delete_before(Offset::Offset(101)).await;
     let found = refused.find_partition("kept", 0).expect("the partition");
     let error = found.error().expect_err("above the high watermark");
     assert!(error.to_string().contains("OffsetOutOfRange"), "{error}");

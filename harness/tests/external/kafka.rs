@@ -7,6 +7,7 @@ use std::process::Command;
 use serde_json::Value as Json;
 
 use crate::skipped;
+use crate::watched::assert_contains;
 
 /// A kill that lasts longer than Kafka needs to detect it (a session of 2 s) and elect a leader, on
 /// any machine. It begins after many acknowledgements.
@@ -67,19 +68,14 @@ fn a_missing_image_is_named_with_the_fix() {
     let out = tempfile::tempdir().expect("temp dir");
     let folder = out.path().to_str().expect("a plain path");
     let output = Command::new(env!("CARGO_BIN_EXE_harness"))
-        .args([
-            "--target",
-            "kafka",
-            "--image",
-            "no-such-image:1",
-            "--out",
-            folder,
-        ])
+        .args(["--target", "kafka", "--image", "no-such-image:1"])
+        .args(["--out", folder])
         .output()
         .expect("the binary runs");
     let printed = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(5), "{printed}");
-    assert!(printed.contains("no-such-image:1"), "{printed}");
+    assert_contains(&printed, "no-such-image:1");
+    assert_contains(&printed, "targets/kafka/build-image.sh");
     assert!(
         printed.contains("targets/kafka/build-image.sh"),
         "{printed}"

@@ -17,6 +17,17 @@ fn run(arguments: &[&str]) -> Exit {
     cli::main(arguments.map(OsString::from))
 }
 
+fn run_against(bootstrap: &str, out: &Path, flags: &str) -> Exit {
+    let out = out.to_str().expect("a plain path");
+    let mut arguments = vec!["--bootstrap", bootstrap, "--out", out];
+    arguments.extend(flags.split_whitespace());
+    run(&arguments)
+}
+
+fn is_sample(event: &Json) -> bool {
+    event["f"] == "list-offsets" && event["type"] == "ok"
+}
+
 fn history(out: &Path) -> Vec<Json> {
     let path = out.join("latest/history.jsonl");
     let text = std::fs::read_to_string(&path).expect("a history");
@@ -29,26 +40,8 @@ fn history(out: &Path) -> Vec<Json> {
 fn a_run_against_the_mock_is_valid_and_leaves_everything_behind() {
     let cluster = MockCluster::new(3).expect("mock cluster");
     let out = tempfile::tempdir().expect("temp dir");
-    let folder = out.path().to_str().expect("a plain path");
-    let bootstrap = cluster.bootstrap_servers();
-    let exit = run(&[
-        "--nemesis",
-        "none",
-        "--bootstrap",
-        &bootstrap,
-        "--out",
-        folder,
-        "--messages",
-        "4000",
-        "--batch",
-        "500",
-        "--time",
-        "2",
-        "--seed",
-        "5",
-        "--size",
-        "100..300",
-    ]);
+    let flags = "--nemesis none --messages 4000 --batch 500 --time 2 --seed 5 --size 100..300";
+    let exit = run_against(&cluster.bootstrap_servers(), out.path(), flags);
     let events = history(out.path());
     assert_eq!(exit, Exit::Valid);
 
@@ -66,11 +59,7 @@ fn a_run_against_the_mock_is_valid_and_leaves_everything_behind() {
         .map(|event| event["value"].as_array().map_or(0, Vec::len))
         .sum();
     assert!(acknowledged >= 4000, "{acknowledged}");
-    assert!(
-        events
-            .iter()
-            .any(|event| event["f"] == "list-offsets" && event["type"] == "ok")
-    );
+    assert!(events.iter().any(is_sample));
     for file in ["verdict.json", "run.json", "schedule.json", "report.html"] {
         let path = out.path().join("latest").join(file);
         assert!(path.is_file(), "{file} is missing");
@@ -86,15 +75,7 @@ fn a_run_against_the_mock_is_valid_and_leaves_everything_behind() {
 #[test]
 fn no_cluster_at_the_address_is_infrastructure() {
     let out = tempfile::tempdir().expect("temp dir");
-    let folder = out.path().to_str().expect("a plain path");
-    let exit = run(&[
-        "--nemesis",
-        "none",
-        "--bootstrap",
-        "127.0.0.1:1",
-        "--out",
-        folder,
-    ]);
+    let exit = run_against("127.0.0.1:1", out.path(), "--nemesis none");
     assert_eq!(exit, Exit::Infrastructure);
 }
 
@@ -102,22 +83,8 @@ fn no_cluster_at_the_address_is_infrastructure() {
 fn the_storys_own_test_runs_on_fresh_topics() {
     let cluster = MockCluster::new(3).expect("mock cluster");
     let out = tempfile::tempdir().expect("temp dir");
-    let folder = out.path().to_str().expect("a plain path");
-    let bootstrap = cluster.bootstrap_servers();
-    let exit = run(&[
-        "--workload",
-        "large-batch",
-        "--repeat",
-        "3",
-        "--nemesis",
-        "none",
-        "--bootstrap",
-        &bootstrap,
-        "--out",
-        folder,
-        "--size",
-        "100",
-    ]);
+    let flags = "--workload large-batch --repeat 3 --nemesis none --size 100";
+    let exit = run_against(&cluster.bootstrap_servers(), out.path(), flags);
     assert_eq!(exit, Exit::Valid);
     let text = std::fs::read_to_string(out.path().join("latest/run.json")).expect("run.json");
     let run: Json = serde_json::from_str(&text).expect("JSON");
@@ -129,21 +96,6 @@ fn the_storys_own_test_runs_on_fresh_topics() {
     }
 }
 
-/// A small run against the mock.
-fn small_run(
-    cluster: &MockCluster<'_, impl rdkafka::ClientContext>,
-    out: &Path,
-    more: &str,
-) -> Exit {
-    let flags = format!(
-        "--bootstrap {} --out {} --seed 1 --time 1 --messages 200 --batch 100 --size 100 \
-         --producers 1 --trickles 0 {more}",
-        cluster.bootstrap_servers(),
-        out.display()
-    );
-    run(&Vec::from_iter(flags.split_whitespace()))
-}
-
 #[test]
 fn old_versions_of_metadata_and_list_offsets_are_spoken() {
     for newest in [0, 1, 3] {
@@ -152,13 +104,11 @@ fn old_versions_of_metadata_and_list_offsets_are_spoken() {
         limit(RDKafkaApiKey::Metadata, newest);
         limit(RDKafkaApiKey::ListOffsets, 1);
         let out = tempfile::tempdir().expect("temp dir");
-        assert_eq!(
-            small_run(&cluster, out.path(), ""),
-            Exit::Valid,
-            "Metadata v{newest}"
-        );
-        let sampled = |event: &Json| event["f"] == "list-offsets" && event["type"] == "ok";
-        assert!(history(out.path()).iter().any(sampled));
+        let flags = "--seed 1 --time 1 --messages 200 --batch 100 --size 100 \
+                     --producers 1 --trickles 0";
+        let exit = run_against(&cluster.bootstrap_servers(), out.path(), flags);
+        assert_eq!(exit, Exit::Valid, "Metadata v{newest}");
+        assert!(history(out.path()).iter().any(is_sample));
     }
 }
 

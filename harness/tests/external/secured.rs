@@ -50,13 +50,9 @@ impl Drop for Running {
 
 fn start(user: &mut Watched) -> (String, Running) {
     let (address, arguments) = prepare(user);
-    let mut broker = Running(
-        user.command(&arguments)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap(),
-    );
+    let mut command = user.command(&arguments);
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    let mut broker = Running(command.spawn().unwrap());
     until("it serves", || {
         assert_eq!(broker.0.try_wait().unwrap(), None);
         create_unrelated_topic(user, &address)
@@ -71,18 +67,9 @@ fn ask<T>(user: &Watched, address: &str, case: impl AsyncFnOnce(Conn) -> Option<
         settings: Vec::new(),
     };
     let connector = source.read().unwrap().connector;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap();
-    runtime.block_on(async {
-        case(
-            Conn::secured(address, connector.as_deref(), WITHIN)
-                .await
-                .ok()?,
-        )
-        .await
-    })
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let conn = runtime.block_on(Conn::secured(address, connector.as_deref(), WITHIN));
+    runtime.block_on(case(conn.ok()?))
 }
 
 /// Not the harness's topic, although it has the prefix.
@@ -105,30 +92,14 @@ pub fn create_unrelated_topic(user: &Watched, address: &str) -> bool {
 /// Every topic and group but the broker's own.
 fn names(user: &Watched, address: &str) -> Vec<String> {
     ask(user, address, async |mut conn| {
-        let topics = conn
-            .request(
-                "Metadata",
-                &MetadataRequest::default().with_topics(None),
-                4,
-                WITHIN,
-            )
-            .await
-            .ok()?
-            .topics;
-        let groups = conn
-            .request("ListGroups", &ListGroupsRequest::default(), 2, WITHIN)
-            .await
-            .ok()?
-            .groups;
-        let topics = topics
-            .into_iter()
-            .filter(|topic| !topic.is_internal)
-            .map(|topic| topic.name.unwrap().to_string());
-        Some(
-            topics
-                .chain(groups.iter().map(|group| group.group_id.to_string()))
-                .collect(),
-        )
+        let all = MetadataRequest::default().with_topics(None);
+        let topics = conn.request("Metadata", &all, 4, WITHIN).await.ok()?.topics;
+        let all = ListGroupsRequest::default();
+        let listed = conn.request("ListGroups", &all, 2, WITHIN).await.ok()?;
+        let groups = listed.groups.iter().map(|group| group.group_id.to_string());
+        let topics = topics.into_iter().filter(|topic| !topic.is_internal);
+        let topics = topics.map(|topic| topic.name.unwrap().to_string());
+        Some(topics.chain(groups).collect())
     })
     .unwrap()
 }
@@ -158,15 +129,8 @@ pub fn assert_nothing_stays(user: &mut Watched, address: &str) {
     user.assert_tight();
     // Without a container engine, so that clusters that the user has kept are not removed.
     let no_engine = format!("unix://{}", user.path("absent").display());
-    let healing = user
-        .command("heal")
-        .env("DOCKER_HOST", no_engine)
-        .spawn()
-        .unwrap();
-    assert_contains(
-        &user.watch(healing, 0),
-        "removed topics and groups harness-",
-    );
+    let printed = user.run_with(("DOCKER_HOST", &no_engine), "heal");
+    assert_contains(&printed, "removed topics and groups harness-");
     until("they are gone", || names(user, address) == [UNRELATED]);
     user.assert_tight();
 }
@@ -255,10 +219,5 @@ fn faults_of_the_wire_act_on_a_cluster_that_is_secured_by_a_flag() {
         0,
     );
     assert_contains(&printed, "clients: TLS, SASL SCRAM-SHA-512");
-    assert_eq!(
-        user.secrets.len(),
-        3,
-        "the run's key and password are known"
-    );
-    user.assert_tight();
+    user.assert_tight_with_generated_secrets();
 }

@@ -116,8 +116,8 @@ fn every_mechanism_gets_in_and_stays_in() {
         SHORT.replace("--time 2", "--time 5")
     );
     for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"] {
-        let mut command = user.command(&format!("{line} sasl.mechanism={mechanism}"));
-        let printed = user.watch(command.env("RUST_LOG", "debug").spawn().unwrap(), 0);
+        let line = format!("{line} sasl.mechanism={mechanism}");
+        let printed = user.run_with(("RUST_LOG", "debug"), &line);
         assert_contains(
             &printed,
             &format!("TLS with a client certificate, SASL {mechanism}"),
@@ -167,11 +167,6 @@ fn the_main_job_leaves_no_secret_with_either_broker() {
             0,
         );
         println!("{printed}");
-        assert_eq!(
-            user.secrets.len(),
-            3,
-            "the run's key and password are known"
-        );
-        user.assert_tight();
+        user.assert_tight_with_generated_secrets();
     }
 }

@@ -95,6 +95,12 @@ impl Watched {
         self.watch(self.command(line).spawn().unwrap(), code)
     }
 
+    /// Runs `line` with an environment variable set, and expects success.
+    #[track_caller]
+    pub fn run_with(&mut self, (name, value): (&str, &str), line: &str) -> String {
+        self.watch(self.command(line).env(name, value).spawn().unwrap(), 0)
+    }
+
     #[track_caller]
     pub fn watch(&mut self, mut harness: Child, code: i32) -> String {
         until("the harness ends", || {
@@ -150,23 +156,22 @@ impl Watched {
     pub fn assert_tight(&self) {
         assert_eq!(self.leaks(), BTreeSet::new());
     }
+
+    #[track_caller]
+    pub fn assert_tight_with_generated_secrets(&self) {
+        let known = self.secrets.len();
+        assert_eq!(known, 3, "the run's key and password are known");
+        self.assert_tight();
+    }
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    paths
-        .flat_map(|path| {
-            if path.is_dir() {
-                files(&path)
-            } else {
-                vec![path]
-            }
-        })
-        .collect()
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let each = entries.flat_map(|entry| match entry.path() {
+        path if path.is_dir() => files(&path),
+        path => vec![path],
+    });
+    each.collect()
 }
 
 #[track_caller]
@@ -180,6 +185,7 @@ fn a_planted_secret_is_found_and_one_that_is_known_by_its_name_is_not() {
     let line = format!("{SHORT} --bootstrap {}", cluster.bootstrap_servers());
     let mut planted = Watched::new();
     planted.run(&format!("{line} --broker-config harmless={{password}}"), 0);
+    let leaks = planted.leaks();
     for place in [
         "process",
         "output",
@@ -188,11 +194,7 @@ fn a_planted_secret_is_found_and_one_that_is_known_by_its_name_is_not() {
         "schedule.toml",
         "report.html",
     ] {
-        assert!(
-            planted.leaks().contains(place),
-            "{place}: {:?}",
-            planted.leaks()
-        );
+        assert!(leaks.contains(place), "{place}: {leaks:?}");
     }
 
     let mut user = Watched::new();
@@ -254,11 +256,7 @@ fn no_setting_that_is_shown_or_refused_gives_a_secret_away() {
         user.assert_tight();
     }
     let value = format!("a=1,a.password=x,{}", user.password);
-    let harness = user
-        .command("config")
-        .env("HARNESS_BROKER_CONFIG", value)
-        .spawn()
-        .unwrap();
-    assert_contains(&user.watch(harness, 0), "a=1,a.password=[hidden]");
+    let printed = user.run_with(("HARNESS_BROKER_CONFIG", &value), "config");
+    assert_contains(&printed, "a=1,a.password=[hidden]");
     user.assert_tight();
 }

@@ -61,10 +61,7 @@ impl FakeBroker {
                 .map(|frame| RequestHead::of(frame).unwrap().correlation)
                 .collect()
         };
-        let deadline = Instant::now() + LIMIT;
-        while ids().len() < count && Instant::now() < deadline {
-            tokio::time::sleep(Duration::from_millis(2)).await; // a poll's pause
-        }
+        until(|| ids().len() >= count).await;
         ids()
     }
 }
@@ -111,6 +108,23 @@ fn begin(proxy: &KafkaProxy, fault: WireFault) {
     proxy.wire.obey(&WireOrder::Begin { tag, fault });
 }
 
+/// Ends the fault, and returns whether none is left.
+fn end(proxy: &KafkaProxy) -> bool {
+    let tag = "f1".to_owned();
+    proxy.wire.obey(&WireOrder::End { tag }).is_empty()
+}
+
+async fn send(stream: &mut TcpStream, frames: &[u8]) {
+    stream.write_all(frames).await.unwrap();
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + LIMIT;
+    while !condition() && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(2)).await; // a poll's pause
+    }
+}
+
 fn hits(proxy: &KafkaProxy) -> u64 {
     proxy.wire.obey(&WireOrder::Status)[0].hit
 }
@@ -133,22 +147,16 @@ async fn traffic_without_a_fault_is_forwarded_unchanged() {
     let (broker, proxy) = FakeBroker::start().await;
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     let odd = framed(b"\x7f\xff\0\x01\0\0\0\x09what no API is");
-    client
-        .write_all(&[produce(1), metadata(2), odd].concat())
-        .await
-        .unwrap();
+    send(&mut client, &[produce(1), metadata(2), odd].concat()).await;
     for (id, before) in [(1, 0), (2, 1), (9, 2)] {
         let expected = (id, vec![0, 0, 0, before]);
         assert_eq!(response(&mut client).await.unwrap(), expected);
     }
-    let got: Vec<Vec<u8>> = broker
-        .got
-        .lock()
-        .unwrap()
-        .iter()
-        .map(|f| framed(f))
-        .collect();
-    assert_eq!(got[..2], [produce(1), metadata(2)]);
+    let got = broker.got.lock().unwrap();
+    assert_eq!(
+        [framed(&got[0]), framed(&got[1])],
+        [produce(1), metadata(2)]
+    );
 }
 
 #[tokio::test]
@@ -157,10 +165,7 @@ async fn a_duplicated_request_gets_one_response() {
     let percent = 100;
     begin(&proxy, WireFault::DuplicateRequest { percent, behind: 0 });
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
-    client
-        .write_all(&[produce(1), metadata(2)].concat())
-        .await
-        .unwrap();
+    send(&mut client, &[produce(1), metadata(2)].concat()).await;
     assert_eq!(response(&mut client).await.unwrap(), (1, vec![0; 4]));
     assert_eq!(response(&mut client).await.unwrap().0, 2);
     assert_eq!(broker.seen(3).await, [1, 1, 2]);
@@ -170,16 +175,11 @@ async fn a_duplicated_request_gets_one_response() {
 #[tokio::test]
 async fn a_copy_comes_after_others_and_none_is_forgotten() {
     let (broker, proxy) = FakeBroker::start().await;
-    begin(
-        &proxy,
-        WireFault::DuplicateRequest {
-            percent: 100,
-            behind: 4,
-        },
-    );
+    let percent = 100;
+    begin(&proxy, WireFault::DuplicateRequest { percent, behind: 4 });
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     for id in 1..=20 {
-        client.write_all(&produce(id)).await.unwrap();
+        send(&mut client, &produce(id)).await;
         assert_eq!(response(&mut client).await.unwrap().0, id);
     }
     let mut seen = broker.seen(40).await;
@@ -205,10 +205,7 @@ async fn a_response_is_dropped_after_the_broker_executed_it_and_later_requests()
     };
     begin(&proxy, lost);
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
-    client
-        .write_all(&[metadata(1), produce(2), produce(3)].concat())
-        .await
-        .unwrap();
+    send(&mut client, &[metadata(1), produce(2), produce(3)].concat()).await;
     assert_eq!(response(&mut client).await.unwrap().0, 1);
     assert!(response(&mut client).await.is_err());
     assert_eq!(broker.seen(3).await, [1, 2, 3]);
@@ -226,36 +223,25 @@ async fn a_response_is_delayed_at_most_until_the_fault_ends() {
     begin(&proxy, held(150));
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     let began = Instant::now();
-    client.write_all(&produce(1)).await.unwrap();
+    send(&mut client, &produce(1)).await;
     response(&mut client).await.unwrap();
     assert!(began.elapsed() >= Duration::from_millis(150));
     assert_eq!(hits(&proxy), 1);
-    let end = WireOrder::End {
-        tag: "f1".to_owned(),
-    };
-    assert!(proxy.wire.obey(&end).is_empty());
+    assert!(end(&proxy));
     begin(&proxy, held(600_000));
-    client.write_all(&produce(2)).await.unwrap();
-    let deadline = Instant::now() + LIMIT;
-    while proxy.wire.obey(&WireOrder::Status)[0].seen == 0 && Instant::now() < deadline {
-        tokio::time::sleep(Duration::from_millis(2)).await; // a poll's pause
-    }
-    proxy.wire.obey(&end);
+    send(&mut client, &produce(2)).await;
+    until(|| proxy.wire.obey(&WireOrder::Status)[0].seen > 0).await;
+    end(&proxy);
     assert_eq!(response(&mut client).await.unwrap().0, 2);
 }
 
 #[tokio::test]
 async fn a_request_that_is_late_is_cut_off_first() {
     let (broker, proxy) = FakeBroker::start().await;
-    begin(
-        &proxy,
-        WireFault::DelayRequest {
-            percent: 100,
-            delay_ms: 200,
-        },
-    );
+    let (percent, delay_ms) = (100, 200);
+    begin(&proxy, WireFault::DelayRequest { percent, delay_ms });
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
-    client.write_all(&produce(1)).await.unwrap();
+    send(&mut client, &produce(1)).await;
     assert!(response(&mut client).await.is_err());
     assert_eq!(broker.got.lock().unwrap().len(), 0, "not before its time");
     assert_eq!(broker.seen(1).await, [1]);
@@ -273,18 +259,16 @@ async fn an_injected_error_keeps_the_request_from_the_broker() {
     };
     begin(&proxy, lie(Some(5)));
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
-    client.write_all(&produce(1)).await.unwrap();
+    send(&mut client, &produce(1)).await;
     assert_eq!(
         response(&mut client).await.unwrap(),
         (1, vec![0; 4]),
         "another partition"
     );
     assert_eq!(hits(&proxy), 0);
-    proxy.wire.obey(&WireOrder::End {
-        tag: "f1".to_owned(),
-    });
+    end(&proxy);
     begin(&proxy, lie(Some(0)));
-    client.write_all(&produce(2)).await.unwrap();
+    send(&mut client, &produce(2)).await;
     let (id, rest) = response(&mut client).await.unwrap();
     assert_eq!(id, 2);
     // One topic with a one-letter name, one partition, its index, and the error.
@@ -298,21 +282,19 @@ async fn stale_metadata_is_served() {
     let (broker, proxy) = FakeBroker::start().await;
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     for id in 0..3_u8 {
-        client.write_all(&metadata(id.into())).await.unwrap();
+        send(&mut client, &metadata(id.into())).await;
         let expected = (id.into(), vec![0, 0, 0, id]);
         assert_eq!(response(&mut client).await.unwrap(), expected);
     }
     begin(&proxy, WireFault::StaleMetadata);
     for id in 10..13 {
-        client.write_all(&metadata(id)).await.unwrap();
+        send(&mut client, &metadata(id)).await;
         // The last response that differed from the latest.
         assert_eq!(response(&mut client).await.unwrap(), (id, vec![0, 0, 0, 1]));
     }
     assert_eq!((broker.seen(3).await.len(), hits(&proxy)), (3, 3));
-    proxy.wire.obey(&WireOrder::End {
-        tag: "f1".to_owned(),
-    });
-    client.write_all(&metadata(20)).await.unwrap();
+    end(&proxy);
+    send(&mut client, &metadata(20)).await;
     assert_eq!(response(&mut client).await.unwrap(), (20, vec![0, 0, 0, 3]));
 }
 
@@ -339,40 +321,26 @@ async fn one_client_is_cut_off_and_all_others_are_not() {
     let mut clients = Vec::new();
     for (name, id) in [("producer-0", 0), ("producer-1", 1), ("consumer-1", 2)] {
         let mut client = TcpStream::connect(proxy.address).await.unwrap();
-        client.write_all(&metadata_from(name, id)).await.unwrap();
+        send(&mut client, &metadata_from(name, id)).await;
         assert_eq!(response(&mut client).await.unwrap().0, i32::from(id));
         clients.push(client);
     }
     // The second of two producers.
     let client = Client::Producer { number: 3 };
     begin(&proxy, WireFault::OneClient { client });
-    clients[1]
-        .write_all(&metadata_from("producer-1", 5))
-        .await
-        .unwrap();
+    send(&mut clients[1], &metadata_from("producer-1", 5)).await;
     let mut again = TcpStream::connect(proxy.address).await.unwrap();
-    again
-        .write_all(&metadata_from("producer-1", 6))
-        .await
-        .unwrap();
-    let deadline = Instant::now() + LIMIT;
-    while hits(&proxy) < 2 && Instant::now() < deadline {
-        tokio::time::sleep(Duration::from_millis(2)).await; // a poll's pause
-    }
+    send(&mut again, &metadata_from("producer-1", 6)).await;
+    until(|| hits(&proxy) >= 2).await;
     for (at, name) in [(0, "producer-0"), (2, "consumer-1")] {
-        clients[at]
-            .write_all(&metadata_from(name, 7))
-            .await
-            .unwrap();
+        send(&mut clients[at], &metadata_from(name, 7)).await;
         assert_eq!(response(&mut clients[at]).await.unwrap().0, 7);
     }
     assert_eq!(broker.seen(5).await, [0, 1, 2, 7, 7]);
     let status = &proxy.wire.obey(&WireOrder::Status)[0];
     assert_eq!(status.client, Some(Client::Producer { number: 1 }));
     assert!(status.seen > status.hit, "{status:?}");
-    proxy.wire.obey(&WireOrder::End {
-        tag: "f1".to_owned(),
-    });
+    end(&proxy);
     assert_eq!(response(&mut clients[1]).await.unwrap().0, 5);
     assert_eq!(response(&mut again).await.unwrap().0, 6);
 }

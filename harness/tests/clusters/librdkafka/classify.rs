@@ -6,12 +6,10 @@ use std::time::Duration;
 use harness_base::history::Kind;
 use harness_workload::clients::own::classify::code_of;
 use harness_workload::clients::{ClientSettings, Library, WriteKind};
-use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use super::testing::{errors, one_each, run_all, send, settings};
+use super::testing::{TOPIC, cluster, errors, one_each, run_all, send, settings};
 
-const TOPIC: &str = "t";
 /// The mock broker closes the connection with the request in flight.
 const DISCONNECT: RDKafkaRespErr = RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT;
 /// More attempts than fit into the delivery timeout.
@@ -37,8 +35,7 @@ enum Repeated {
 
 /// The outcome of one message that gets an error response.
 fn outcome(library: Library, error: RDKafkaRespErr, repeated: Repeated) -> Kind {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let cluster = cluster(1, 1);
     let times = match repeated {
         Repeated::Once => 1,
         Repeated::ForEver => FOR_EVER,

@@ -7,16 +7,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use harness_base::history;
-use harness_workload::clients::{
-    Acks, ClientIdentity, ClientOptions, ClientSettings, Library, expect_ready,
-};
-use harness_workload::workload::drain::{Ranges, Waits, drain};
+use harness_kafka::kafka::{Conn, list_offsets};
+use harness_workload::clients::expect_ready;
+use harness_workload::workload::drain::{Drained, Ranges, Waits, drain};
 use harness_workload::workload::pace::Pace;
 use harness_workload::workload::plan::{Plan, PlanSpec};
 use harness_workload::workload::{Clients, consumers, probe, producers};
-use rdkafka::mocking::MockCluster;
 use serde_json::Value as Json;
 use tokio::time::Instant;
+
+use super::testing::{block_on, cluster, settings};
 
 const RUN: u64 = 99;
 
@@ -39,16 +39,7 @@ fn events(path: &Path) -> Vec<Json> {
 }
 
 fn clients_of(bootstrap: String, recorder: history::Recorder) -> Clients {
-    let settings = ClientSettings {
-        tuning: Vec::new(),
-        bootstrap,
-        acks: Acks::All,
-        idempotence: true,
-        delivery_timeout: Duration::from_secs(20),
-        library: Library::Librdkafka,
-        manners: ClientOptions::default(),
-        who: ClientIdentity::default(),
-    };
+    let settings = settings(&bootstrap, Duration::from_secs(20));
     Clients::new(recorder, settings, Arc::from("t"), 3, RUN)
 }
 
@@ -58,12 +49,6 @@ fn waits(milliseconds: u64) -> Waits {
         named,
         acknowledged: named,
     }
-}
-
-/// Drains run on their own threads, which this waits for.
-fn block_on<T>(work: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().build();
-    runtime.expect("a runtime").block_on(work)
 }
 
 fn until(what: &str, condition: impl Fn() -> bool) {
@@ -76,8 +61,7 @@ fn until(what: &str, condition: impl Fn() -> bool) {
 
 #[test]
 fn everything_acknowledged_is_polled_drained_and_recorded() {
-    let cluster = MockCluster::new(3).expect("mock cluster");
-    cluster.create_topic("t", 3, 3).expect("topic");
+    let cluster = cluster(3, 3);
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("history.jsonl");
     let (recorder, thread) = history::start(&path).expect("recorder");
@@ -108,7 +92,7 @@ fn everything_acknowledged_is_polled_drained_and_recorded() {
     )));
 
     let acknowledged = stats.acknowledged.load(Ordering::Relaxed);
-    let ranges = ends_in(&cluster, &clients);
+    let ranges = block_on(ends_in(&clients));
     let drained = block_on(drain(&clients, &ranges, 2, waits(20_000)));
     assert_eq!(drained.records, acknowledged);
     assert!(drained.short.is_empty(), "{drained:?}");
@@ -117,32 +101,34 @@ fn everything_acknowledged_is_polled_drained_and_recorded() {
 }
 
 /// The offsets that the mock's brokers report to our own Kafka client.
-fn ends_in(
-    cluster: &MockCluster<'_, rdkafka::producer::DefaultProducerContext>,
-    clients: &Clients,
-) -> Ranges {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("runtime");
+async fn ends_in(clients: &Clients) -> Ranges {
     let within = Duration::from_secs(5);
-    runtime.block_on(async {
-        let mut ranges = Ranges::new();
-        for address in cluster.bootstrap_servers().split(',') {
-            let mut conn = harness_kafka::kafka::Conn::open(address, within)
-                .await
-                .expect("opens");
-            let offsets = harness_kafka::kafka::list_offsets(&mut conn, &clients.topic, 3, within)
-                .await
-                .expect("answers");
-            for (partition, response) in offsets {
-                if let (Some(from), Some(to)) = (response.log_start, response.high_watermark) {
-                    ranges.insert(partition, (from, to));
-                }
+    let mut ranges = Ranges::new();
+    for address in clients.settings.bootstrap.split(',') {
+        let mut conn = Conn::open(address, within).await.expect("opens");
+        let offsets = list_offsets(&mut conn, &clients.topic, 3, within).await;
+        for (partition, response) in offsets.expect("answers") {
+            if let (Some(from), Some(to)) = (response.log_start, response.high_watermark) {
+                ranges.insert(partition, (from, to));
             }
         }
-        ranges
-    })
+    }
+    ranges
+}
+
+/// Writes one record to each partition, and drains `ranges`. Also returns the drain's last event.
+fn drain_one_each(ranges: &Ranges, waits: Waits) -> (Drained, Json) {
+    let cluster = cluster(1, 3);
+    let dir = tempfile::tempdir().expect("temp dir");
+    let path = dir.path().join("history.jsonl");
+    let (recorder, thread) = history::start(&path).expect("recorder");
+    let clients = clients_of(cluster.bootstrap_servers(), recorder);
+    let mut plan = Plan::new(&spec(), 0);
+    assert!(expect_ready(probe::write_everywhere(&clients, &mut plan)));
+    let drained = block_on(drain(&clients, ranges, 1, waits));
+    thread.finish().expect("history");
+    let end = events(&path).into_iter().rfind(|e| e["f"] == "drain");
+    (drained, end.expect("a drain"))
 }
 
 fn check_history(events: &[Json], acknowledged: u64) {
@@ -186,23 +172,10 @@ fn check_history(events: &[Json], acknowledged: u64) {
 
 #[test]
 fn an_unreachable_end_offset_leaves_the_drain_short() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic("t", 3, 1).expect("topic");
-    let dir = tempfile::tempdir().expect("temp dir");
-    let path = dir.path().join("history.jsonl");
-    let (recorder, thread) = history::start(&path).expect("recorder");
-    let clients = clients_of(cluster.bootstrap_servers(), recorder);
-    assert!(expect_ready(probe::write_everywhere(
-        &clients,
-        &mut Plan::new(&spec(), 0)
-    )));
     // One record exists, and two are claimed.
     let ranges = Ranges::from([(0, (0, 1)), (1, (0, 2))]);
-    let drained = block_on(drain(&clients, &ranges, 1, waits(2_000)));
+    let (drained, end) = drain_one_each(&ranges, waits(2_000));
     assert_eq!(drained.short, BTreeMap::from([(1, 1)]));
-    thread.finish().expect("history");
-    let events = events(&path);
-    let end = events.iter().rfind(|e| e["f"] == "drain").expect("a drain");
     assert_eq!(
         end["value"],
         serde_json::json!({"t-0": [0, 1], "t-1": [0, 1]})
@@ -216,27 +189,14 @@ fn an_unreachable_end_offset_leaves_the_drain_short() {
 
 #[test]
 fn all_records_are_read_whatever_offsets_brokers_report() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic("t", 3, 1).expect("topic");
-    let dir = tempfile::tempdir().expect("temp dir");
-    let path = dir.path().join("history.jsonl");
-    let (recorder, thread) = history::start(&path).expect("recorder");
-    let clients = clients_of(cluster.bootstrap_servers(), recorder);
-    assert!(expect_ready(probe::write_everywhere(
-        &clients,
-        &mut Plan::new(&spec(), 0)
-    )));
     // Each holds one record: below the reported start, past the reported end, and as reported.
     let ranges = Ranges::from([(0, (1, 1)), (1, (0, 0)), (2, (0, 1))]);
-    let drained = block_on(drain(&clients, &ranges, 1, waits(20_000)));
+    let (drained, end) = drain_one_each(&ranges, waits(20_000));
     assert_eq!(
         (drained.records, drained.short.len()),
         (3, 0),
         "{drained:?}"
     );
-    thread.finish().expect("history");
-    let events = events(&path);
-    let end = events.iter().rfind(|e| e["f"] == "drain").expect("a drain");
     let whole = serde_json::json!({"t-0": [0, 1], "t-1": [0, 1], "t-2": [0, 1]});
     assert_eq!(end["value"], whole);
 }

@@ -6,14 +6,11 @@ use harness_workload::clients::{GroupReader, NotCommitted, WriteKind};
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use super::testing::{errors, run_all, settings};
-
-const TOPIC: &str = "t";
+use super::testing::{TOPIC, cluster, errors, run_all, settings};
 
 /// The outcome of a commit whose attempts get these errors, in order.
 fn commit_with(errors: &[RDKafkaRespErr]) -> Result<(), NotCommitted> {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let cluster = cluster(1, 1);
     let settings = settings(&cluster.bootstrap_servers(), Duration::from_secs(20));
     let member = GroupReader::new(&settings, "g", TOPIC, 7).expect("a consumer");
     assert_eq!(member.commit(&[(0, 3)]), Ok(()));

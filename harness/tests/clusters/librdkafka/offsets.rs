@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use harness_workload::clients::{
-    Acks, BatchOutcome, BatchProducer, ClientSettings, DeliveryOutcome, Outgoing,
+    Acks, BatchOutcome, BatchProducer, ClientSettings, DeliveryOutcome,
 };
-use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
 use super::scripted::{Script, Scripted};
-use super::testing::settings;
-
-const TOPIC: &str = "t";
+use super::testing::{TOPIC, batch, cluster, settings};
 
 fn producer(bootstrap: &str, acks: Acks) -> BatchProducer {
     let settings = ClientSettings {
@@ -23,12 +20,7 @@ fn producer(bootstrap: &str, acks: Acks) -> BatchProducer {
 }
 
 fn send(producer: &mut BatchProducer, messages: i64) -> BatchOutcome {
-    let each = (0..messages).map(|value| Outgoing {
-        partition: 0,
-        value,
-        bytes: 32,
-    });
-    producer.send_batch(TOPIC, 7, &each.collect::<Vec<_>>(), &|| false)
+    producer.send_batch(TOPIC, 7, &batch(messages, 1, 32), &|| false)
 }
 
 fn given(outcome: &BatchOutcome) -> Vec<Option<i64>> {
@@ -41,8 +33,7 @@ fn given(outcome: &BatchOutcome) -> Vec<Option<i64>> {
 
 #[test]
 fn what_was_stored_before_has_no_offset() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let cluster = cluster(1, 1);
     let mut producer = producer(&cluster.bootstrap_servers(), Acks::All);
     let first = send(&mut producer, 50);
     assert_eq!(given(&first), (0..50).map(Some).collect::<Vec<_>>());
@@ -64,8 +55,7 @@ fn an_offset_beside_a_duplicate_is_not_believed() {
 
 #[test]
 fn without_a_response_no_message_has_an_offset() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let cluster = cluster(1, 1);
     let mut producer = producer(&cluster.bootstrap_servers(), Acks::Zero);
     // The 1002nd of a set would be at 0.
     assert_eq!(given(&send(&mut producer, 5000)), vec![None; 5000]);

@@ -3,33 +3,20 @@
 use std::time::Duration;
 
 use harness_base::history::Kind;
-use harness_workload::clients::{BatchProducer, DeliveryOutcome, Outgoing};
-use rdkafka::mocking::MockCluster;
+use harness_workload::clients::{BatchProducer, DeliveryOutcome};
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use tokio::time::Instant;
 
-use super::testing::{Silent, settings};
+use super::testing::{Silent, TOPIC, batch, cluster, settings};
 
-const TOPIC: &str = "t";
 const RUN: u64 = 7;
-
-fn batch(messages: i64, partitions: i32) -> Vec<Outgoing> {
-    (0..messages)
-        .map(|value| Outgoing {
-            partition: value as i32 % partitions,
-            value,
-            bytes: 100,
-        })
-        .collect()
-}
 
 #[test]
 fn a_batch_is_acknowledged_at_distinct_offsets() {
-    let cluster = MockCluster::new(3).expect("mock cluster");
-    cluster.create_topic(TOPIC, 3, 3).expect("topic");
+    let cluster = cluster(3, 3);
     let settings = settings(&cluster.bootstrap_servers(), Duration::from_secs(20));
     let mut producer = BatchProducer::new(&settings).expect("producer");
-    let messages = batch(900, 3);
+    let messages = batch(900, 3, 100);
     for round in 0..2 {
         let before = Instant::now();
         let outcome = producer.send_batch(TOPIC, RUN, &messages, &|| false);
@@ -58,42 +45,36 @@ fn what_never_left_the_client_certainly_failed() {
     let silent = Silent::start();
     let settings = settings(&silent.bootstrap(), Duration::from_millis(300));
     let mut producer = BatchProducer::new(&settings).expect("producer");
-    let outcome = producer.send_batch(TOPIC, RUN, &batch(10, 1), &|| false);
+    let outcome = producer.send_batch(TOPIC, RUN, &batch(10, 1, 100), &|| false);
     assert_eq!(outcome.kind, Kind::Fail, "{:?}", outcome.fates);
     assert!(outcome.heard.iter().all(Option::is_none));
 }
 
 #[test]
 fn a_missing_response_is_indeterminate() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let cluster = cluster(1, 1);
     let settings = settings(&cluster.bootstrap_servers(), Duration::from_millis(1500));
     let mut producer = BatchProducer::new(&settings).expect("producer");
-    let warm = producer.send_batch(TOPIC, RUN, &batch(1, 1), &|| false);
+    let warm = producer.send_batch(TOPIC, RUN, &batch(1, 1, 100), &|| false);
     assert_eq!(warm.kind, Kind::Ok);
     // The request is sent, and the client times out before the response.
     cluster
         .broker_round_trip_time(1, Duration::from_secs(30))
         .expect("slow broker");
-    let outcome = producer.send_batch(TOPIC, RUN, &batch(10, 1), &|| false);
+    let outcome = producer.send_batch(TOPIC, RUN, &batch(10, 1, 100), &|| false);
     assert_eq!(outcome.kind, Kind::Info, "{:?}", outcome.fates);
-    assert!(
-        outcome
-            .fates
-            .iter()
-            .all(|delivery| matches!(delivery, DeliveryOutcome::Unknown(_)))
-    );
+    let unknown = |delivery| matches!(delivery, DeliveryOutcome::Unknown(_));
+    assert!(outcome.fates.into_iter().all(unknown));
 }
 
 #[test]
 fn a_refusal_by_the_broker_is_a_failure_and_named() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let cluster = cluster(1, 1);
     let settings = settings(&cluster.bootstrap_servers(), Duration::from_secs(10));
     let mut producer = BatchProducer::new(&settings).expect("producer");
     let refusals = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE; 20];
     cluster.request_errors(RDKafkaApiKey::Produce, &refusals);
-    let outcome = producer.send_batch(TOPIC, RUN, &batch(5, 1), &|| false);
+    let outcome = producer.send_batch(TOPIC, RUN, &batch(5, 1, 100), &|| false);
     assert_eq!(outcome.kind, Kind::Fail, "{:?}", outcome.fates);
     let error = outcome.errors.to_json().expect("an error");
     assert_eq!(error["code"], "MSG_SIZE_TOO_LARGE");
@@ -101,15 +82,14 @@ fn a_refusal_by_the_broker_is_a_failure_and_named() {
 
 #[test]
 fn giving_up_ends_a_batch_at_once() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let cluster = cluster(1, 1);
     cluster
         .broker_round_trip_time(1, Duration::from_secs(30))
         .expect("slow broker");
     let settings = settings(&cluster.bootstrap_servers(), Duration::from_secs(60));
     let mut producer = BatchProducer::new(&settings).expect("producer");
     let began = Instant::now();
-    let outcome = producer.send_batch(TOPIC, RUN, &batch(10, 1), &|| true);
+    let outcome = producer.send_batch(TOPIC, RUN, &batch(10, 1, 100), &|| true);
     assert_ne!(outcome.kind, Kind::Ok);
     assert!(began.elapsed() < Duration::from_secs(20));
 }

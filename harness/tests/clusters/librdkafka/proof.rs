@@ -13,16 +13,9 @@ use rdkafka::producer::DefaultProducerContext;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
 use super::scripted::{Script, Scripted, TOPIC};
-use super::testing::{Silent, errors, one_each, run_all, send, settings};
+use super::testing::{Silent, cluster, errors, one_each, run_all, send, settings};
 
 const WITHIN: Duration = Duration::from_secs(10);
-
-fn cluster(brokers: i32, partitions: i32) -> MockCluster<'static, DefaultProducerContext> {
-    let cluster = MockCluster::new(brokers).expect("mock cluster");
-    let created = cluster.create_topic(TOPIC, partitions, brokers);
-    created.expect("topic");
-    cluster
-}
 
 /// librdkafka's log has no error codes, only their descriptions.
 #[test]

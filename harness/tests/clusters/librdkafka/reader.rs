@@ -6,20 +6,18 @@ use harness_base::history::Kind;
 use harness_base::payload;
 use harness_kafka::kafka::Conn;
 use harness_workload::clients::{
-    BatchProducer, ClientSettings, LogReader, Outgoing, ReadError, ReadProblem, Received,
-    code_name, code_text,
+    BatchProducer, ClientSettings, LogReader, ReadError, ReadProblem, Received, code_name,
+    code_text,
 };
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::types::RDKafkaErrorCode;
 
 use super::scripted::{Script, Scripted};
-use super::testing::{self, Silent};
+use super::testing::{self, Silent, TOPIC, batch, cluster};
 
-const TOPIC: &str = "t";
 const RUN: u64 = 7;
 
 fn settings(bootstrap: &str) -> ClientSettings {
@@ -27,13 +25,7 @@ fn settings(bootstrap: &str) -> ClientSettings {
 }
 
 fn produce(settings: &ClientSettings, run: u64, messages: i64) {
-    let batch: Vec<Outgoing> = (0..messages)
-        .map(|value| Outgoing {
-            partition: value as i32 % 2,
-            value,
-            bytes: 200,
-        })
-        .collect();
+    let batch = batch(messages, 2, 200);
     let mut producer = BatchProducer::new(settings).expect("producer");
     let outcome = producer.send_batch(TOPIC, run, &batch, &|| false);
     assert_eq!(outcome.kind, Kind::Ok, "{:?}", outcome.errors);
@@ -56,8 +48,7 @@ fn poll_until(reader: &mut LogReader, enough: impl Fn(&Received) -> bool) -> Rec
 
 #[test]
 fn every_record_is_delivered_in_order_and_the_ends_are_reported() {
-    let cluster = MockCluster::new(3).expect("mock cluster");
-    cluster.create_topic(TOPIC, 2, 3).expect("topic");
+    let cluster = cluster(3, 2);
     let settings = settings(&cluster.bootstrap_servers());
     produce(&settings, RUN, 1000);
     let mut reader = LogReader::start(&settings, TOPIC, RUN, &[(0, 0), (1, 100)]).expect("reader");
@@ -86,8 +77,7 @@ fn every_record_is_delivered_in_order_and_the_ends_are_reported() {
 
 #[test]
 fn a_record_of_another_run_is_corrupt_here() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 2, 1).expect("topic");
+    let cluster = cluster(1, 2);
     let settings = settings(&cluster.bootstrap_servers());
     produce(&settings, RUN + 1, 2);
     let mut reader = LogReader::start(&settings, TOPIC, RUN, &[(0, 0)]).expect("reader");
@@ -98,8 +88,7 @@ fn a_record_of_another_run_is_corrupt_here() {
 
 #[test]
 fn an_offset_beyond_the_end_is_an_error_and_never_a_silent_reset() {
-    let cluster = MockCluster::new(1).expect("mock cluster");
-    cluster.create_topic(TOPIC, 2, 1).expect("topic");
+    let cluster = cluster(1, 2);
     let settings = settings(&cluster.bootstrap_servers());
     produce(&settings, RUN, 10);
     let mut reader = LogReader::start(&settings, TOPIC, RUN, &[(0, 4000)]).expect("reader");
@@ -162,10 +151,8 @@ async fn codec_in_log(bootstrap: &str) -> u8 {
 #[test]
 fn a_reader_gets_on_with_every_codec() {
     const MESSAGES: i64 = 500;
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     for (codec, number) in [("gzip", 1), ("snappy", 2), ("lz4", 3), ("zstd", 4)] {
-        let cluster = MockCluster::new(1).expect("mock cluster");
-        cluster.create_topic(TOPIC, 1, 1).expect("topic");
+        let cluster = cluster(1, 1);
         let settings = settings(&cluster.bootstrap_servers());
         let mut config = settings.producer();
         let producer: BaseProducer = config
@@ -186,7 +173,7 @@ fn a_reader_gets_on_with_every_codec() {
             producer.send(record).expect("there is room");
         }
         producer.flush(Duration::from_secs(20)).expect("all stored");
-        let stored = runtime.block_on(codec_in_log(&settings.bootstrap));
+        let stored = testing::block_on(codec_in_log(&settings.bootstrap));
         assert_eq!(stored, number, "{codec}");
         let mut reader = LogReader::start(&settings, TOPIC, RUN, &[(0, 0)]).expect("reader");
         let all = poll_until(&mut reader, |all| !all.ends.is_empty());

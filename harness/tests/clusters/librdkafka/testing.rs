@@ -11,7 +11,11 @@ use harness_workload::clients::{
     Acks, BatchOutcome, BatchProducer, ClientIdentity, ClientOptions, ClientSettings, Library,
     Outgoing,
 };
+use rdkafka::mocking::MockCluster;
+use rdkafka::producer::DefaultProducerContext;
 use rdkafka::types::RDKafkaRespErr;
+
+pub use super::scripted::TOPIC;
 
 /// Clusters that run concurrently; they are mostly idle.
 const AT_A_TIME: usize = 24;
@@ -47,15 +51,32 @@ pub fn send(settings: &ClientSettings, topic: &str, batch: &[Outgoing]) -> Batch
             let mut producer = BatchProducer::new(settings).expect("a producer");
             producer.send_batch(topic, 7, batch, &|| false)
         }
-        Library::Own => {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .expect("a runtime");
-            let mut producer = OwnProducer::new(settings);
-            runtime.block_on(producer.send_batch(topic, 7, batch, &|| false))
-        }
+        Library::Own => block_on(OwnProducer::new(settings).send_batch(topic, 7, batch, &|| false)),
     }
+}
+
+pub fn block_on<T>(work: impl Future<Output = T>) -> T {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build().expect("a runtime");
+    runtime.block_on(work)
+}
+
+/// A mock cluster whose topic has a replica on every broker.
+pub fn cluster(brokers: i32, partitions: i32) -> MockCluster<'static, DefaultProducerContext> {
+    let cluster = MockCluster::new(brokers).expect("mock cluster");
+    let created = cluster.create_topic(TOPIC, partitions, brokers);
+    created.expect("topic");
+    cluster
+}
+
+/// A batch of `messages` of `bytes` each, spread over the partitions in turn.
+pub fn batch(messages: i64, partitions: i32, bytes: usize) -> Vec<Outgoing> {
+    let each = (0..messages).map(|value| Outgoing {
+        partition: value as i32 % partitions,
+        value,
+        bytes,
+    });
+    each.collect()
 }
 
 /// A broker that accepts connections and never responds, so that no message leaves a client.
