@@ -58,7 +58,7 @@ impl Testbed {
             Err(RequestError::Unsupported { .. }) => true,
             Err(error) => return Err(error).context(format!("topic {name} cannot be created")),
         };
-        let wanted = (!auto_create).then(|| config.topic.partitions);
+        let wanted = (!auto_create).then_some(config.topic.partitions);
         let deadline = Instant::now() + UP_WITHIN;
         loop {
             if auto_create {

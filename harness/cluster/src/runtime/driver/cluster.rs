@@ -154,10 +154,10 @@ impl Cluster for Driven {
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
         let broker = self.broker(node)?;
         let probes = self.probe(vec![broker.at], RESPONSE_TIMEOUT).await;
-Ok(match probes.first() {
-Some(probe) => self.state_by(broker, probe).await,
-None => NodeState::Stopped { code: None },
-})
+        Ok(match probes.first() {
+            Some(probe) => self.state_by(broker, probe).await,
+            None => NodeState::Stopped { code: None },
+        })
     }
 }
 
