@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use broker::chaos::seeded_bug::SeededBug;
+use harness_base::exit::Exit;
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
@@ -15,7 +16,7 @@ use harness_workload::workloads::WorkloadSpec;
 use nemesis::FaultKind;
 use serde::{Deserialize, Serialize};
 
-use crate::source::OpenDriver;
+use crate::driver::OpenDriver;
 
 /// Kafka's name for `--min-insync-replicas`.
 pub const MIN_ISR: &str = "min.insync.replicas";
@@ -147,15 +148,16 @@ impl Config {
         self.cluster.target == Target::Broker && !self.is_external()
     }
 
-    /// Checks the settings of simulated brokers. Real brokers check theirs when they start.
-    ///
-    /// # Errors
-    /// Names a setting that is unknown or invalid, or that the simulation sets itself.
-    pub fn check_broker_config(&self) -> Result<(), String> {
-        match self.is_simulated() {
-            true => crate::simulated::settings::of_brokers(self).map(drop),
-            false => Ok(()),
-        }
+    /// Opens the configured driver, if there is one. With `lock`, no other run can use its cluster
+    /// until the last clone is dropped. An error comes with the exit code that it calls for.
+    pub fn open_driver(&self, lock: bool) -> Result<Option<OpenDriver>, (Exit, String)> {
+        let (file, compose) = (&self.cluster.driver, &self.cluster.compose);
+        OpenDriver::open(
+            file.as_deref(),
+            compose.as_deref(),
+            &self.clients.access,
+            lock,
+        )
     }
 
     /// The settings of the workload's clients.

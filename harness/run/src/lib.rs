@@ -13,6 +13,7 @@ extern crate harness_base;
 mod audit;
 mod backend;
 mod config;
+mod driver;
 pub mod environment;
 mod event;
 pub mod footprint;
@@ -33,12 +34,13 @@ use harness_base::notice::{self, Scope};
 use nemesis::Schedule;
 
 pub use config::{ClientConfig, ClusterConfig, Config, MIN_ISR, TopicConfig};
+pub use driver::OpenDriver;
 pub use event::{Event, Observer};
 pub use outcome::{MemoryHistory, Outcome, Summary};
 pub use setup::setup;
 pub use shutdown::{Shutdown, ShutdownSignal};
 pub use simulated::IS_DETERMINISTIC;
-pub use source::{ManagedRuntime, OpenDriver, journal_dir};
+pub use source::{ManagedRuntime, journal_dir};
 
 /// Runs the workload under the schedule's faults, checks the history, and cleans up.
 ///

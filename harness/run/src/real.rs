@@ -56,7 +56,9 @@ async fn record(
     source: &ClusterSource,
     observer: Observer,
 ) -> anyhow::Result<Outcome> {
-    let shutdown = ShutdownSignal::listen(observer.clone()).context("signals cannot be handled")?;
+    let forward = observer.clone();
+    let shutdown = ShutdownSignal::listen(move |level| forward(Event::Interrupted(level)));
+    let shutdown = shutdown.context("signals cannot be handled")?;
     let (folder, began) = (config.open_folder()?, Instant::now());
     let reason = match source {
         ClusterSource::Managed(managed) => Some(managed.why.clone()),

@@ -8,8 +8,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::event::{Event, Observer};
-
 /// How far a run has been asked to shut down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -28,13 +26,13 @@ pub enum Shutdown {
 const DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// The shutdown state of a run; clones share it.
-// No `watch` channel: waiting on one draws from tokio's seeded generator, which shifts a simulation.
+// No `watch` channel: waiting on one draws from tokio's seeded generator, and shifts simulations.
 #[derive(Clone, Default)]
 pub struct ShutdownSignal(Arc<(Mutex<Shutdown>, Notify)>);
 
 impl ShutdownSignal {
     /// Handles the process's signals from now on, in a task of the current runtime.
-    pub fn listen(observer: Observer) -> std::io::Result<Self> {
+    pub fn listen(on_signal: impl Fn(Shutdown) + Send + 'static) -> std::io::Result<Self> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let mut hangup = signal(SignalKind::hangup())?;
@@ -57,7 +55,7 @@ impl ShutdownSignal {
                     Shutdown::Running => Shutdown::Graceful,
                     _ => Shutdown::Abort,
                 };
-                observer(Event::Interrupted(next));
+                on_signal(next);
                 state.request(next);
             }
         });

@@ -2,20 +2,16 @@
 //! external cluster, with or without a driver that controls its brokers.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
-use harness_base::exit::Exit;
 use harness_base::threads::block_on;
 use harness_cluster::artifacts::{self, Artifacts, Executable, Wanted};
-use harness_cluster::runtime::docker::ComposeDriver;
-use harness_cluster::runtime::driver::{Driver, FileDriver};
 use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
 use harness_cluster::target::Target;
 use nemesis::FaultKind;
 
 use crate::config::Config;
-use crate::locks::Locks;
+use crate::driver::OpenDriver;
 
 pub(crate) enum ClusterSource {
     Managed(ManagedRuntime),
@@ -42,7 +38,7 @@ impl ClusterSource {
     pub fn of(config: &Config, faults: &[FaultKind]) -> anyhow::Result<Self> {
         let driver = match &config.cluster.open_driver {
             Some(driver) => Some(driver.clone()),
-            None => OpenDriver::open(config, true).map_err(|(_, why)| anyhow!(why))?,
+            None => config.open_driver(true).map_err(|(_, why)| anyhow!(why))?,
         };
         Ok(match (driver, &config.cluster.bootstrap) {
             (Some(driver), _) => {
@@ -129,57 +125,5 @@ impl ManagedRuntime {
             why,
             artifacts,
         })
-    }
-}
-
-/// The driver of `--driver` or `--compose`, which has found its brokers.
-#[derive(Clone)]
-#[non_exhaustive]
-pub struct OpenDriver {
-    /// Controls the brokers.
-    pub driver: Arc<dyn Driver>,
-    /// The number of brokers.
-    pub brokers: u32,
-    _locks: Arc<Locks>,
-}
-
-impl std::fmt::Debug for OpenDriver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.driver.name())
-    }
-}
-
-impl OpenDriver {
-    /// Opens the configured driver, if there is one. With `lock`, no other run can use its cluster
-    /// until the last clone is dropped. An error comes with the exit code that it calls for.
-    pub fn open(config: &Config, lock: bool) -> Result<Option<Self>, (Exit, String)> {
-        let (cluster, mut locks) = (&config.cluster, Locks::default());
-        let in_use = |why| (Exit::Usage, why);
-        let connector = config.clients.access.connector.as_deref();
-        let driver: Arc<dyn Driver> = match (&cluster.driver, &cluster.compose) {
-            (None, None) => return Ok(None),
-            (Some(path), _) => {
-                Arc::new(FileDriver::read(path).map_err(|why| (Exit::BadInput, why.to_string()))?)
-            }
-            (None, Some(path)) => {
-                if lock {
-                    locks.project(path).map_err(in_use)?;
-                }
-                let found = block_on(ComposeDriver::find_secured(path, connector));
-                let found = found.map_err(|error| (Exit::Internal, error.to_string()))?;
-                Arc::new(found.map_err(|why| (Exit::Infrastructure, why.to_string()))?)
-            }
-        };
-        let nodes = block_on(driver.nodes()).and_then(|nodes| nodes.map_err(anyhow::Error::msg));
-        let nodes = nodes.context(driver.name());
-        let nodes = nodes.map_err(|error| (Exit::Infrastructure, format!("{error:#}")))?;
-        for node in nodes.iter().filter(|_| lock) {
-            locks.broker(&node.address).map_err(in_use)?;
-        }
-        Ok(Some(Self {
-            driver,
-            brokers: u32::try_from(nodes.len()).unwrap_or(u32::MAX),
-            _locks: Arc::new(locks),
-        }))
     }
 }

@@ -16,7 +16,8 @@ const FLAGS: &[Flag] = &[
 pub(super) fn arguments() -> impl Iterator<Item = Arg> {
     FLAGS.iter().map(|flag| {
         let arg = Arg::new(flag.name).long(flag.name).help(flag.help);
-        let arg = arg.help_heading(None);
+        // In `--help` they stand beside `--members`, among the flags of the workload.
+        let arg = arg.help_heading(None).display_order(18);
         let Some((default, max)) = flag.number else {
             return arg.action(ArgAction::SetTrue);
         };

@@ -12,7 +12,7 @@ use crate::args::RunArgs;
 pub fn open(args: &mut RunArgs) -> Result<Option<OpenDriver>, (Exit, String)> {
     // Each run of a series is a separate process that locks the cluster itself.
     let lock = args.dry_run.is_none() && args.seeds == 1;
-    let Some(open) = OpenDriver::open(&args.resolve(0), lock)? else {
+    let Some(open) = args.resolve(0).open_driver(lock)? else {
         return Ok(None);
     };
     let (driver, brokers) = (&open.driver, open.brokers);

@@ -29,7 +29,8 @@ pub fn replay(args: &ReplayArgs) -> Exit {
 
 /// Builds the flags and faults that repeat the stored run.
 fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
-    let stored = RunFile::read(&args.dir).context("`harness replay` takes the folder of a run")?;
+    let stored = RunFile::read(&args.dir)
+        .context("`harness replay` needs a run's folder, with its run.json intact")?;
     let mut run = settings(args, &stored)?;
     let path = args.dir.join("schedule.toml");
     let file = ScheduleFile::read(&path)?;

@@ -78,7 +78,12 @@ fn a_schedule_with_its_settings_is_the_same_run_again() {
     assert_eq!(read.seed, Some(7));
     let again = schedule_of(&read, 7).expect("a schedule");
     assert_eq!(again.faults, schedule.faults);
-    let settings = |args: &RunArgs| json!(args.resolve(7));
+    let settings = |args: &RunArgs| {
+        // The file spells out the defaults that its faults depend on.
+        let mut config = args.resolve(7);
+        config.explicit.clear();
+        json!(config)
+    };
     assert_eq!(settings(&read), settings(&drawn));
 }
 

@@ -12,7 +12,7 @@ use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
 use harness_kafka::secure::concealed;
-use harness_run::{Outcome, Shutdown, ShutdownSignal};
+use harness_run::{Event, Outcome, Shutdown, ShutdownSignal};
 use nemesis::Schedule;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -128,7 +128,8 @@ impl Runner {
         let signals = self.signals.get_or_init(|| {
             let mut tokio = tokio::runtime::Builder::new_multi_thread();
             let tokio = tokio.worker_threads(1).enable_all().build()?;
-            let shutdown = tokio.block_on(async { ShutdownSignal::listen(console::brief()) })?;
+            let print = |level| console::brief()(Event::Interrupted(level));
+            let shutdown = tokio.block_on(async { ShutdownSignal::listen(print) })?;
             Ok((tokio, shutdown))
         });
         let signals = signals.as_ref().map_err(|error| anyhow::anyhow!("{error}"));

@@ -1,5 +1,5 @@
 //! The crates from the bottom up, and their allowed dependencies. None points upwards, and only the
-//! harness depends on more than one part: a checker that could see the broker would be no black box.
+//! harness depends on more than one part: a checker that could see the broker is no black box.
 //!
 //! `cargo test -p harness --test tidy crates:: -- --nocapture` lists them with their sizes.
 

@@ -411,11 +411,11 @@ fn the_words_of_a_report_are_as_they_were() {
     assert!(now == then, "the first difference: {difference:#?}");
 }
 
-/// `KEEP_REPORTS=DIR cargo test -p checker --test usage write_sample_reports -- --ignored`
+/// `KEEP_REPORTS=DIR` keeps the reports, to be looked at.
 #[test]
-#[ignore = "writes sample reports to $KEEP_REPORTS for inspection by eye"]
-fn write_sample_reports() {
-    let base = std::env::var_os("KEEP_REPORTS").expect("KEEP_REPORTS names a directory");
+fn sample_reports_are_rendered() {
+    let scratch = tempfile::tempdir().expect("temp dir");
+    let base = std::env::var_os("KEEP_REPORTS").unwrap_or_else(|| scratch.path().into());
     let plots = [
         ("valid", Plot::default()),
         (
@@ -439,6 +439,7 @@ fn write_sample_reports() {
         let dir = Path::new(&base).join(name);
         synthetic::write(&dir, plot);
         render(&dir).expect("a made-up run can be rendered");
+        assert!(dir.join("report.html").is_file(), "{name}");
     }
     let checked = Path::new(&base).join("checked");
     let plot = Plot {

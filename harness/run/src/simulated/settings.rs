@@ -87,3 +87,13 @@ pub(super) fn in_force(run: &Config, brokers: &BrokerConfig, faults: usize) -> J
     }
     config
 }
+
+impl Config {
+    /// Checks the settings of simulated brokers. Real brokers check theirs when they start.
+    pub fn check_broker_config(&self) -> Result<(), String> {
+        match self.is_simulated() {
+            true => of_brokers(self).map(drop),
+            false => Ok(()),
+        }
+    }
+}

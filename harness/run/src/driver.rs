@@ -1,0 +1,68 @@
+//! Opens the driver that controls the brokers of an external cluster.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use harness_base::exit::Exit;
+use harness_base::threads::block_on;
+use harness_cluster::runtime::docker::ComposeDriver;
+use harness_cluster::runtime::driver::{Driver, FileDriver};
+use harness_kafka::secure::Access;
+
+use crate::locks::Locks;
+
+/// The driver of `--driver` or `--compose`, which has found its brokers.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct OpenDriver {
+    /// Controls the brokers.
+    pub driver: Arc<dyn Driver>,
+    /// The number of brokers.
+    pub brokers: u32,
+    _locks: Arc<Locks>,
+}
+
+impl std::fmt::Debug for OpenDriver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.driver.name())
+    }
+}
+
+impl OpenDriver {
+    pub(crate) fn open(
+        file: Option<&Path>,
+        compose: Option<&Path>,
+        access: &Access,
+        lock: bool,
+    ) -> Result<Option<Self>, (Exit, String)> {
+        let mut locks = Locks::default();
+        let in_use = |why| (Exit::Usage, why);
+        let connector = access.connector.as_deref();
+        let driver: Arc<dyn Driver> = match (file, compose) {
+            (None, None) => return Ok(None),
+            (Some(path), _) => {
+                Arc::new(FileDriver::read(path).map_err(|why| (Exit::BadInput, why.to_string()))?)
+            }
+            (None, Some(path)) => {
+                if lock {
+                    locks.project(path).map_err(in_use)?;
+                }
+                let found = block_on(ComposeDriver::find_secured(path, connector));
+                let found = found.map_err(|error| (Exit::Internal, error.to_string()))?;
+                Arc::new(found.map_err(|why| (Exit::Infrastructure, why.to_string()))?)
+            }
+        };
+        let nodes = block_on(driver.nodes()).and_then(|nodes| nodes.map_err(anyhow::Error::msg));
+        let nodes = nodes.context(driver.name());
+        let nodes = nodes.map_err(|error| (Exit::Infrastructure, format!("{error:#}")))?;
+        for node in nodes.iter().filter(|_| lock) {
+            locks.broker(&node.address).map_err(in_use)?;
+        }
+        Ok(Some(Self {
+            driver,
+            brokers: u32::try_from(nodes.len()).unwrap_or(u32::MAX),
+            _locks: Arc::new(locks),
+        }))
+    }
+}
