@@ -8,6 +8,7 @@
 
 mod command;
 mod console;
+mod deprecated;
 mod driven;
 mod housekeeping;
 mod power_loss;
@@ -23,17 +24,15 @@ mod store;
 mod tui;
 
 pub use crate::args::{schedule_of, schedule_spec};
-#[allow(deprecated)]
-pub use crate::deprecated::run::{Own, Place, simulated};
 pub use command::main;
 pub(crate) use console::print_not_checked;
+#[allow(deprecated)]
+pub use deprecated::{Own, Place, simulated};
 pub use harness_base::exit::exit_of;
 pub use housekeeping::{doctor, heal};
 pub use power_loss::power_loss;
-pub(crate) use power_loss::tabulate as power_loss_table;
 pub use power_loss_args::PowerLossArgs;
 pub(crate) use repeat::quoted;
 pub use repeat::replay_command;
 pub use replay::replay;
 pub use replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
-pub(crate) use series::run as series;
