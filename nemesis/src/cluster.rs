@@ -14,6 +14,7 @@ use crate::agent::{AgentCommand, AgentReply};
 use crate::clock::{ClockReading, Skew};
 pub use crate::node::NodeState;
 use crate::node::{Listener, NodeId, Ports};
+use crate::service::Service;
 use crate::wire::{WireCommand, WireStatus};
 
 /// A command that controls a broker's process, as defined in the driver of an external cluster.
@@ -99,6 +100,11 @@ pub trait Cluster: Send + Sync {
     /// All nodes, in order.
     fn nodes(&self) -> Vec<NodeId>;
 
+    /// The instances of supporting services, in order.
+    fn services(&self) -> Vec<Service> {
+        Vec::new()
+    }
+
     /// Returns the address at which other nodes reach this one.
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError>;
 
@@ -171,6 +177,15 @@ pub trait Cluster: Send + Sync {
             what: format!("{command:?}"),
             node,
             why: "the disks of this cluster do not obey".to_owned(),
+        })
+    }
+
+    /// Gives a stopped broker an empty data directory, and returns the bytes that the old one held.
+    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
+        Err(ClusterError::Refused {
+            what: "replacing the disk".to_owned(),
+            node,
+            why: "the harness does not own this cluster's data".to_owned(),
         })
     }
 

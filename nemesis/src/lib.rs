@@ -30,6 +30,7 @@ pub mod kind;
 pub mod node;
 pub mod roles;
 pub mod schedule;
+mod service;
 pub mod shape;
 pub mod wire;
 
@@ -44,6 +45,7 @@ pub use nemesis_agent as agent;
 pub use node::{Listener, NodeId, Ports};
 pub use roles::{Leadership, Roles};
 pub use schedule::{Schedule, ScheduleSpec};
+pub use service::Service;
 pub use wire::{WireCommand, WireFault, WireStatus};
 
 // Former names.
