@@ -16,23 +16,48 @@ pub struct Flag {
     pub name: &'static str,
     /// The text in `--help`.
     pub help: &'static str,
-    /// The default and the maximum of a number; `None` for a switch.
+    /// The default and the maximum of a number; `None` for a switch or a text.
     pub number: Option<(u32, u32)>,
+    /// The name of a text's value in `--help`, and its check; `None` for a switch or a number.
+    pub text: Option<(&'static str, Check)>,
 }
+
+/// Validates the value of a text flag. The error says what is wrong, and how to fix it.
+pub type Check = fn(&str) -> Result<(), String>;
 
 impl Flag {
     /// A flag without a value, off by default.
     #[must_use]
     pub const fn switch(name: &'static str, help: &'static str) -> Self {
-        let number = None;
-        Self { name, help, number }
+        Self {
+            name,
+            help,
+            number: None,
+            text: None,
+        }
     }
 
     /// A flag that takes a number from 0 to `max`.
     #[must_use]
     pub const fn number(name: &'static str, default: u32, max: u32, help: &'static str) -> Self {
-        let number = Some((default, max));
-        Self { name, help, number }
+        Self {
+            number: Some((default, max)),
+            ..Self::switch(name, help)
+        }
+    }
+
+    /// A flag that takes one text that passes `check`. It has no default.
+    #[must_use]
+    pub const fn text(
+        name: &'static str,
+        value_name: &'static str,
+        check: Check,
+        help: &'static str,
+    ) -> Self {
+        Self {
+            text: Some((value_name, check)),
+            ..Self::switch(name, help)
+        }
     }
 
     fn default(&self) -> u32 {
@@ -55,6 +80,17 @@ impl Flags {
             Some(_) => self.0.insert(name, value.into()),
             None => self.0.insert(name, true.into()),
         };
+    }
+
+    /// Sets a text.
+    pub fn set_text(&mut self, flag: &Flag, value: &str) {
+        self.0.insert(flag.name.to_owned(), value.into());
+    }
+
+    /// The value of a text, if it was given.
+    #[must_use]
+    pub fn text(&self, flag: &Flag) -> Option<&str> {
+        self.0.get(flag.name).and_then(Json::as_str)
     }
 
     /// Whether a switch is on.

@@ -18,6 +18,10 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
         let arg = Arg::new(flag.name).long(flag.name).help(flag.help);
         // In `--help` they stand beside `--members`, among the flags of the workload.
         let arg = arg.help_heading(None).display_order(18);
+        if let Some((value_name, check)) = flag.text {
+            let checked = move |text: &str| check(text).map(|()| text.to_owned());
+            return arg.value_name(value_name).value_parser(checked);
+        }
         let Some((default, max)) = flag.number else {
             return arg.action(ArgAction::SetTrue);
         };
@@ -33,9 +37,11 @@ pub(super) fn values(given: &[Given]) -> Flags {
     let mut flags = Flags::default();
     for flag in FLAGS {
         let values = given.iter().find(|(name, _)| name == flag.name);
-        if let Some(value) = values.and_then(|(_, values)| values.last()) {
+        match values.and_then(|(_, values)| values.last()) {
+            Some(value) if flag.text.is_some() => flags.set_text(flag, value),
             // Clap has checked the numbers, and a switch is `true`.
-            flags.set(flag, value.parse().unwrap_or(1));
+            Some(value) => flags.set(flag, value.parse().unwrap_or(1)),
+            None => {}
         }
     }
     flags
