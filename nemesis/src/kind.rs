@@ -72,6 +72,11 @@ impl FaultKind {
     /// them. The set is fixed, so that existing seeds keep their schedules.
     pub fn usual(platform: Platform) -> impl Iterator<Item = Self> {
         Self::offered(platform).filter(move |kind| match kind.definition().in_all {
+            // An external cluster has further kinds only if its driver has agents.
+            InAll::Yes if platform == Platform::External => {
+                let commands = kind.definition().commands;
+                *kind == Self::Partition || kind.is_of_clients() || !commands.is_empty()
+            }
             InAll::Yes => true,
             InAll::OnlySimulated => platform == Platform::Sim,
             InAll::No => false,
@@ -125,6 +130,12 @@ impl FaultKind {
     #[must_use]
     pub fn is_of_links(self) -> bool {
         self.definition().category == Category::Network
+    }
+
+    /// Whether an agent on the nodes applies it. A power loss uses one to silence its node.
+    #[must_use]
+    pub fn needs_agent(self) -> bool {
+        self.is_of_links() || self.is_of_disks() || matches!(self, Self::Cpu | Self::Memory)
     }
 
     /// Whether it acts on requests and responses, and so needs the Kafka proxy.

@@ -160,6 +160,12 @@ impl Config {
         )
     }
 
+    /// Asks the cluster at `--bootstrap` how many brokers it has; `None` if it does not respond.
+    #[must_use]
+    pub fn count_brokers(&self) -> Option<u32> {
+        crate::driver::count_brokers(self.cluster.bootstrap.as_deref()?, &self.clients.access)
+    }
+
     /// The settings of the workload's clients.
     #[must_use]
     pub fn client_settings(&self, bootstrap: &str, access: &Access) -> ClientSettings {

@@ -2,12 +2,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use harness_base::exit::Exit;
 use harness_base::threads::block_on;
 use harness_cluster::runtime::docker::ComposeDriver;
 use harness_cluster::runtime::driver::{Driver, FileDriver};
+use harness_kafka::kafka::Brokers;
 use harness_kafka::secure::Access;
 
 use crate::locks::Locks;
@@ -65,4 +67,10 @@ impl OpenDriver {
             _locks: Arc::new(locks),
         }))
     }
+}
+
+pub(crate) fn count_brokers(bootstrap: &str, access: &Access) -> Option<u32> {
+    let limit = Duration::from_secs(2);
+    let found = Brokers::discover_secured(bootstrap, access.connector.clone(), limit);
+    block_on(found).ok()?.ok()?.ids().len().try_into().ok()
 }

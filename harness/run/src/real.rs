@@ -14,6 +14,7 @@ use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::seed::{self, Use};
 use harness_base::threads::on_thread;
 use harness_cluster::artifacts::Artifacts;
+use harness_cluster::runtime::driver::DriverRun;
 use harness_cluster::runtime::{ClusterSpec, RuntimeError};
 use harness_cluster::target::Target;
 use harness_kafka::secure::claim::Claim;
@@ -181,11 +182,14 @@ impl<'a> RealCluster<'a> {
             }
             ClusterSource::Driver(open) => {
                 let (journal, driver) = (open_journal()?, open.driver.clone());
-                let testbed = Testbed::driven(driver, run_id, folder, &journal, config).await;
+                let kinds = schedule.faults.iter().map(|it| it.action.kind()).collect();
+                let run = DriverRun::new(run_id, folder.path(), journal.path(), kinds);
+                let testbed = Testbed::driven(driver, &run, &journal, config).await;
                 (testbed, Some(journal))
             }
             ClusterSource::Bootstrap(at) => {
-                let testbed = Testbed::external(at, &config.clients, &config.out).await;
+                let (clients, proxied) = (&config.clients, schedule.needs_wire());
+                let testbed = Testbed::external_with(at, clients, &config.out, proxied).await;
                 (testbed, None)
             }
         };

@@ -47,7 +47,9 @@ impl RunArgs {
                         && (self.has_places() || !kind.needs_client_ids())
                         && driven.is_none_or(|kinds| kinds.contains(kind))
                 };
-                let kinds = FaultKind::usual(self.platform()).filter(possible);
+                // A driver with agents can offer what the isolating runtimes do.
+                let platform = driven.map_or(self.platform(), |_| Platform::Namespaces);
+                let kinds = FaultKind::usual(platform).filter(possible);
                 NemesisList(kinds.collect(), *choice)
             }
             None if bare => NemesisList::default(),

@@ -124,12 +124,11 @@ impl RunArgs {
             );
         }
         let wanted = self.nemesis();
-        let of_brokers = wanted.0.iter().find(|kind| !kind.is_of_clients());
-        if let (Some(kind), false) = (of_brokers, self.is_driven()) {
+        let needs_driver = |kind: &&FaultKind| !kind.is_of_clients() && !kind.is_of_the_wire();
+        if let (Some(kind), false) = (wanted.0.iter().find(needs_driver), self.is_driven()) {
             return Err(format!(
-                "--nemesis {kind} needs a cluster of our own, or somebody who works the brokers \
-                 (--driver FILE, --compose FILE); with --bootstrap only faults of clients \
-                 (client-crash, zombie-client) and --nemesis none are possible"
+                "--nemesis {kind} needs control of the brokers (--driver FILE, --compose FILE, \
+                 --target FILE); --bootstrap offers only request faults and client faults"
             ));
         }
         if self.seeded_bug.is_some() {

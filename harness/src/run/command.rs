@@ -64,6 +64,7 @@ fn try_carry_out(mut args: RunArgs) -> Result<Exit, (Exit, String)> {
         if args.runtime() == RuntimeName::External {
             // Standard output has only the schedule.
             to_stderr!("{}", footprint::describe(&config));
+            driven::describe(&config, &schedule);
         }
         return Ok(Exit::Valid);
     }

@@ -2,9 +2,8 @@
 //! brokers there are and which faults are possible.
 
 use harness_base::exit::Exit;
-use harness_cluster::runtime::driver::file::Verb;
-use harness_run::OpenDriver;
-use nemesis::{Action, FaultKind, Listener};
+use harness_run::{Config, OpenDriver};
+use nemesis::{Action, FaultKind, Listener, Schedule};
 
 use crate::args::RunArgs;
 
@@ -13,6 +12,10 @@ pub fn open(args: &mut RunArgs) -> Result<Option<OpenDriver>, (Exit, String)> {
     // Each run of a series is a separate process that locks the cluster itself.
     let lock = args.dry_run.is_none() && args.seeds == 1;
     let Some(open) = args.resolve(0).open_driver(lock)? else {
+        // A request fault may be aimed at any broker, so the schedule needs their number.
+        if !args.is_given("brokers") && kinds(args).iter().any(|kind| kind.is_of_the_wire()) {
+            args.brokers = args.resolve(0).count_brokers().unwrap_or(args.brokers);
+        }
         return Ok(None);
     };
     let (driver, brokers) = (&open.driver, open.brokers);
@@ -23,33 +26,39 @@ pub fn open(args: &mut RunArgs) -> Result<Option<OpenDriver>, (Exit, String)> {
         return Err((Exit::Usage, why));
     }
     args.brokers = brokers;
-    // The harness runs the clients, so client faults need no driver support.
-    let offers = |kind: FaultKind| kind.is_of_clients() || driver.offers(kind);
-    args.driven = Some(FaultKind::every().filter(|kind| offers(*kind)).collect());
-    if let Some(kind) = args.nemesis().0.iter().find(|kind| !offers(**kind)) {
-        let lacks: Vec<String> = Verb::needed(*kind)
-            .iter()
-            .filter(|verb| !driver.has(**verb))
-            .map(|verb| format!("`{}`", verb.name()))
-            .collect();
-        let why = match lacks.is_empty() {
-true if *kind == FaultKind::Partition => "has no commands `cut`, `heal` and `reaches`, by which a --driver works somebody else's network".to_owned(),
-            true if Verb::needed(*kind).is_empty() => "cannot do it to its brokers".to_owned(),
-            true => "says that its brokers lose what they hold (`keeps-data = false`)".to_owned(),
-            false => format!("has no command {}", lacks.join(" and no command ")),
-        };
-        let why = format!(
-            "--nemesis {kind}: {} {why} (see docs/bring-your-own-broker.md)",
-            driver.name()
-        );
+    // The harness runs the clients and the Kafka proxy, so their faults need no driver support.
+    let why_not = |kind: FaultKind| match kind.is_of_clients() || kind.is_of_the_wire() {
+        true => None,
+        false => driver.why_not(kind),
+    };
+    let in_all = |kind: &FaultKind| why_not(*kind).is_none() && driver.is_in_all(*kind);
+    args.driven = Some(FaultKind::every().filter(in_all).collect());
+    let refused = |kind| Some(format!("--nemesis {kind}: {}", why_not(kind)?));
+    if let Some(why) = kinds(args).into_iter().find_map(refused) {
         return Err((Exit::Usage, why));
     }
-    if needs_more_than_a_firewall(args) {
-        let why = "a driver's partition cuts replication between brokers, and no clients: leave \
-                   away --cut-clients, or a schedule's `clients` and `spares = [\"replication\"]`";
+    if !driver.has_agents() && needs_more_than_a_firewall(args) {
+        let why = "a driver's `cut` cuts replication between brokers, and no clients: add `exec`, \
+                   or remove --cut-clients, or a schedule's `clients` and `spares = \
+                   [\"replication\"]`";
         return Err((Exit::Usage, why.to_owned()));
     }
     Ok(Some(open))
+}
+
+/// Prints the driver's part of `--dry-run`.
+pub fn describe(config: &Config, schedule: &Schedule) {
+    let kinds = Vec::from_iter(schedule.faults.iter().map(|fault| fault.action.kind()));
+    let drivers = config.cluster.open_driver.iter();
+    for line in drivers.flat_map(|open| open.driver.describe(&kinds)) {
+        to_stderr!("{line}");
+    }
+}
+
+/// The kinds that were asked for, and those of a replayed schedule.
+fn kinds(args: &RunArgs) -> Vec<FaultKind> {
+    let given = args.faults.iter().flatten().map(|it| it.action.kind());
+    args.nemesis().0.into_iter().chain(given).collect()
 }
 
 fn needs_more_than_a_firewall(args: &RunArgs) -> bool {

@@ -27,9 +27,11 @@ pub(super) const RESET: Definition = Definition {
     needs: &[],
     nesting: Nesting::Outer,
     in_all: InAll::Yes,
-    runtimes: Runtimes::isolated("exact: nftables answers each packet with a TCP reset").local(
-        "fair: our link resets connections that stand, and new ones after they were accepted",
-    ),
+    runtimes: Runtimes::isolated("exact: nftables answers each packet with a TCP reset")
+        .local(
+            "fair: our link resets connections that stand, and new ones after they were accepted",
+        )
+        .external(Runtimes::AGENT),
     commands: &[],
     draw: |draw| Action::Reset {
         target: draw.target(),
@@ -46,7 +48,8 @@ pub(super) const HALF_OPEN: Definition = Definition {
     .local(
         "fair: our link holds what arrives over connections that stood; their senders are \
          acknowledged",
-    ),
+    )
+    .external(Runtimes::AGENT),
     draw: |draw| Action::HalfOpen {
         target: draw.target(),
         listeners: DATA_LISTENERS.to_vec(),

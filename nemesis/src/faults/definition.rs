@@ -92,6 +92,10 @@ pub(crate) struct Runtimes {
 }
 
 impl Runtimes {
+    /// How an external cluster gets the faults that an agent applies.
+    pub const AGENT: &str = "by an agent on each node: --compose, or a --driver with `exec`";
+    /// How an external cluster gets request faults.
+    pub const PROXY: &str = "the clients go through the proxy, which rewrites broker addresses";
     /// Faults that send signals to brokers.
     pub const SIGNALS: Self = Self::isolated("exact: the signal itself")
         .local("exact: the signal itself")
@@ -99,7 +103,8 @@ impl Runtimes {
         .sim("tasks of the simulated process end or stand still");
     /// Faults that queue packets in the agent.
     pub const NFQUEUE: Self =
-        Self::isolated("exact: each packet is held by NFQUEUE, TCP notices what it would");
+        Self::isolated("exact: each packet is held by NFQUEUE, TCP notices what it would")
+            .external(Self::AGENT);
     /// Faults that delay packets, or on `local` the bytes of a stream.
     pub const DELAY: Self = Self::NFQUEUE.local(
         "fair: our link holds each portion of a stream for its time; acknowledgements of TCP are \
@@ -108,7 +113,8 @@ impl Runtimes {
     /// Disk faults that are not simulated.
     pub const FUSE: Self = Self::isolated(
         "exact: a file system (FUSE) under the data directory, mounted when it is asked for",
-    );
+    )
+    .external("--compose only, on a private copy of the project");
     /// Disk faults that are also simulated.
     pub const DISKS: Self = Self::FUSE.sim("disks in memory that lose, tear and refuse");
 

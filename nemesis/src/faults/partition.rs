@@ -24,6 +24,7 @@ const DROPPED: Runtimes =
             "fair: our link holds every byte; a connect seems to succeed, and what is held \
              arrives at once when healed",
         )
+        .external(Runtimes::AGENT)
         .sim(SEGMENTS);
 
 pub(super) const PARTITION: Definition = Definition {
@@ -34,8 +35,8 @@ pub(super) const PARTITION: Definition = Definition {
     nesting: Nesting::Outer,
     in_all: InAll::Yes,
     runtimes: DROPPED.external(
-        "as a --driver's commands do it, always both ways; measured by connections between the \
-         nodes",
+        "by an agent on each node (--compose, or a --driver with `exec`), or in both directions by \
+         a --driver's `cut`",
     ),
     commands: &[],
     draw: draw_partition,
@@ -86,6 +87,7 @@ pub(super) const CLIENT_PARTITION: Definition = Definition {
         "exact, for all clients of a broker at once: they have one address",
     )
     .local("fair: our link holds every byte of all clients at once; a connect seems to succeed")
+    .external(Runtimes::AGENT)
     .sim(SEGMENTS),
     draw: |draw| {
         let target = draw.target();

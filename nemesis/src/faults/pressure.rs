@@ -23,7 +23,8 @@ pub(super) const CPU: Definition = Definition {
     needs: &[],
     nesting: Nesting::Inner,
     in_all: InAll::Yes,
-    runtimes: Runtimes::managed("rough: the machine's processors, which all nodes share"),
+    runtimes: Runtimes::managed("rough: the machine's processors, which all nodes share")
+        .external(Runtimes::AGENT),
     commands: &[],
     draw: |draw| Action::Pressure {
         target: draw.target(),
@@ -36,7 +37,8 @@ pub(super) const MEMORY: Definition = Definition {
     name: "memory",
     about: "memory is taken beside a broker, and held",
     nesting: Nesting::InnerOnRequest,
-    runtimes: Runtimes::managed("rough: the machine's memory, which all nodes share"),
+    runtimes: Runtimes::managed("rough: the machine's memory, which all nodes share")
+        .external(Runtimes::AGENT),
     draw: |draw| Action::Pressure {
         target: draw.target(),
         threads_per_cpu: 0,

@@ -33,7 +33,8 @@ pub(super) const DROP_RESPONSE: Definition = Definition {
     in_all: InAll::Yes,
     runtimes: Runtimes::managed(
         "exact: a proxy of ours between the clients and the broker, request by request",
-    ),
+    )
+    .external(Runtimes::PROXY),
     commands: &[],
     draw: |draw| draw_action(draw, FaultKind::DropResponse),
 };
@@ -80,7 +81,8 @@ pub(super) const ONE_CLIENT: Definition = Definition {
     runtimes: Runtimes::managed(
         "fair: a proxy of ours holds what goes to and fro; a connect seems to succeed, and what is \
          held arrives at once when healed",
-    ),
+    )
+    .external(Runtimes::PROXY),
     draw: |draw| draw_action(draw, FaultKind::OneClient),
     ..DROP_RESPONSE
 };

@@ -51,7 +51,8 @@ impl Run<'_> {
         let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone());
         let steps = StepRecorder(session.recorder.clone(), session.observer.clone());
         let executor = Executor {
-            cluster: backend.cluster().unwrap_or_else(|| Arc::new(NoCluster)),
+            cluster: (backend.cluster().or(testbed.proxied.clone()))
+                .unwrap_or_else(|| Arc::new(NoCluster)),
             roles: Arc::new(roles.driven(testbed.driven.clone())),
             clients: clients
                 .places

@@ -17,8 +17,8 @@ use crate::config::ClientConfig;
 #[non_exhaustive]
 pub struct ClientAccess {
     pub access: Access,
-    /// Handles TLS and SASL for an external cluster. A managed runtime has its own proxies.
-    _proxy: Option<Arc<Addresses>>,
+    /// Handles TLS, SASL and request faults for an external cluster. A managed runtime has its own.
+    proxy: Option<Arc<Addresses>>,
     /// The secrets of managed brokers.
     _private: Option<PrivateDir>,
 }
@@ -70,9 +70,27 @@ impl ClientAccess {
         spec.private = Some(dir.path().to_owned());
         Ok(Self {
             access,
-            _proxy: None,
+            proxy: None,
             _private: Some(dir),
         })
+    }
+
+    /// Returns the proxies of the external cluster at `named`. If there are none yet, opens them
+    /// and replaces `bootstrap` by their addresses.
+    pub(super) async fn proxies(
+        &mut self,
+        named: &str,
+        bootstrap: &mut String,
+    ) -> anyhow::Result<Arc<Addresses>> {
+        if let Some(proxy) = &self.proxy {
+            return Ok(proxy.clone());
+        }
+        let proxy = Addresses::new();
+        *bootstrap = proxy
+            .begin(named)
+            .await
+            .context("opening the Kafka proxy")?;
+        Ok(self.proxy.insert(proxy).clone())
     }
 
     /// For an external cluster. Also returns the bootstrap addresses that clients must use.
@@ -94,7 +112,7 @@ impl ClientAccess {
         Ok((
             Self {
                 access: access.clone(),
-                _proxy: proxy,
+                proxy,
                 _private: None,
             },
             bootstrap,

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use nemesis::{Journal, NodeId, NodeState};
+use nemesis::{Cluster, Journal, NodeId, NodeState};
 use tokio::time::Instant;
 
-use harness_base::folder::Folder;
-use harness_cluster::runtime::driver::{self, Driven, Driver};
+use harness_cluster::runtime::driver::{self, Driven, Driver, DriverRun, ProxiedCluster};
 use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime};
 use harness_kafka::kafka::{Brokers, ClusterView, RequestError};
 use harness_kafka::secure::admission;
 use harness_kafka::secure::claim::Claim;
+use harness_kafka::wire::Addresses;
 
 use crate::config::{ClientConfig, Config};
 use crate::source::{ManagedRuntime, journal_dir};
@@ -66,6 +66,8 @@ pub struct Testbed {
     pub client_access: ClientAccess,
     /// The topics and groups that the run creates on an external cluster.
     pub claim: Option<Claim>,
+    /// What request faults act on, for an external cluster without a driver.
+    pub(crate) proxied: Option<Arc<dyn Cluster>>,
 }
 
 impl Testbed {
@@ -81,6 +83,7 @@ impl Testbed {
             driven: None,
             client_access: ClientAccess::default(),
             claim: None,
+            proxied: None,
         }
     }
 
@@ -147,8 +150,7 @@ impl Testbed {
     /// not respond, or is not the one that the driver reports.
     pub(crate) async fn driven(
         driver: Arc<dyn Driver>,
-        run_id: String,
-        folder: &Folder,
+        run: &DriverRun,
         journal: &Journal,
         config: &Config,
     ) -> anyhow::Result<Self> {
@@ -156,7 +158,7 @@ impl Testbed {
         let nodes = driver.nodes().await.map_err(anyhow::Error::msg)?;
         let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
         admission::check(&addresses, access.connector.as_deref()).await?;
-        let driven = driver::up_secured(driver, run_id, folder.path(), journal, access).await?;
+        let driven = driver::up_for(driver, run, journal, access).await?;
         driven.allow_for_a_start(config.workload.recovery_limit);
         let entering = async {
             let named = driven.bootstrap();
@@ -177,6 +179,9 @@ impl Testbed {
                 testbed.direct = testbed.brokers.clone();
             }
             testbed.check_ids(&named).await?;
+            if run.kinds.iter().any(|kind| kind.is_of_the_wire()) {
+                driven.use_proxies(testbed.proxy_clients(&named).await?);
+            }
             testbed.claimed(&named, &config.clients, &config.out).await
         };
         let testbed = entering.await;
@@ -292,13 +297,23 @@ impl Testbed {
 
     /// Discovers an external cluster. Fails if none of the addresses responds.
     pub async fn external(named: &str, clients: &ClientConfig, out: &Path) -> anyhow::Result<Self> {
+        Self::external_with(named, clients, out, false).await
+    }
+
+    /// [`Self::external`], with the proxies for request faults if `proxied` is set.
+    pub(crate) async fn external_with(
+        named: &str,
+        clients: &ClientConfig,
+        out: &Path,
+        proxied: bool,
+    ) -> anyhow::Result<Self> {
         let connector = &clients.access.connector;
         admission::check(&named.split(',').collect::<Vec<_>>(), connector.as_deref()).await?;
         let brokers = Brokers::discover_secured(named, connector.clone(), WITHIN)
             .await
             .with_context(|| format!("no cluster at --bootstrap {named}"))?;
         let (client_access, bootstrap) = ClientAccess::to_external(named, &clients.access).await?;
-        let testbed = Self {
+        let mut testbed = Self {
             bootstrap,
             client_access,
             ..Self::at(brokers)
@@ -306,7 +321,26 @@ impl Testbed {
         testbed
             .check_advertised(&Vec::from_iter(testbed.brokers.addresses()))
             .await?;
+        if proxied {
+            let proxies = testbed.proxy_clients(named).await?;
+            testbed.proxied = Some(Arc::new(ProxiedCluster::new(
+                testbed.brokers.clone(),
+                proxies,
+            )));
+        }
         testbed.claimed(named, clients, out).await
+    }
+
+    /// Makes the clients of an external cluster go through Kafka proxies, and returns those.
+    async fn proxy_clients(&mut self, named: &str) -> anyhow::Result<Arc<Addresses>> {
+        let proxies = self
+            .client_access
+            .proxies(named, &mut self.bootstrap)
+            .await?;
+        // A broker gets its proxy when a response first names it.
+        let discovered = Brokers::discover(&self.bootstrap, ADVERTISED_WITHIN).await;
+        discovered.context("the cluster does not respond through the Kafka proxy")?;
+        Ok(proxies)
     }
 
     /// Waits until every broker responds, and knows all other brokers and a controller. On a
@@ -359,7 +393,11 @@ impl Testbed {
                 runtime.start(node).await?;
             }
         }
-        Ok(self.ready(UP_WITHIN).await?)
+        self.ready(UP_WITHIN).await?;
+        if let Some(driven) = &self.driven {
+            driven.detach().await?;
+        }
+        Ok(())
     }
 
     /// Tears down a managed cluster. Fails if anything is left behind.

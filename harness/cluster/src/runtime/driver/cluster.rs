@@ -8,7 +8,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{Cluster, ClusterError, Firewall, Listener, NodeId, NodeState, Ports};
+use nemesis::wire::{WireOrder, WireStatus};
+use nemesis::{
+    Cluster, ClusterError, DiskOrder, DiskReport, Firewall, Listener, NodeId, NodeState, Ports,
+    Service,
+};
 use tokio::time::{Instant, sleep};
 
 use super::file::Verb;
@@ -22,19 +26,35 @@ impl Cluster for Driven {
         self.brokers.iter().map(|broker| broker.node).collect()
     }
 
-    fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
-        self.broker(node).map(|broker| *broker.at.ip())
+    fn services(&self) -> Vec<Service> {
+        self.driver.services()
     }
 
-    fn ports(&self) -> Ports {
-        let client = self.brokers.first().map_or(0, |broker| broker.at.port());
-        Ports {
-            client,
-            ..Ports::REFERENCE
+    fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
+        match self.driver.network(node) {
+            Some(network) => Ok(network.address),
+            None => self.broker(node).map(|broker| *broker.at.ip()),
         }
     }
 
+    /// Those of the first broker. Commands to an agent get the ports of its own node instead.
+    fn ports(&self) -> Ports {
+        let first = self.brokers.first();
+        let known = first.and_then(|broker| self.driver.network(broker.node));
+        let advertised = Ports {
+            client: first.map_or(0, |broker| broker.at.port()),
+            ..Ports::REFERENCE
+        };
+        known.map_or(advertised, |network| network.ports)
+    }
+
     fn endpoint(&self, node: NodeId, listener: Listener) -> Result<SocketAddrV4, ClusterError> {
+        if let Some(network) = self.driver.network(node) {
+            return Ok(SocketAddrV4::new(
+                network.address,
+                network.ports.of(listener),
+            ));
+        }
         let broker = self.broker(node)?;
         if listener == Listener::Client {
             return Ok(broker.at);
@@ -42,8 +62,13 @@ impl Cluster for Driven {
         Err(refused(
             format!("finding the {listener} port"),
             node,
-            "of somebody else's broker only the client port is known",
+            "only the client port of this broker is known",
         ))
+    }
+
+    /// Only the reference broker is known to survive it.
+    fn outlives_full_disk(&self) -> bool {
+        false
     }
 
     fn healing_limit(&self) -> Duration {
@@ -55,45 +80,19 @@ impl Cluster for Driven {
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
-        Vec::new()
+        self.driver.client_addresses()
     }
 
     fn firewall(&self) -> Option<&dyn Firewall> {
         self.firewall.as_deref()
     }
 
-    /// The nodes have no agent, so only probes are supported, and they are sent from here.
     async fn agent(
         &self,
         node: NodeId,
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
-        let AgentCommand::Probe(order) = command else {
-            return Err(refused(
-                format!("`{}` of the agent", command.name()),
-                node,
-                "there is no agent on the nodes of somebody else's cluster",
-            ));
-        };
-        let limit = Duration::from_millis(u64::from(order.timeout_ms));
-        let mut probes = self.probe(order.to.clone(), limit).await;
-        if order.say.is_none() {
-            for probe in &mut probes {
-                let broker = self.brokers.iter().find(|broker| broker.at == probe.to);
-                let Some(broker) = broker else { continue };
-                if matches!(
-                    self.state_by(broker, probe).await,
-                    NodeState::Stopped { .. }
-                ) {
-                    probe.connect_us = None;
-                }
-            }
-        }
-        Ok(AgentReply {
-            ok: true,
-            probes,
-            ..AgentReply::default()
-        })
+        self.ask_agent(node, command).await
     }
 
     async fn reach(
@@ -102,11 +101,36 @@ impl Cluster for Driven {
         listener: Listener,
         limit: Duration,
     ) -> Result<Option<Duration>, ClusterError> {
-        let to = self.endpoint(node, listener)?;
         let begin = Instant::now();
-        let probes = self.probe(vec![to], limit).await;
-        let responded = probes.iter().any(|probe| probe.answer_us.is_some());
-        Ok(responded.then(|| begin.elapsed()))
+        if self.is_service(node) {
+            let running = self.state(node).await? == NodeState::Running;
+            return Ok(running.then(|| begin.elapsed()));
+        }
+        if listener != Listener::Client {
+            let why = "clients reach only the client port";
+            return Err(refused(format!("probing the {listener} port"), node, why));
+        }
+        let probe = self.probe(self.broker(node)?, limit).await;
+        Ok(probe.answer_us.map(|_| begin.elapsed()))
+    }
+
+    async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
+        match self.proxies.get() {
+            Some(proxies) => proxies.obey(node, order).await,
+            None => Err(refused("a request fault", node, "its clients use no proxy")),
+        }
+    }
+
+    async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
+        self.driver.disk(self, node, order).await
+    }
+
+    async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
+        self.driver.disk_report(node).await
+    }
+
+    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
+        self.driver.replace_disk(node).await
     }
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -118,6 +142,7 @@ impl Cluster for Driven {
     }
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
+        self.driver.power_on(self, node).await?;
         match self.state(node).await? {
             NodeState::Running => return Ok(()),
             // A second broker on the same data would be worse than a paused one.
@@ -137,7 +162,8 @@ impl Cluster for Driven {
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
         if matches!(self.state(node).await?, NodeState::Stopped { .. }) {
-            self.found_down.store(true, Ordering::Relaxed);
+            self.found_down
+                .fetch_or(!self.is_service(node), Ordering::Relaxed);
             return Err(command_failed(Verb::Pause, node, "it is down".to_owned()));
         }
         self.act(node, Verb::Pause).await?;
@@ -152,12 +178,13 @@ impl Cluster for Driven {
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
+        if self.is_service(node) {
+            let state = self.driver.service_state(node).await;
+            return state.map_err(|why| refused("reading the process state", node, why));
+        }
         let broker = self.broker(node)?;
-        let probes = self.probe(vec![broker.at], RESPONSE_TIMEOUT).await;
-        Ok(match probes.first() {
-            Some(probe) => self.state_by(broker, probe).await,
-            None => NodeState::Stopped { code: None },
-        })
+        let probe = self.health(broker, RESPONSE_TIMEOUT).await?;
+        Ok(self.state_by(broker, &probe).await)
     }
 }
 
@@ -204,7 +231,7 @@ impl Runtime for Driven {
         Err(refused(
             "copying the data directory",
             node,
-            "the data of somebody else's broker is out of reach",
+            "the data of an external cluster is out of reach",
         ))
     }
 
@@ -223,6 +250,11 @@ impl Runtime for Driven {
 
     async fn down(&self) -> Result<(), RuntimeError> {
         let started = std::mem::take(&mut *lock(&self.started));
-        self.end(&started).await
+        if self.driver.is_disposable() {
+            return self.detach().await;
+        }
+        self.remove_rules().await;
+        let ended = self.end(&started).await;
+        ended.and(self.detach().await)
     }
 }

@@ -70,6 +70,11 @@ impl Driver for FileDriver {
         self.file.offers(kind)
     }
 
+    fn why_not(&self, kind: FaultKind) -> Option<String> {
+        let why = self.file.why_not(kind)?;
+        Some(format!("{} {why} (see docs/drivers.md)", self.name()))
+    }
+
     async fn nodes(&self) -> Result<Vec<NodeEntry>, String> {
         let command = match self.file.addresses() {
             Some(command) if self.file.nodes.is_empty() => command,

@@ -180,13 +180,27 @@ impl DriverFile {
     /// The faults that these commands can do and undo.
     #[must_use]
     pub fn offers(&self, kind: FaultKind) -> bool {
+        self.why_not(kind).is_none()
+    }
+
+    /// What the file lacks for a fault, as the rest of a sentence that begins with its name.
+    pub(super) fn why_not(&self, kind: FaultKind) -> Option<String> {
         if kind == FaultKind::Partition {
-            return self.links().is_some();
+            let why = "has no commands `cut`, `heal` and `reaches`";
+            return self.links().is_none().then(|| why.to_owned());
         }
         let needed = Verb::needed(kind);
-        let ends = needed.contains(&Verb::Start);
-        let possible = !needed.is_empty() && (self.keeps_data || !ends);
-        possible && needed.iter().all(|verb| self.command(*verb).is_some())
+        let lacks = needed.iter().filter(|verb| self.command(**verb).is_none());
+        let lacks = Vec::from_iter(lacks.map(|verb| format!("`{}`", verb.name())));
+        if needed.is_empty() {
+            Some("cannot apply it to its brokers".to_owned())
+        } else if !lacks.is_empty() {
+            Some(format!("has no command {}", lacks.join(" and no command ")))
+        } else if needed.contains(&Verb::Start) && !self.keeps_data {
+            Some("says that a restart loses the data (`keeps-data = false`)".to_owned())
+        } else {
+            None
+        }
     }
 }
 

@@ -36,8 +36,8 @@ pub(super) async fn heal_run(journal: &Found, healed: &mut Healed) -> Result<(),
     let path = journal.path.display();
     result.map_err(|error| {
         RuntimeError::failed(
-            "healing what a killed run left on somebody else's cluster",
-            format!("{error}; where it is mended by hand, remove {path}"),
+            "healing what a killed run left on an external cluster",
+            format!("{error}; if you repair it by hand, remove {path}"),
         )
     })
 }
@@ -46,11 +46,28 @@ pub(super) async fn heal_run(journal: &Found, healed: &mut Healed) -> Result<(),
 /// run. On error, the caller must keep the journal.
 pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(), RuntimeError> {
     let path = dir.join(STORED);
-    if open.is_empty() || !path.exists() {
+    if !path.exists() {
         return Ok(());
     }
-    let (driver, access) =
-        restored(&path).map_err(RuntimeError::at(format!("reading {}", path.display())))?;
+    let (driver, access) = match restored(&path) {
+        Ok(restored) => restored,
+        // No fault is in effect, so a driver file that has gone must not block later runs.
+        Err(_) if open.is_empty() => return Ok(()),
+        Err(why) => {
+            return Err(RuntimeError::failed(
+                format!("reading {}", path.display()),
+                why,
+            ));
+        }
+    };
+    let what = format!("cleaning up after {}", driver.name());
+    let removed = driver.clean_up(dir, open).await;
+    healed
+        .removed
+        .extend(removed.map_err(RuntimeError::at(what))?);
+    if open.is_empty() || driver.is_disposable() {
+        return Ok(());
+    }
     let cluster = Driven::of(driver, String::new(), dir, &access).await?;
     let (started, faults): (Vec<&Lease>, Vec<&Lease>) =
         open.iter().partition(|lease| lease.kind == STARTED_KIND);
@@ -76,7 +93,12 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
     hit.retain(|node| !started.contains(node));
     for node in hit {
         cluster.restore(node).await?;
-        healed.removed.push(format!("a fault of broker {}", node.0));
+        let what = if cluster.is_service(node) {
+            "service"
+        } else {
+            "broker"
+        };
+        healed.removed.push(format!("a fault of {what} {}", node.0));
     }
     cluster.end(&started).await?;
     for node in started {

@@ -3,36 +3,41 @@
 //!
 //! A command's success is not trusted. A broker is stopped if its address refuses connections,
 //! paused if it accepts them but does not respond, and running if it responds to ApiVersions.
-//! Partitions go through [`firewall`]; disks cannot be read.
+//! Network faults go through [`agents`], or partitions alone through a [`firewall`].
 
+mod agents;
 mod cluster;
 mod commands;
 pub mod file;
 mod firewall;
 mod heal;
+mod interface;
+mod proxied;
 mod shell;
 
+use std::collections::BTreeSet;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use harness_security::{Connector, secrets};
-use nemesis::agent::{AgentCommand, Probe, ProbeResult, work};
+use nemesis::agent::ProbeResult;
 use nemesis::journal::Lease;
-use nemesis::{Cluster, ClusterError, FaultKind, Firewall, Journal, NodeId, NodeState, Platform};
+use nemesis::{Cluster, ClusterError, Firewall, Journal, NodeId, NodeState, Platform};
 use tokio::time::{Instant, sleep};
 
 use self::file::{NodeEntry, Verb};
-use super::plan::API_VERSIONS;
 use super::{Definition, Runtime, RuntimeError, data, lock, refused};
-use harness_kafka::secure::{Access, admission};
+use harness_kafka::secure::Access;
+use harness_kafka::wire::Addresses;
 
 pub use commands::FileDriver;
 pub use heal::heal;
+pub use interface::{Driver, DriverRun, NodeNetwork};
+pub use proxied::ProxiedCluster;
 
 /// An external cluster is named by its addresses, so it is never probed for or started.
 pub(super) const RUNTIME: Definition = Definition {
@@ -40,8 +45,7 @@ pub(super) const RUNTIME: Definition = Definition {
     heal: |journal, healed| Box::pin(heal::heal_run(journal, healed)),
     ..Definition::new(
         "external",
-        "Somebody else's cluster, at --bootstrap (faults of clients alone), or worked by --driver \
-         (of processes)",
+        "An external cluster: at --bootstrap, or controlled by --driver or --compose",
         Platform::External,
     )
 };
@@ -61,55 +65,6 @@ const LAST_LINES: usize = 5;
 /// The id of the lease for brokers that were started for a run; no fault uses it.
 const STARTED: u32 = 0;
 const STARTED_KIND: &str = "started";
-
-/// Lists an external cluster's brokers, and controls their processes.
-#[async_trait]
-pub trait Driver: Send + Sync {
-    /// The name shown to the user (`driver.toml`).
-    fn name(&self) -> String;
-
-    /// Whether the operation is supported.
-    fn has(&self, verb: Verb) -> bool;
-
-    /// Whether a fault can be done and undone.
-    fn offers(&self, kind: FaultKind) -> bool;
-
-    /// The brokers, sorted by id.
-    async fn nodes(&self) -> Result<Vec<NodeEntry>, String>;
-
-    /// Performs an operation on a broker. Any output goes to a file in `dir`.
-    async fn act(&self, node: &NodeEntry, verb: Verb, dir: &Path) -> Result<(), String>;
-
-    /// A broker's whole log; `None` if the driver has no access to it.
-    async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String>;
-
-    /// The broker that has a role; `None` to query the brokers instead.
-    async fn role_of(&self, role: &str, partition: Option<(&str, u32)>) -> Option<NodeId>;
-
-    /// The firewall between these brokers, if there is one; `dir` as in [`Driver::act`].
-    fn firewall(&self, _nodes: &[NodeEntry], _dir: &Path) -> Option<Box<dyn Firewall>> {
-        None
-    }
-
-    /// Whether the driver knows that a broker's process is not running. Behind a proxy, such a
-    /// broker can look as if it were paused.
-    async fn is_stopped(&self, _node: &NodeEntry) -> bool {
-        false
-    }
-
-    /// Whether `kill` is known to end the brokers themselves. If not, a restart proves nothing.
-    fn reaches_brokers(&self) -> bool {
-        true
-    }
-
-    /// Notes for the verdict on what this driver cannot reach.
-    fn notes(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// What [`heal`] needs to recreate the driver after this harness has died.
-    fn stored(&self) -> serde_json::Value;
-}
 
 #[derive(Clone, Debug)]
 struct Broker {
@@ -133,6 +88,10 @@ pub struct Driven {
     start_limit: OnceLock<Duration>,
     /// A broker that was to be paused had already exited.
     found_down: AtomicBool,
+    /// The nodes on which faults have rules, with the faults' tags.
+    rules: Mutex<BTreeSet<(NodeId, String)>>,
+    /// The Kafka proxies that clients go through, if any.
+    proxies: OnceLock<Arc<Addresses>>,
 }
 
 /// Attaches to a cluster, and starts and journals the brokers that are down. If one never responds,
@@ -154,12 +113,38 @@ pub async fn up_secured(
     journal: &Journal,
     access: &Access,
 ) -> Result<Arc<Driven>, RuntimeError> {
-    let cluster = Arc::new(Driven::of(driver, run_id, dir, access).await?);
-    heal::store(dir, cluster.driver.as_ref(), access)?;
+    let run = DriverRun::new(run_id, dir, journal.path(), Vec::new());
+    up_for(driver, &run, journal, access).await
+}
+
+/// [`up_secured`] for a run with faults, for which the driver is set up first.
+pub async fn up_for(
+    driver: Arc<dyn Driver>,
+    run: &DriverRun,
+    journal: &Journal,
+    access: &Access,
+) -> Result<Arc<Driven>, RuntimeError> {
+    let store = || heal::store(&run.dir, driver.as_ref(), access);
+    let attach = async {
+        store()?;
+        let what = format!("preparing {}", driver.name());
+        driver.set_up(run).await.map_err(RuntimeError::at(what))?;
+        store()?;
+        Driven::of(driver.clone(), run.id.clone(), &run.dir, access).await
+    };
+    let cluster = match attach.await {
+        Ok(cluster) => Arc::new(cluster),
+        Err(error) => return Err(error.after(tear_down(driver.as_ref()).await)),
+    };
     if let Err(error) = cluster.begin(journal).await {
         return Err(error.after(cluster.down().await));
     }
     Ok(cluster)
+}
+
+async fn tear_down(driver: &dyn Driver) -> Result<(), RuntimeError> {
+    let what = format!("cleaning up after {}", driver.name());
+    driver.tear_down().await.map_err(RuntimeError::at(what))
 }
 
 impl Driven {
@@ -172,6 +157,7 @@ impl Driven {
         let what = format!("asking {} for the brokers", driver.name());
         let entries = driver.nodes().await.map_err(RuntimeError::at(what))?;
         let firewall = driver.firewall(&entries, &dir.join("brokers"));
+        let firewall = firewall.filter(|_| !driver.has_agents());
         let brokers = try_join_all(entries.into_iter().map(resolve)).await?;
         Ok(Self {
             run_id,
@@ -183,6 +169,8 @@ impl Driven {
             started: Mutex::default(),
             start_limit: OnceLock::new(),
             found_down: AtomicBool::new(false),
+            rules: Mutex::default(),
+            proxies: OnceLock::new(),
         })
     }
 
@@ -226,7 +214,15 @@ impl Driven {
         found.ok_or(ClusterError::NoSuchNode(node))
     }
 
+    fn is_service(&self, node: NodeId) -> bool {
+        self.driver.services().iter().any(|it| it.node == node)
+    }
+
     async fn act(&self, node: NodeId, verb: Verb) -> Result<(), ClusterError> {
+        if self.is_service(node) {
+            let done = self.driver.act_on_service(node, verb).await;
+            return done.map_err(|why| command_failed(verb, node, why));
+        }
         let broker = self.broker(node)?;
         let logs = self.dir.join("brokers");
         let done = self.driver.act(&broker.entry, verb, &logs).await;
@@ -260,13 +256,16 @@ impl Driven {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                let at = self.broker(node)?.at;
                 let seen = match state {
-                    NodeState::Running => "still answers",
-                    NodeState::Paused => "still accepts connections, and answers nothing",
+                    NodeState::Running => "still responds",
+                    NodeState::Paused => "still accepts connections, and does not respond",
                     NodeState::Stopped { .. } => "does not accept connections",
                 };
-                let why = format!("the command ended well, but the broker at {at} {seen}");
+                let why = match self.broker(node) {
+                    Ok(Broker { at, .. }) => format!("the broker at {at} {seen}"),
+                    Err(_) => format!("the service is {state:?}"),
+                };
+                let why = format!("the command succeeded, but {why}");
                 return Err(command_failed(verb, node, why));
             }
             sleep(POLL).await;
@@ -370,6 +369,16 @@ impl Driven {
         self.start_limit.get_or_init(|| limit.max(START_TIMEOUT));
     }
 
+    /// Lets request faults act on the proxies that the clients go through.
+    pub fn use_proxies(&self, proxies: Arc<Addresses>) {
+        self.proxies.get_or_init(|| proxies);
+    }
+
+    /// Undoes the driver's set-up, and leaves the brokers running.
+    pub async fn detach(&self) -> Result<(), RuntimeError> {
+        tear_down(self.driver.as_ref()).await
+    }
+
     /// Whether a fault found that its broker had already exited.
     pub fn found_down(&self) -> bool {
         self.found_down.load(Ordering::Relaxed)
@@ -410,26 +419,6 @@ impl Driven {
             }
         }
         failures
-    }
-
-    async fn probe(&self, to: Vec<SocketAddrV4>, limit: Duration) -> Vec<ProbeResult> {
-        if let Some(tls) = &self.tls {
-            let brokers = to
-                .iter()
-                .filter_map(|to| self.brokers.iter().find(|broker| broker.at == *to));
-            return join_all(
-                brokers
-                    .map(|broker| admission::probe(broker.at, &broker.entry.address, tls, limit)),
-            )
-            .await;
-        }
-        let order = AgentCommand::Probe(Probe {
-            to,
-            timeout_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX),
-            say: Some(API_VERSIONS.to_owned()),
-        });
-        let probing = tokio::task::spawn_blocking(move || work::execute(&order)).await;
-        probing.expect("a probe does not panic").probes
     }
 }
 

@@ -1,0 +1,206 @@
+//! Commands to the agents of an external cluster, and health probes that a fault cannot disturb.
+//!
+//! A broker's health is probed from the harness. While a fault has rules on its node, they may
+//! block that path, so the node's own agent probes instead.
+
+use std::net::SocketAddrV4;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use harness_kafka::secure::admission;
+use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
+use nemesis::{Cluster as _, ClusterError, Listener, NodeId, NodeState, Ports};
+
+use super::{Broker, Driven};
+use crate::runtime::plan::API_VERSIONS;
+use crate::runtime::{lock, probing, refused};
+
+const LISTENERS: [Listener; 4] = [
+    Listener::Client,
+    Listener::Replication,
+    Listener::Controller,
+    Listener::Admin,
+];
+
+impl Driven {
+    /// See [`nemesis::Cluster::agent`].
+    pub(super) async fn ask_agent(
+        &self,
+        node: NodeId,
+        command: &AgentCommand,
+    ) -> Result<AgentReply, ClusterError> {
+        if let (AgentCommand::Probe(probe), Ok(broker)) = (command, self.broker(node))
+            && probe.to == [self.endpoint(node, Listener::Client)?]
+        {
+            return Ok(AgentReply {
+                ok: true,
+                probes: vec![self.probe_itself(broker, probe).await?],
+                ..AgentReply::default()
+            });
+        }
+        if let Some(tag) = tag_of_rules(command) {
+            lock(&self.rules).insert((node, tag.to_owned()));
+        }
+        let response = self.send(node, &self.with_own_ports(node, command)).await?;
+        if let (AgentCommand::Heal { tag }, true) = (command, response.ok) {
+            let is_healed = |own: &String| tag.as_ref().is_none_or(|tag| tag == own);
+            lock(&self.rules).retain(|(at, own)| *at != node || !is_healed(own));
+        }
+        Ok(response)
+    }
+
+    async fn send(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, ClusterError> {
+        let response = self.driver.agent(node, command).await;
+        response.map_err(|why| refused(format!("`{}` of the agent", command.name()), node, why))
+    }
+
+    async fn probe_itself(
+        &self,
+        broker: &Broker,
+        probe: &Probe,
+    ) -> Result<ProbeResult, ClusterError> {
+        let limit = Duration::from_millis(probe.timeout_ms.into());
+        let mut result = self.health(broker, limit).await?;
+        let state = self.state_by(broker, &result).await;
+        if probe.say.is_none() && matches!(state, NodeState::Stopped { .. }) {
+            result.connect_us = None;
+        }
+        Ok(result)
+    }
+
+    /// Sends ApiVersions to a broker, over a path that no fault blocks.
+    pub(super) async fn health(
+        &self,
+        broker: &Broker,
+        limit: Duration,
+    ) -> Result<ProbeResult, ClusterError> {
+        let node = broker.node;
+        if lock(&self.rules).iter().all(|(at, _)| *at != node) {
+            return Ok(self.probe(broker, limit).await);
+        }
+        let to = self.endpoint(node, Listener::Client)?;
+        let mut refused = probing::empty_result(to);
+        refused.error = Some("refused".to_owned());
+        // The network namespace of a stopped container is gone, and so is its agent.
+        if self.driver.is_stopped(&broker.entry).await {
+            return Ok(refused);
+        }
+        let response = self.send(node, &api_versions(to, limit)).await?;
+        let mut result = response.probes.into_iter().next().unwrap_or(refused);
+        // The agent does not speak TLS. Only a running broker rejects its plaintext request.
+        if self.tls.is_some() && result.connect_us.is_some() && !result.is_too_late() {
+            result.answer_us = result.answer_us.or(result.connect_us);
+        }
+        Ok(result)
+    }
+
+    /// Sends ApiVersions to a broker from the harness.
+    pub(super) async fn probe(&self, broker: &Broker, limit: Duration) -> ProbeResult {
+        if let Some(tls) = &self.tls {
+            return admission::probe(broker.at, &broker.entry.address, tls, limit).await;
+        }
+        let command = api_versions(broker.at, limit);
+        let probing = tokio::task::spawn_blocking(move || work::execute(&command)).await;
+        let mut probes = probing.expect("a probe does not panic").probes;
+        probes.pop().expect("one address has one result")
+    }
+
+    /// Removes the rules that faults have left, so that the brokers can shut down gracefully.
+    pub(super) async fn remove_rules(&self) {
+        let rules = std::mem::take(&mut *lock(&self.rules));
+        let heal = |(node, tag)| async move {
+            // The driver's tear-down reports an agent that cannot be reached.
+            let _ = self
+                .send(node, &AgentCommand::Heal { tag: Some(tag) })
+                .await;
+        };
+        join_all(rules.into_iter().map(heal)).await;
+    }
+
+    fn with_own_ports(&self, node: NodeId, command: &AgentCommand) -> AgentCommand {
+        let ports_of = |node| Some(self.driver.network(node)?.ports);
+        let all: Vec<Ports> = self.nodes().into_iter().filter_map(ports_of).collect();
+        let own = Vec::from_iter(ports_of(node).filter(|_| self.broker(node).is_ok()));
+        let (named, mut command) = (self.ports(), command.clone());
+        match &mut command {
+            AgentCommand::Cut(cut) => {
+                translate(&mut cut.spare, named, &all);
+                translate(&mut cut.only, named, &all);
+            }
+            AgentCommand::Impair(impair) => translate(&mut impair.spare, named, &all),
+            AgentCommand::Delay(delay) => translate(&mut delay.ports, named, &own),
+            AgentCommand::Reset(at) | AgentCommand::Strand(at) => {
+                translate(&mut at.ports, named, &own);
+            }
+            AgentCommand::Flood(flood) => {
+                let networks = self.nodes().into_iter().map(|it| self.driver.network(it));
+                let there = networks.flatten().find(|it| it.address == *flood.to.ip());
+                let mut port = vec![flood.to.port()];
+                translate(&mut port, named, there.map(|it| it.ports).as_slice());
+                flood.to.set_port(port[0]);
+            }
+            _ => {}
+        }
+        command
+    }
+}
+
+/// Faults name a listener by its port in `named`, but each broker of an external cluster may have
+/// its own. Replaces each port by those of the same roles in `nodes`.
+fn translate(ports: &mut Vec<u16>, named: Ports, nodes: &[Ports]) {
+    let mut translated = Vec::new();
+    for port in ports.iter() {
+        let roles = LISTENERS.into_iter().filter(|it| named.of(*it) == *port);
+        let before = translated.len();
+        translated.extend(roles.flat_map(|role| nodes.iter().map(move |node| node.of(role))));
+        if translated.len() == before {
+            translated.push(*port);
+        }
+    }
+    translated.sort_unstable();
+    translated.dedup();
+    *ports = translated;
+}
+
+fn tag_of_rules(command: &AgentCommand) -> Option<&str> {
+    Some(match command {
+        AgentCommand::Cut(it) => &it.tag,
+        AgentCommand::Silence(it) => &it.tag,
+        AgentCommand::Delay(it) => &it.tag,
+        AgentCommand::Impair(it) => &it.tag,
+        AgentCommand::Reset(it) | AgentCommand::Strand(it) => &it.tag,
+        _ => return None,
+    })
+}
+
+fn api_versions(to: SocketAddrV4, limit: Duration) -> AgentCommand {
+    AgentCommand::Probe(Probe {
+        to: vec![to],
+        timeout_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX),
+        say: Some(API_VERSIONS.to_owned()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_stands_for_the_ports_of_its_roles_on_other_nodes() {
+        let ports = |client, replication| Ports {
+            client,
+            replication,
+            controller: replication,
+            admin: 0,
+        };
+        let nodes = [ports(19092, 19093), ports(29092, 29093)];
+        let translated = |mut list: Vec<u16>, to: &[Ports]| {
+            translate(&mut list, nodes[0], to);
+            list
+        };
+        assert_eq!(translated(vec![19093], &nodes), [19093, 29093]);
+        assert_eq!(translated(vec![19092, 19093], &nodes[1..]), [29092, 29093]);
+        assert_eq!(translated(vec![2181], &nodes), [2181]);
+        assert_eq!(translated(vec![19092], &[]), [19092]);
+    }
+}

@@ -1,0 +1,219 @@
+//! What an external cluster's driver must and may offer.
+//!
+//! Process control is required. Agents, supporting services and disks are optional, and each adds
+//! fault kinds. Request faults and client faults need nothing from a driver.
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use async_trait::async_trait;
+use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis::journal::Lease;
+use nemesis::{
+    Cluster, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, NodeId, NodeState, Ports,
+    Service,
+};
+
+use super::file::{NodeEntry, Verb};
+use crate::runtime::refused;
+
+const NO_DISKS: &str = "the harness does not own this cluster's disks";
+
+/// The run for which a driver is set up.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DriverRun {
+    /// Names the run in labels and in the journal: letters, digits, `-`.
+    pub id: String,
+    /// The run's folder.
+    pub dir: PathBuf,
+    /// The run's open journal, whose lock shows other processes that the run is alive.
+    pub journal: PathBuf,
+    /// The kinds of the scheduled faults.
+    pub kinds: Vec<FaultKind>,
+}
+
+impl DriverRun {
+    pub fn new(id: String, dir: &Path, journal: &Path, kinds: Vec<FaultKind>) -> Self {
+        Self {
+            id,
+            dir: dir.to_owned(),
+            journal: journal.to_owned(),
+            kinds,
+        }
+    }
+
+    /// Whether a scheduled fault needs fault-injecting disks.
+    pub fn needs_disks(&self) -> bool {
+        self.kinds.iter().any(|kind| kind.is_of_disks())
+    }
+
+    /// Whether a scheduled fault needs an agent on the nodes.
+    pub fn needs_agents(&self) -> bool {
+        self.kinds.iter().any(|kind| kind.needs_agent())
+    }
+}
+
+/// A node as the other nodes see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeNetwork {
+    pub address: Ipv4Addr,
+    /// The ports that it listens on. Roles may share a port, and 0 stands for none.
+    pub ports: Ports,
+}
+
+impl NodeNetwork {
+    pub fn new(address: Ipv4Addr, ports: Ports) -> Self {
+        Self { address, ports }
+    }
+}
+
+/// Lists an external cluster's brokers, and controls their processes.
+#[async_trait]
+pub trait Driver: Send + Sync {
+    /// The name shown to the user (`driver.toml`).
+    fn name(&self) -> String;
+
+    /// Whether the operation is supported.
+    fn has(&self, verb: Verb) -> bool;
+
+    /// Whether a fault can be applied and healed. Not asked about request and client faults.
+    fn offers(&self, kind: FaultKind) -> bool;
+
+    /// Why a fault is not offered, and what would enable it; `None` if it is offered.
+    fn why_not(&self, kind: FaultKind) -> Option<String> {
+        (!self.offers(kind)).then(|| format!("{} cannot apply it to its brokers", self.name()))
+    }
+
+    /// Whether `--nemesis all` and `random` include an available kind. Without agents they keep
+    /// the kinds, and so the schedules, that they had before there were request faults.
+    fn is_in_all(&self, kind: FaultKind) -> bool {
+        !kind.is_of_disks() && (self.has_agents() || !kind.is_of_the_wire())
+    }
+
+    /// Lines for `--dry-run`: the nodes, and what a run with these faults does to them.
+    fn describe(&self, _kinds: &[FaultKind]) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Prepares a run. [`Driver::nodes`] and [`Driver::stored`] are asked again afterwards.
+    async fn set_up(&self, _run: &DriverRun) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Undoes [`Driver::set_up`], even one that failed. Idempotent.
+    async fn tear_down(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Removes what a killed run left, before its brokers are restored: agents, their rules, and
+    /// anything else from [`Driver::set_up`]. Returns a line for each thing removed.
+    async fn clean_up(&self, _dir: &Path, _open: &[Lease]) -> Result<Vec<String>, String> {
+        Ok(Vec::new())
+    }
+
+    /// Whether [`Driver::set_up`] created the cluster, so that it is removed and not restored.
+    fn is_disposable(&self) -> bool {
+        false
+    }
+
+    /// The brokers, sorted by id.
+    async fn nodes(&self) -> Result<Vec<NodeEntry>, String>;
+
+    /// Performs an operation on a broker. Any output goes to a file in `dir`.
+    async fn act(&self, node: &NodeEntry, verb: Verb, dir: &Path) -> Result<(), String>;
+
+    /// A broker's whole log; `None` if the driver has no access to it.
+    async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String>;
+
+    /// The broker that has a role; `None` to query the brokers instead.
+    async fn role_of(&self, role: &str, partition: Option<(&str, u32)>) -> Option<NodeId>;
+
+    /// The firewall between these brokers, if there is one; `dir` as in [`Driver::act`]. It is not
+    /// used if there are agents.
+    fn firewall(&self, _nodes: &[NodeEntry], _dir: &Path) -> Option<Box<dyn Firewall>> {
+        None
+    }
+
+    /// Whether the driver knows that a broker's process is not running. Behind a proxy, such a
+    /// broker can look as if it were paused.
+    async fn is_stopped(&self, _node: &NodeEntry) -> bool {
+        false
+    }
+
+    /// Whether `kill` is known to end the brokers themselves. If not, a restart proves nothing.
+    fn reaches_brokers(&self) -> bool {
+        true
+    }
+
+    /// Notes for the verdict on what this driver cannot reach.
+    fn notes(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// What [`super::heal`] needs to recreate the driver after this harness has died.
+    fn stored(&self) -> serde_json::Value;
+
+    /// Whether it can run an agent on each node.
+    fn has_agents(&self) -> bool {
+        false
+    }
+
+    /// Runs a command of the agent in the network namespace of a broker or a service. A broker's
+    /// health is probed from the harness, unless a fault has rules on its node.
+    async fn agent(&self, _node: NodeId, _command: &AgentCommand) -> Result<AgentReply, String> {
+        Err("there is no agent on the nodes of this cluster".to_owned())
+    }
+
+    /// The current address and ports of a broker or a service; `None` if only a broker's
+    /// advertised address is known.
+    fn network(&self, _node: NodeId) -> Option<NodeNetwork> {
+        None
+    }
+
+    /// The source addresses of client connections, as a node sees them.
+    fn client_addresses(&self) -> Vec<Ipv4Addr> {
+        Vec::new()
+    }
+
+    /// The instances of supporting services.
+    fn services(&self) -> Vec<Service> {
+        Vec::new()
+    }
+
+    /// Performs an operation on a service. Idempotent.
+    async fn act_on_service(&self, node: NodeId, _verb: Verb) -> Result<(), String> {
+        Err(format!("there is no service {node}"))
+    }
+
+    /// Measures the state of a service's process.
+    async fn service_state(&self, node: NodeId) -> Result<NodeState, String> {
+        Err(format!("there is no service {node}"))
+    }
+
+    /// See [`Cluster::disk`]. `cluster` is the cluster that this driver controls.
+    async fn disk(
+        &self,
+        _cluster: &dyn Cluster,
+        node: NodeId,
+        order: DiskOrder,
+    ) -> Result<(), ClusterError> {
+        Err(refused(format!("{order:?}"), node, NO_DISKS))
+    }
+
+    /// See [`Cluster::disk_report`].
+    async fn disk_report(&self, _node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
+        Ok(None)
+    }
+
+    /// See [`Cluster::replace_disk`].
+    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
+        Err(refused("replacing the disk", node, NO_DISKS))
+    }
+
+    /// Called before a broker or a service is started, to end a power loss.
+    async fn power_on(&self, _cluster: &dyn Cluster, _node: NodeId) -> Result<(), ClusterError> {
+        Ok(())
+    }
+}
