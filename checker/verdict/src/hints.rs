@@ -50,6 +50,21 @@ mod tests {
     }
 
     #[test]
+    fn an_acknowledgement_without_an_offset_may_have_been_inferred() {
+        let lost = |first: &str| {
+            notes(&format!(
+                "0 ok send {first} x=2@1
+                sample x hw=2 epoch=0 asked=1
+                1> drain
+                1 ok poll x:2@1
+                1< ok drain x=0..2"
+            ))
+        };
+        assert!(lost("x=1").contains("does not show that a broker acknowledged"));
+        assert!(!lost("x=1@0").contains("does not show"));
+    }
+
+    #[test]
     fn offsets_that_begin_anew_may_be_those_of_another_log() {
         let anew = "0 ok send x=1@0 x=2@1\n0 ok send x=3@0\n1 ok poll x:3@0";
         assert!(notes(anew).contains("new keys"));

@@ -191,7 +191,7 @@ impl StoryBuilder<'_, '_> {
                 "was told that it is not stored".to_owned()
             }
             (true, Some(offset)) => format!("was told that it is stored at offset {offset}"),
-            (true, None) => "was told that it is stored, but not where".to_owned(),
+            (true, None) => "reported it as stored, without an offset".to_owned(),
             (false, _) => "was never told what became of it".to_owned(),
         };
         pieces.push((

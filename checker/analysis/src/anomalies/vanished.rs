@@ -17,7 +17,8 @@
 
 mod on_no_replica;
 
-use serde_json::Value as Json;
+use checker_history::History;
+use serde_json::{Map, Value as Json};
 
 use super::lost_write;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
@@ -43,7 +44,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "read 5 6 7 8  ·  after restart 5 6 _ 8",
     rank: 20,
     describe: Some(describe),
-    hint: None,
+    hint: Some(hint),
     logs: Some(IN_LOGS),
     lists: None,
 };
@@ -192,7 +193,24 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     claim(!within, "the pass did not return it")
 }
 
+/// The history shows what the client reported, which need not be a broker's response.
+fn hint(_: &History, details: &[&Map<String, Json>]) -> Option<String> {
+    let lacks = |one: &Map<String, Json>, name| one.get(name).is_none_or(Json::is_null);
+    let mut unseen = details.iter().filter(|one| lacks(one, "reader"));
+    unseen.any(|one| lacks(one, "offset")).then(|| {
+        "A `vanished` message was acknowledged without an offset, so the history does not show \
+         that a broker acknowledged that message itself. An idempotent producer also reports a \
+         batch as stored when the broker accepts a later sequence number, which it must do only \
+         if it has the earlier ones (KAFKA-15591 breaks this rule for a producer's first batch)."
+            .to_owned()
+    })
+}
+
 fn describe(witness: &Json) -> String {
+    if !has(witness, "offset") && !has(witness, "reader") {
+        let (message, gone) = (message(witness), gone(witness));
+        return format!("{message} was reported as stored, without an offset, and {gone}.");
+    }
     format!("{} was there, and {}.", message(witness), gone(witness))
 }
 
