@@ -80,7 +80,10 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     let program = source
         .and_then(ClusterSource::broker)
         .map(ToString::to_string);
+    // A simulation records it among its own flags.
+    let pipeline = config.clients.options.pipeline;
     let optional = [
+        ("pipeline", pipeline > 1 && !simulated, json!(pipeline)),
         ("members", spec.members > 0, json!(spec.members)),
         ("secure", config.clients.secure, json!(true)),
         ("client-config-file", file.is_some(), json!(file)),

@@ -9,6 +9,7 @@ use super::settings::Given;
 
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
+    workloads::NEW_PRODUCER_EVERY,
     workloads::CHANGE_TOPICS,
     workloads::SLOW_CONSUMERS,
 ];

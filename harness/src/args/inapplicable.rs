@@ -29,6 +29,9 @@ impl RunArgs {
             "batch" | "producers" | "trickles" | "rate" | "slow-consumers" if large_batch => {
                 "--workload large-batch sends one batch of --messages, and reads it at once"
             }
+            "new-producer-every" if large_batch => {
+                "--workload large-batch starts a new producer for each batch anyway"
+            }
             _ => return None,
         })
     }

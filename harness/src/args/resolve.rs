@@ -24,7 +24,9 @@ impl RunArgs {
         config.clients = self.clients.resolve();
         config.clients.options = self.sim.manners();
         config.ambush = self.sim.ambush;
-        config.simulation = self.sim.flags().trim().to_owned();
+        if self.runtime() == super::RuntimeName::Sim {
+            config.simulation = self.sim.flags().trim().to_owned();
+        }
         config.fail_fast = self.fail_fast;
         config.keep = self.keep;
         config.out.clone_from(&self.out);

@@ -18,8 +18,10 @@ pub struct SimArgs {
     /// Milliseconds until a producer sends a batch without an answer again [default: 4000].
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(50..=60_000))]
     pub request_timeout: Option<u64>,
-    /// Record batches of a partition that a producer has on their way at once [default: 1].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=5))]
+    /// Produce requests that a producer keeps in flight for one partition, up to 5; in real runs
+    /// each then carries one message [default: 1].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=5),
+        help_heading = None, display_order = 18)]
     pub pipeline: Option<u16>,
     /// What a consumer does whose offset is out of range [default: error].
     #[arg(long, value_enum, value_name = "HOW")]
@@ -37,6 +39,14 @@ pub struct SimArgs {
 }
 
 impl SimArgs {
+    /// These flags without `--pipeline`, which real runs have too.
+    pub(super) fn simulation_only(&self) -> Self {
+        Self {
+            pipeline: None,
+            ..self.clone()
+        }
+    }
+
     /// Returns the options of the simulated clients.
     #[must_use]
     pub fn manners(&self) -> ClientOptions {

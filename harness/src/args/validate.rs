@@ -163,8 +163,9 @@ impl RunArgs {
         self.validate_faults()?;
         self.validate_disks(self.platform(), &self.nemesis())?;
         if self.runtime() != RuntimeName::Sim {
-            if self.sim != SimArgs::default() {
-                return Err(format!("{} needs --runtime sim", self.sim.flags().trim()));
+            let sim = self.sim.simulation_only();
+            if sim != SimArgs::default() {
+                return Err(format!("{} needs --runtime sim", sim.flags().trim()));
             }
             let once = match () {
                 () if self.faults.is_some() => Some("--schedule, which says what is done"),

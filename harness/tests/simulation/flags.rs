@@ -49,6 +49,25 @@ fn a_simulation_applies_the_settings_of_brokers() {
 }
 
 #[test]
+fn a_producer_is_replaced_after_the_given_number_of_batches() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let flags = "--new-producer-every 2 --pipeline 5 --producers 1 --batch 5";
+    let (code, said) = harness(dir.path(), &format!("{SHORT} {flags}"));
+    assert_eq!(code, Some(0), "{said}");
+    let history = std::fs::read_to_string(dir.path().join("results/latest/history.jsonl"));
+    let mut batches = std::collections::BTreeMap::<u64, u32>::new();
+    for line in history.expect("it is stored").lines() {
+        let event: Json = serde_json::from_str(line).expect("JSON");
+        if event["f"] == "send" && event["type"] == "ok" {
+            let process = event["process"].as_u64().expect("a client");
+            *batches.entry(process).or_default() += 1;
+        }
+    }
+    assert_eq!(batches.values().max(), Some(&2), "{batches:?}");
+    assert!(batches.len() >= 5, "{batches:?}");
+}
+
+#[test]
 fn runs_with_different_timeouts_are_different_setups() {
     let [short, long] = ["--delivery-timeout 5", "--delivery-timeout 300"].map(simulated);
     assert!(short["sort"].is_object() && short["sort"] != long["sort"]);

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use harness_base::history::Kind;
-use harness_workload::clients::{BatchProducer, DeliveryOutcome};
+use harness_workload::clients::{BatchProducer, DeliveryOutcome, Library};
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use tokio::time::Instant;
 
-use super::testing::{Silent, TOPIC, batch, cluster, settings};
+use super::scripted::{Script, Scripted};
+use super::testing::{Silent, TOPIC, batch, cluster, run_all, send, settings};
 
 const RUN: u64 = 7;
 
@@ -38,6 +39,20 @@ fn a_batch_is_acknowledged_at_distinct_offsets() {
             assert_eq!(offsets, expected, "round {round}, partition {partition}");
         }
     }
+}
+
+#[test]
+fn a_pipelining_producer_sends_that_many_requests_before_the_first_response() {
+    let libraries = [Library::Librdkafka, Library::Own];
+    let cases = libraries.map(|library| [1, 3, 5].map(|depth| (library, depth)));
+    run_all(cases.as_flattened(), |&(library, depth)| {
+        let broker = Scripted::start(&[Script::Nothing]);
+        // Shorter than the socket timeout, so that no request is a retry.
+        let mut settings = settings(&broker.bootstrap, Duration::from_secs(3));
+        (settings.library, settings.manners.pipeline) = (library, depth);
+        send(&settings, TOPIC, &batch(30, 1, 100));
+        assert_eq!(broker.produced(), depth, "{library:?}");
+    });
 }
 
 #[test]

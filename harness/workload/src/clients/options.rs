@@ -22,7 +22,7 @@ pub enum OffsetReset {
     Latest,
 }
 
-/// Options of our own clients; librdkafka has its own configuration.
+/// Options of our own clients. Only `pipeline` applies to librdkafka too.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClientOptions {
     /// After this long without a response, a producer reconnects and retries (`socket.timeout.ms`).

@@ -81,7 +81,7 @@ pub struct ClientSettings {
     pub tuning: Vec<(String, String)>,
     #[serde(skip)]
     pub library: Library,
-    #[serde(skip)]
+    #[serde(default)]
     pub manners: ClientOptions,
     pub who: ClientIdentity,
 }
@@ -206,6 +206,14 @@ impl ClientSettings {
         if !self.idempotence {
             // As idempotence would guarantee, a retry must not be reordered with a later batch.
             config.set("max.in.flight.requests.per.connection", "1");
+        }
+        if self.manners.pipeline > 1 {
+            // An idempotent librdkafka producer sends no further request for a partition while
+            // five of its messages, not requests, are in flight.
+            let depth = self.manners.pipeline.to_string();
+            config
+                .set("batch.num.messages", "1")
+                .set("max.in.flight.requests.per.connection", depth);
         }
         self.tuned(config)
     }

@@ -63,6 +63,8 @@ pub struct Clients {
     pub throttling: Arc<Throttling>,
     /// Operations of the main phase's producers that failed or are indeterminate.
     pub failed_sends: Arc<AtomicU32>,
+    /// A producer of the main phase is replaced after this many batches; 0 for no limit.
+    producer_lifetime: u32,
     /// This client has been replaced in its slot.
     retired: Arc<AtomicBool>,
     /// Process numbers are unique in a run, over all its topics.
@@ -123,6 +125,7 @@ impl Clients {
             places: None,
             throttling: Arc::default(),
             failed_sends: Arc::default(),
+            producer_lifetime: 0,
             retired: Arc::default(),
             next_process: Arc::new(AtomicU64::new(0)),
             seen_to: from_zero(partitions),
@@ -157,6 +160,19 @@ impl Clients {
     #[must_use]
     pub fn in_subprocesses(self, places: Option<Arc<ClientSlots>>) -> Self {
         Self { places, ..self }
+    }
+
+    /// A copy whose producers are replaced after `batches` batches, unless that is 0.
+    pub(crate) fn with_producer_lifetime(&self, batches: u32) -> Self {
+        Self {
+            producer_lifetime: batches,
+            ..self.clone()
+        }
+    }
+
+    /// Whether a producer that has sent `batches` batches is to be replaced.
+    pub(super) fn is_due_for_replacement(&self, batches: u32) -> bool {
+        (1..=batches).contains(&self.producer_lifetime)
     }
 
     /// A copy for one named client.

@@ -76,6 +76,7 @@ async fn resume(clients: &Clients, task: &Task) {
     let mut producer: Option<Producer> = None;
     // A replacement sends at once, to show that it works.
     let mut at_once = task.next.load(Ordering::Relaxed) > 0;
+    let mut batches = 0;
     loop {
         let until_due = if at_once {
             Duration::ZERO
@@ -86,6 +87,10 @@ async fn resume(clients: &Clients, task: &Task) {
             return;
         }
         let batch = task.next_batch();
+        if producer.is_some() && clients.is_due_for_replacement(batches) {
+            (producer, process) = (None, clients.new_process());
+        }
+        batches = if producer.is_some() { batches + 1 } else { 1 };
         let kind = send(clients, process, &mut producer, &batch).await;
         at_once = producer.as_ref().is_some_and(Producer::is_gone);
         if kind == Kind::Ok && !task.begun.swap(true, Ordering::Relaxed) {

@@ -93,12 +93,17 @@ async fn run(clients: &Clients, writer: &Mutex<Writer>, start: Instant) {
     let mut process = clients.new_process();
     let mut producer = None;
     let mut at_once = lock().next > 0;
+    let mut batches = 0;
     loop {
         let until_due = lock().until_due(start, at_once);
         if clients.wait(until_due).await {
             break;
         }
         let (batch, abort) = lock().next_transaction();
+        if producer.is_some() && clients.is_due_for_replacement(batches) {
+            (producer, process) = (None, clients.new_process());
+        }
+        batches = if producer.is_some() { batches + 1 } else { 1 };
         let (kind, clean) = transact(clients, process, &id, &mut producer, &batch, abort);
         if kind == Kind::Ok && !std::mem::replace(&mut lock().begun, true) {
             clients.stats.begun.fetch_add(1, Ordering::Relaxed);

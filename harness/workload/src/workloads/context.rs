@@ -8,7 +8,7 @@ use harness_base::threads::on_thread;
 use harness_kafka::kafka::Brokers;
 use tokio::time::Instant;
 
-use super::{SLOW_CONSUMERS, SubVia, WorkloadSpec};
+use super::{NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, WorkloadSpec};
 use crate::clients::Library;
 use crate::workload::{Clients, consumers, members, producers, transactions};
 
@@ -82,7 +82,8 @@ impl Context {
         let (mut started, start) = (Workers::default(), Instant::now());
         let plans = self.spec.producer_plans(self.seed, self.clients.partitions);
         for (number, (plan, pace)) in (0..).zip(plans) {
-            let clients = self.producers.clone();
+            let lifetime = self.spec.flags.number(&NEW_PRODUCER_EVERY);
+            let clients = self.producers.with_producer_lifetime(lifetime);
             if clients.settings.library == Library::Own {
                 let task = async move { producers::run(&clients, plan, pace, start).await };
                 started.tasks.push(tokio::spawn(task));

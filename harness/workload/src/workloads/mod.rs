@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use activity::{Activity, Stage};
 pub use builtin::{CHANGE_TOPICS, activities};
 pub use context::{Context, Workers};
-pub use spec::{SLOW_CONSUMERS, SubVia, WorkloadSpec};
+pub use spec::{NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, WorkloadSpec};
 
 /// Everything that the harness knows about a workload.
 #[non_exhaustive]

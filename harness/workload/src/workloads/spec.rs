@@ -24,6 +24,15 @@ pub const SLOW_CONSUMERS: Flag = Flag::number(
     "How many of the consumers pause for half a second after each poll",
 );
 
+/// `--new-producer-every`.
+pub const NEW_PRODUCER_EVERY: Flag = Flag::number(
+    "new-producer-every",
+    0,
+    1_000_000,
+    "Replaces each producer after N batches by a new one, whose sequence numbers start at 0; \
+     0: only after a failure",
+);
+
 /// How consumers get their partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
