@@ -17,6 +17,7 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
+use super::late_requests::LateRequests;
 use crate::facts::Facts;
 
 /// One commit attempt, fetched offset or resume position.
@@ -108,6 +109,8 @@ pub(crate) struct GroupOffsets<'h> {
     manual_commit: bool,
     /// The run's configuration enables auto-commit.
     auto_commit: bool,
+    /// Kafka does not fence an old OffsetCommit of the current generation.
+    late_commits: LateRequests,
     /// The group of each process.
     groups: Vec<Option<&'h str>>,
 }
@@ -118,6 +121,7 @@ impl<'h> GroupOffsets<'h> {
         let mut all = GroupOffsets {
             manual_commit: history.auto_commits() == Some(false),
             auto_commit: history.auto_commits() == Some(true),
+            late_commits: LateRequests::of(history, "offset-commit"),
             ..GroupOffsets::default()
         };
         let mut sent = history.details.iter().map(|detail| &detail.sent_offsets);
@@ -187,6 +191,11 @@ impl<'h> GroupOffsets<'h> {
         for &(key, offset) in &recorded.offsets {
             let entry = entry(id, op, offset.unwrap_or(-1), source);
             self.add((&recorded.group, key), entry);
+            if source != Source::Fetched && self.late_commits.may_affect(op) {
+                let mut copy = entry;
+                (copy.source, copy.completed, copy.proven) = (Source::Attempt, u32::MAX, false);
+                self.add((&recorded.group, key), copy);
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 pub mod full_reads;
 pub mod group_offsets;
 pub mod jumps;
+pub mod late_requests;
 pub mod losses;
 pub mod observed;
 pub mod presence;
