@@ -73,12 +73,13 @@ impl FaultKind {
     pub fn usual(platform: Platform) -> impl Iterator<Item = Self> {
         Self::offered(platform).filter(move |kind| match kind.definition().in_all {
             // An external cluster has further kinds only if its driver has agents.
-            InAll::Yes if platform == Platform::External => {
+            InAll::Yes | InAll::NotSimulated if platform == Platform::External => {
                 let commands = kind.definition().commands;
                 *kind == Self::Partition || kind.is_of_clients() || !commands.is_empty()
             }
             InAll::Yes => true,
             InAll::OnlySimulated => platform == Platform::Sim,
+            InAll::NotSimulated => platform != Platform::Sim,
             InAll::No => false,
         })
     }

@@ -1,47 +1,21 @@
-//! Faults of the Kafka requests and responses between clients and a broker, as data.
+//! Faults of the Kafka requests and responses that a broker receives and sends, as data.
 //!
 //! A Kafka proxy injects them; see [`crate::Cluster::wire`]. Percentages refer to the matching
 //! requests that pass while the fault is active.
 
-use rand::Rng;
-use serde::{Deserialize, Serialize};
+mod aim;
+mod request;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub use self::request::{Request, UnknownRequest};
 use crate::clients::Client;
-
-/// The type of request that a fault affects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Request {
-    /// Produce requests.
-    Produce,
-    /// Fetch requests.
-    Fetch,
-}
-
-impl Request {
-    /// Prefers produce requests, because they have side effects.
-    pub(crate) fn draw(rng: &mut impl Rng) -> Self {
-        match rng.random_ratio(3, 4) {
-            true => Self::Produce,
-            false => Self::Fetch,
-        }
-    }
-
-    /// Its name in schedules and histories.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Produce => "produce",
-            Self::Fetch => "fetch",
-        }
-    }
-}
 
 /// An error code that the proxy returns in place of the broker's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum InjectedError {
-    /// A not-leader error. The request is not forwarded.
+    /// The broker is not the leader, coordinator or controller. The request is not forwarded.
     NotLeader,
     /// A timeout error, although the broker handled the request.
     TimedOut,
@@ -69,7 +43,7 @@ impl InjectedError {
 
 /// A fault of requests or responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(tag = "wire", rename_all = "kebab-case")]
+#[serde(remote = "Self", tag = "wire", rename_all = "kebab-case")]
 pub enum WireFault {
     /// The broker handles the request, but its response and all later ones are dropped. Then the
     /// connection is reset.
@@ -93,6 +67,7 @@ pub enum WireFault {
         delay_ms: u32,
     },
     /// A produce request reaches the broker twice on one connection. The client gets one response.
+    #[serde(skip_deserializing)]
     DuplicateRequest {
         /// The percentage affected.
         percent: u32,
@@ -101,6 +76,7 @@ pub enum WireFault {
     },
     /// The client's connection is reset immediately, but its produce request still reaches the
     /// broker later.
+    #[serde(skip_deserializing)]
     DelayRequest {
         /// The percentage affected.
         percent: u32,
@@ -127,6 +103,115 @@ pub enum WireFault {
         /// The client, among those that have connected to the broker.
         client: Client,
     },
+    /// [`Self::DuplicateRequest`] for any type of request.
+    #[serde(rename = "duplicate-request")]
+    #[non_exhaustive]
+    DuplicateRequestOf {
+        /// The type of request.
+        #[serde(default = "produce")]
+        request: Request,
+        /// The percentage affected.
+        percent: u32,
+        /// The maximum number of other requests of this type between the two copies.
+        behind: u32,
+    },
+    /// [`Self::DelayRequest`] for any type of request.
+    #[serde(rename = "delay-request")]
+    #[non_exhaustive]
+    DelayRequestOf {
+        /// The type of request.
+        #[serde(default = "produce")]
+        request: Request,
+        /// The percentage affected.
+        percent: u32,
+        /// The delay, in milliseconds.
+        #[serde(rename = "delay-ms")]
+        delay_ms: u32,
+    },
+}
+
+fn produce() -> Request {
+    Request::Produce
+}
+
+impl WireFault {
+    /// A `duplicate-request` fault.
+    #[must_use]
+    pub fn duplicate_request(request: Request, percent: u32, behind: u32) -> Self {
+        match request {
+            Request::Produce => Self::DuplicateRequest { percent, behind },
+            _ => Self::DuplicateRequestOf {
+                request,
+                percent,
+                behind,
+            },
+        }
+    }
+
+    /// A `delay-request` fault.
+    #[must_use]
+    pub fn delay_request(request: Request, percent: u32, delay_ms: u32) -> Self {
+        match request {
+            Request::Produce => Self::DelayRequest { percent, delay_ms },
+            _ => Self::DelayRequestOf {
+                request,
+                percent,
+                delay_ms,
+            },
+        }
+    }
+
+    /// The type of request that it affects, and the percentage; `None` if it affects all types.
+    #[must_use]
+    pub fn share(self) -> Option<(Request, u32)> {
+        match self {
+            Self::DropResponse {
+                request, percent, ..
+            }
+            | Self::DelayResponse {
+                request, percent, ..
+            }
+            | Self::ErrorCode {
+                request, percent, ..
+            }
+            | Self::DuplicateRequestOf {
+                request, percent, ..
+            }
+            | Self::DelayRequestOf {
+                request, percent, ..
+            } => Some((request, percent)),
+            Self::DuplicateRequest { percent, .. } | Self::DelayRequest { percent, .. } => {
+                Some((Request::Produce, percent))
+            }
+            Self::StaleMetadata => Some((Request::Metadata, 100)),
+            Self::OneClient { .. } => None,
+        }
+    }
+}
+
+impl Serialize for WireFault {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+/// Two pairs of variants share a name in files, where `request` defaults to Produce.
+impl<'de> Deserialize<'de> for WireFault {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(match Self::deserialize(deserializer)? {
+            Self::DuplicateRequestOf {
+                request,
+                percent,
+                behind,
+            } => Self::duplicate_request(request, percent, behind),
+            Self::DelayRequestOf {
+                request,
+                percent,
+                delay_ms,
+            } => Self::delay_request(request, percent, delay_ms),
+            other => other,
+        })
+    }
 }
 
 /// A command to the Kafka proxy in front of a broker.

@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use nemesis::wire::Request;
 use nemesis::{Action, Fault, FaultKind};
 use serde_json::{Map, Value as Json, json};
 use toml::Spanned;
@@ -19,7 +20,7 @@ const TIMES: [&str; 2] = ["at-ms", "for-ms"];
 /// Fields that are omitted when empty.
 const OPTIONAL: [&str; 1] = ["only"];
 /// The same for wire faults, which may apply to every broker and every partition.
-const OPTIONAL_FOR_WIRE: [&str; 3] = ["only", "target", "partition"];
+const OPTIONAL_FOR_WIRE: [&str; 4] = ["only", "target", "partition", "request"];
 /// One day. A longer time is probably in the wrong unit.
 const LONGEST_MS: i64 = 86_400_000;
 
@@ -141,7 +142,9 @@ impl Reader<'_, '_> {
         let meant = quoted.first().or(strings.first());
         let value = meant.and_then(|meant| self.value(meant, strings.first().copied()));
         let (at, value) = value.unwrap_or_else(|| (self.whole.clone(), String::new()));
-        let others = quoted.iter().skip(1).copied();
+        let requests = Request::ALL.iter().map(|request| request.name());
+        let requests = requests.filter(|_| message.starts_with("unknown Kafka request"));
+        let others = quoted.iter().skip(1).copied().chain(requests);
         let mut kinds = FaultKind::every().map(FaultKind::name);
         let near = match nearest(&value, others) {
             Some(near) => format!("; did you mean `{near}`?"),

@@ -75,6 +75,7 @@ pub(crate) enum Nesting {
 pub(crate) enum InAll {
     Yes,
     OnlySimulated,
+    NotSimulated,
     /// For kinds that destroy acknowledged data, and for every new kind: including it would change
     /// the schedules of existing seeds.
     No,

@@ -30,11 +30,12 @@ pub(super) const DROP_RESPONSE: Definition = Definition {
     category: Category::Wire,
     needs: &[],
     nesting: Nesting::Outer,
-    in_all: InAll::Yes,
+    in_all: InAll::NotSimulated,
     runtimes: Runtimes::managed(
         "exact: a proxy of ours between the clients and the broker, request by request",
     )
-    .external(Runtimes::PROXY),
+    .external(Runtimes::PROXY)
+    .sim("the same proxy, on the simulated network"),
     commands: &[],
     draw: |draw| draw_action(draw, FaultKind::DropResponse),
 };
@@ -111,8 +112,10 @@ impl WireFault {
         match self {
             Self::DropResponse { .. } => FaultKind::DropResponse,
             Self::DelayResponse { .. } => FaultKind::DelayResponse,
-            Self::DuplicateRequest { .. } => FaultKind::DuplicateRequest,
-            Self::DelayRequest { .. } => FaultKind::DelayRequest,
+            Self::DuplicateRequest { .. } | Self::DuplicateRequestOf { .. } => {
+                FaultKind::DuplicateRequest
+            }
+            Self::DelayRequest { .. } | Self::DelayRequestOf { .. } => FaultKind::DelayRequest,
             Self::ErrorCode { .. } => FaultKind::ErrorCode,
             Self::StaleMetadata => FaultKind::StaleMetadata,
             Self::OneClient { .. } => FaultKind::OneClient,
@@ -192,6 +195,20 @@ impl WireFault {
             Self::DelayRequest { percent, delay_ms } => {
                 format!("{percent} % of produce requests cut off, and {delay_ms} ms late")
             }
+            Self::DuplicateRequestOf {
+                request,
+                percent,
+                behind,
+            } => {
+                format!("{percent} % of {request} requests twice, up to {behind} others between")
+            }
+            Self::DelayRequestOf {
+                request,
+                percent,
+                delay_ms,
+            } => {
+                format!("{percent} % of {request} requests cut off, and {delay_ms} ms late")
+            }
             Self::ErrorCode {
                 request,
                 percent,
@@ -223,6 +240,35 @@ impl Behavior for Wire {
         let target = self.target.as_ref();
         let brokers = target.map_or("every node".to_owned(), Target::to_string);
         format!("clients of {brokers}: {}", self.wire.describe())
+    }
+
+    fn invalid_field(&self) -> Option<(&'static str, &'static str)> {
+        if self.wire.share().is_some_and(|(_, percent)| percent > 100) {
+            return Some(("percent", "`percent` is at most 100"));
+        }
+        let WireFault::ErrorCode {
+            request,
+            partition,
+            lie,
+            ..
+        } = self.wire
+        else {
+            return None;
+        };
+        let by_partition = [Request::Produce, Request::Fetch, Request::ReplicaFetch];
+        if request.error_code(InjectedError::NotLeader).is_none() {
+            let why = "error-code has no retriable error for this request; use drop-response, or \
+                       a request that docs/request-faults.md lists for error-code";
+            Some(("request", why))
+        } else if request.error_code(lie).is_none() {
+            Some(("lie", "this request has no such error; use `not-leader`"))
+        } else if partition.is_some() && !by_partition.contains(&request) {
+            let why = "only produce and fetch requests can fail for one partition; remove \
+                       `partition`";
+            Some(("partition", why))
+        } else {
+            None
+        }
     }
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {

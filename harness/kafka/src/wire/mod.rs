@@ -4,7 +4,7 @@
 //!
 //! * [`proxy`], [`pump`]: the listeners, and forwarding on one connection
 //! * [`frame`], [`shapes`]: parsing untrusted input
-//! * [`response`]: synthetic responses; [`metadata_cache`]: stale metadata
+//! * [`response`], [`errors`]: synthetic responses; [`metadata_cache`]: stale metadata
 //! * [`upstream`]: TLS and SASL on behalf of clients; [`owner`]: which clients may use that
 //! * [`odd`]: unusual but safe broker behaviour; [`gross`]: brokers that fail grossly
 //! * [`address`]: keeps the clients of an external cluster from bypassing the proxy
@@ -12,6 +12,7 @@
 //! Traffic that no fault targets is forwarded byte for byte, except for broker addresses.
 
 mod address;
+mod errors;
 mod frame;
 pub mod gross;
 mod metadata_cache;
@@ -28,9 +29,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::ApiKey;
 use nemesis::Client;
-use nemesis::wire::{Lie, Request, WireFault, WireOrder, WireStatus};
+use nemesis::wire::{Request, WireFault, WireOrder, WireStatus};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::watch;
@@ -63,6 +63,8 @@ pub struct Wire {
     metadata_cache: Mutex<MetadataCache>,
     /// Notified when a fault begins or ends.
     changed: watch::Sender<()>,
+    /// Whether the requests come from other brokers rather than from clients.
+    between_brokers: bool,
 }
 
 /// What to do with one request and its response.
@@ -78,14 +80,21 @@ enum Action {
     Twice { tag: String, behind: u32 },
     /// Disconnect the client, and send the request later.
     Late { tag: String, delay: Duration },
-    /// Inject an error for this partition, or for all.
-    InjectError {
-        tag: String,
-        partition: Option<u32>,
-        lie: Lie,
-    },
+    /// Respond with an error.
+    InjectError(Injection),
     /// Respond with stale metadata.
     Stale { tag: String, body: Bytes },
+}
+
+/// An error to inject into one response.
+#[derive(Debug, PartialEq)]
+struct Injection {
+    tag: String,
+    /// `None` means all.
+    partition: Option<u32>,
+    code: i16,
+    /// Whether the broker still handles the request.
+    forwards_request: bool,
 }
 
 impl Default for Wire {
@@ -101,6 +110,7 @@ impl Default for Wire {
             state: Mutex::new(state),
             metadata_cache: Mutex::default(),
             changed,
+            between_brokers: false,
         }
     }
 }
@@ -192,18 +202,21 @@ impl Wire {
         self.changed.subscribe()
     }
 
+    /// Whether a request that arrived here is of this type.
+    fn carries(&self, request: Request, head: RequestHead) -> bool {
+        request.api_key() == head.key && request.is_between_brokers() == self.between_brokers
+    }
+
     /// Decides what to do with a new request.
     fn action(&self, head: RequestHead, frame: &Bytes) -> Action {
-        let Some(api) = head.api() else {
-            return Action::Pass;
-        };
         let mut state = self.state();
         if state.active.is_empty() {
             return Action::Pass;
         }
         let State { active, rng, .. } = &mut *state;
         for active in active.iter_mut() {
-            let Some(percent) = share(active.fault, api) else {
+            let share = active.fault.share();
+            let Some((request, percent)) = share.filter(|(it, _)| self.carries(*it, head)) else {
                 continue;
             };
             active.seen += 1;
@@ -220,18 +233,24 @@ impl Wire {
                     tag,
                     delay: ms(delay_ms),
                 },
-                WireFault::DuplicateRequest { behind, .. } => Action::Twice {
+                WireFault::DuplicateRequest { behind, .. }
+                | WireFault::DuplicateRequestOf { behind, .. } => Action::Twice {
                     tag,
                     behind: rng.random_range(0..=behind),
                 },
-                WireFault::DelayRequest { delay_ms, .. } => Action::Late {
+                WireFault::DelayRequest { delay_ms, .. }
+                | WireFault::DelayRequestOf { delay_ms, .. } => Action::Late {
                     tag,
                     delay: ms(delay_ms),
                 },
-                WireFault::ErrorCode { partition, lie, .. } => Action::InjectError {
-                    tag,
-                    partition,
-                    lie,
+                WireFault::ErrorCode { partition, lie, .. } => match request.error_code(lie) {
+                    Some(code) => Action::InjectError(Injection {
+                        tag,
+                        partition,
+                        code,
+                        forwards_request: lie.forwards_request(),
+                    }),
+                    None => Action::Pass,
                 },
                 WireFault::StaleMetadata => match self.metadata_cache().before(head, frame) {
                     Some(body) => Action::Stale { tag, body },
@@ -250,31 +269,6 @@ impl Wire {
         let stale = |active: &Active| active.fault == WireFault::StaleMetadata;
         !state.active.iter().any(stale)
     }
-}
-
-/// The percentage of this API's requests that a fault hits; `None` if it targets another API.
-fn share(fault: WireFault, api: ApiKey) -> Option<u32> {
-    let of = |request: Request| match request {
-        Request::Produce => ApiKey::Produce,
-        Request::Fetch => ApiKey::Fetch,
-    };
-    let (wanted, percent) = match fault {
-        WireFault::DropResponse {
-            request, percent, ..
-        }
-        | WireFault::DelayResponse {
-            request, percent, ..
-        }
-        | WireFault::ErrorCode {
-            request, percent, ..
-        } => (of(request), percent),
-        WireFault::DuplicateRequest { percent, .. } | WireFault::DelayRequest { percent, .. } => {
-            (ApiKey::Produce, percent)
-        }
-        WireFault::StaleMetadata => (ApiKey::Metadata, 100),
-        WireFault::OneClient { .. } => return None,
-    };
-    (wanted == api).then_some(percent)
 }
 
 #[doc(hidden)]

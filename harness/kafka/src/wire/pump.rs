@@ -10,7 +10,6 @@ use bytes::{Buf as _, Bytes};
 use harness_security::Session;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use nemesis::Client;
-use nemesis::wire::Lie;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -20,7 +19,7 @@ use super::gross::Gross;
 use super::metadata_cache::{CacheKey, MetadataCache};
 use super::odd::{Delivery, Odd, RequestInfo};
 use super::upstream::{Responses, ToBroker, Upstream};
-use super::{Action, Wire, response};
+use super::{Action, Injection, Wire, errors, response};
 
 /// Requests in flight on one connection before the client has to wait.
 const EXPECTED_MAX: usize = 1_024;
@@ -57,7 +56,8 @@ enum Then {
     Learn(CacheKey),
     Lose(String, Duration),
     Hold(String, Duration),
-    Lie(String, Option<u32>, Lie),
+    Fail(String, Option<u32>, i16),
+    Replace(String, Bytes),
     Join(String, ProduceResponse),
     /// A gross defect may change the response to this request.
     Rewrite(Bytes),
@@ -75,6 +75,8 @@ enum Ending {
 /// The duplicate of a request, waiting for other requests to overtake it.
 struct Copy {
     tag: String,
+    /// Only requests of this API count as overtaking it.
+    key: i16,
     left: u32,
     latest: Instant,
     frame: Bytes,
@@ -82,11 +84,12 @@ struct Copy {
 }
 
 impl Copy {
-    fn of(frame: &Bytes, tag: &str, behind: u32, has_response: bool) -> Self {
+    fn of(key: i16, frame: &Bytes, tag: &str, behind: u32, has_response: bool) -> Self {
         Self {
             tag: tag.to_owned(),
+            key,
             // The original counts, too.
-            left: behind + 1,
+            left: behind.saturating_add(1),
             latest: Instant::now() + COPY_LATEST,
             frame: frame.clone(),
             has_response,
@@ -208,7 +211,7 @@ impl<'a> Pump<'a> {
                 return Ending::Late(frame, tag, delay);
             }
             if let Action::Twice { tag, behind } = &action {
-                copies.push(Copy::of(&frame, tag, *behind, has_response));
+                copies.push(Copy::of(head.key, &frame, tag, *behind, has_response));
             }
             let mut bytes = Vec::new();
             let odd = self.odd.filter(|_| has_response);
@@ -228,16 +231,16 @@ impl<'a> Pump<'a> {
             if let Some(rest) = &rest {
                 push(&mut bytes, rest);
             }
-            if is_produce {
-                copies.iter_mut().for_each(|copy| copy.left -= 1);
-                for copy in copies.extract_if(.., |copy| copy.left == 0) {
-                    // In one write with the preceding request, so that both arrive together.
-                    if copy.has_response && expect.send((Expected::Surplus, None)).await.is_err() {
-                        return Ending::Closed;
-                    }
-                    push(&mut bytes, &copy.frame);
-                    self.wire.hit(&copy.tag);
+            for copy in copies.iter_mut().filter(|copy| copy.key == head.key) {
+                copy.left -= 1;
+            }
+            for copy in copies.extract_if(.., |copy| copy.left == 0) {
+                // In one write with the preceding request, so that both arrive together.
+                if copy.has_response && expect.send((Expected::Surplus, None)).await.is_err() {
+                    return Ending::Closed;
                 }
+                push(&mut bytes, &copy.frame);
+                self.wire.hit(&copy.tag);
             }
             if broker.send(&bytes).await.is_err() {
                 // The response side finds out why.
@@ -278,11 +281,7 @@ impl<'a> Pump<'a> {
         match action {
             Action::Lost { tag, linger } => (expect(Then::Lose(tag, linger)), Some(frame)),
             Action::Held { tag, delay } => (expect(Then::Hold(tag, delay)), Some(frame)),
-            Action::InjectError {
-                tag,
-                partition,
-                lie,
-            } => self.lie(head, frame, (tag, partition, lie)),
+            Action::InjectError(error) => self.inject(head, frame, error),
             Action::Stale { tag, body } => match response::repeated(head, &body) {
                 Some(old) => {
                     self.wire.hit(&tag);
@@ -301,17 +300,34 @@ impl<'a> Pump<'a> {
         }
     }
 
-    fn lie(
+    fn inject(
         &self,
         head: RequestHead,
         frame: Bytes,
-        (tag, partition, lie): (String, Option<u32>, Lie),
+        error: Injection,
     ) -> (Option<Expected>, Option<Bytes>) {
         let expect = |then| Some(Expected::Response(head, then));
-        if head.api() != Some(ApiKey::Produce) || lie.forwards_request() {
-            return (expect(Then::Lie(tag, partition, lie)), Some(frame));
+        let Injection {
+            tag,
+            partition,
+            code,
+            forwards_request,
+        } = error;
+        let is_produce = head.api() == Some(ApiKey::Produce);
+        if head.api() == Some(ApiKey::Fetch) || (is_produce && forwards_request) {
+            return (expect(Then::Fail(tag, partition, code)), Some(frame));
         }
-        let Some(split) = response::split(head, &frame, partition, lie) else {
+        if !is_produce {
+            return match errors::response(head, &frame, code) {
+                Some(error) if forwards_request => (expect(Then::Replace(tag, error)), Some(frame)),
+                Some(error) => {
+                    self.wire.hit(&tag);
+                    (Some(Expected::Instead(error)), None)
+                }
+                None => (expect(Then::Pass), Some(frame)),
+            };
+        }
+        let Some(split) = response::split(head, &frame, partition, code) else {
             return (expect(Then::Pass), Some(frame));
         };
         match split.rest {
@@ -419,11 +435,15 @@ impl<'a> Pump<'a> {
                 self.wire.hit(&tag);
                 response
             }
-            Then::Lie(tag, partition, lie) => {
-                match response::with_error(head, &response, partition, lie) {
-                    Some(lie) => {
+            Then::Replace(tag, error) => {
+                self.wire.hit(&tag);
+                error
+            }
+            Then::Fail(tag, partition, code) => {
+                match response::with_error(head, &response, partition, code) {
+                    Some(failed) => {
                         self.wire.hit(&tag);
-                        lie
+                        failed
                     }
                     None => response,
                 }

@@ -4,24 +4,11 @@
 use bytes::Bytes;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ApiKey, FetchResponse, ProduceRequest, ProduceResponse};
-use nemesis::wire::Lie;
 
 use super::frame::RequestHead;
 use super::shapes::{decode, encode};
 
-const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-const REQUEST_TIMED_OUT: i16 = 7;
-const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
-
-fn code(lie: Lie) -> i16 {
-    match lie {
-        Lie::NotLeader => NOT_LEADER_OR_FOLLOWER,
-        Lie::TimedOut => REQUEST_TIMED_OUT,
-        Lie::TooFewReplicas => NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-    }
-}
-
-fn response_header(head: RequestHead) -> Option<Vec<u8>> {
+pub fn response_header(head: RequestHead) -> Option<Vec<u8>> {
     let mut bytes = head.correlation.to_be_bytes().to_vec();
     // An empty list of tagged fields may follow the correlation id.
     bytes.resize(head.response_header_len()?, 0);
@@ -65,7 +52,7 @@ pub struct Split {
 
 /// Removes `partition` (`None`: all) from a request, and responds to it with an error. Returns
 /// `None` if the request lacks the partition or cannot be decoded.
-pub fn split(head: RequestHead, frame: &Bytes, partition: Option<u32>, lie: Lie) -> Option<Split> {
+pub fn split(head: RequestHead, frame: &Bytes, partition: Option<u32>, code: i16) -> Option<Split> {
     let at = head.body_at(frame)?;
     let mut request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
     let meant = |index: i32| partition.is_none_or(|wanted| u32::try_from(index) == Ok(wanted));
@@ -86,7 +73,7 @@ pub fn split(head: RequestHead, frame: &Bytes, partition: Option<u32>, lie: Lie)
         let result = hit.iter().map(|data| {
             PartitionProduceResponse::default()
                 .with_index(data.index)
-                .with_error_code(code(lie))
+                .with_error_code(code)
                 .with_base_offset(-1)
         });
         let injected = TopicProduceResponse::default()
@@ -136,7 +123,7 @@ pub fn with_error(
     head: RequestHead,
     encoded: &Bytes,
     partition: Option<u32>,
-    lie: Lie,
+    code: i16,
 ) -> Option<Bytes> {
     let at = head.response_header_len()?;
     let body = encoded.slice(at.min(encoded.len())..);
@@ -148,7 +135,7 @@ pub fn with_error(
             let topics = response.responses.iter_mut();
             for result in topics.flat_map(|topic| &mut topic.partition_responses) {
                 if meant(result.index) && result.error_code == 0 {
-                    (result.error_code, result.base_offset) = (code(lie), -1);
+                    (result.error_code, result.base_offset) = (code, -1);
                     hit = true;
                 }
             }
@@ -159,7 +146,7 @@ pub fn with_error(
             let topics = response.responses.iter_mut();
             for result in topics.flat_map(|topic| &mut topic.partitions) {
                 if meant(result.partition_index) && result.error_code == 0 {
-                    result.error_code = code(lie);
+                    result.error_code = code;
                     result.records = Some(Bytes::new());
                     hit = true;
                 }

@@ -59,8 +59,8 @@ fn produced(head: RequestHead, response: &Bytes) -> Vec<(i32, i16)> {
 fn an_error_for_one_partition_leaves_the_others_to_the_broker() {
     for version in ProduceRequest::VERSIONS.min..=ProduceRequest::VERSIONS.max {
         let (head, frame) = request(version, -1, &[0, 1, 2]);
-        assert!(split(head, &frame, Some(5), Lie::NotLeader).is_none());
-        let split = split(head, &frame, Some(1), Lie::NotLeader).unwrap();
+        assert!(split(head, &frame, Some(5), 6).is_none());
+        let split = split(head, &frame, Some(1), 6).unwrap();
         let rest = split.rest.expect("two partitions are left");
         let rest_head = RequestHead::of(&rest).unwrap();
         assert_eq!(rest_head, head);
@@ -69,7 +69,7 @@ fn an_error_for_one_partition_leaves_the_others_to_the_broker() {
         let left = left.topic_data[0].partition_data.iter().map(|p| p.index);
         assert_eq!(left.collect::<Vec<_>>(), [0, 2]);
         // As if the broker had stored them.
-        let all = super::split(head, &rest, None, Lie::NotLeader).unwrap();
+        let all = super::split(head, &rest, None, 6).unwrap();
         let mut response = all.instead;
         for topic in &mut response.responses {
             topic
@@ -90,7 +90,7 @@ fn an_error_for_one_partition_leaves_the_others_to_the_broker() {
 #[test]
 fn an_error_for_all_partitions_is_a_whole_response() {
     let (head, frame) = request(9, -1, &[3]);
-    let split = split(head, &frame, None, Lie::NotLeader).unwrap();
+    let split = split(head, &frame, None, 6).unwrap();
     assert!(split.rest.is_none());
     let response = whole(head, &split.instead).unwrap();
     assert_eq!(produced(head, &response), [(3, 6)]);
@@ -99,16 +99,16 @@ fn an_error_for_all_partitions_is_a_whole_response() {
 #[test]
 fn successes_are_replaced_and_the_brokers_own_errors_stay() {
     let (head, frame) = request(7, -1, &[0, 1, 2]);
-    let mut said = split(head, &frame, None, Lie::NotLeader).unwrap().instead;
+    let mut said = split(head, &frame, None, 6).unwrap().instead;
     for p in &mut said.responses[0].partition_responses {
         p.error_code = if p.index == 2 { 3 } else { 0 };
     }
     let response = whole(head, &said).unwrap();
-    let lie = with_error(head, &response, None, Lie::TimedOut).unwrap();
+    let lie = with_error(head, &response, None, 7).unwrap();
     assert_eq!(produced(head, &lie), [(0, 7), (1, 7), (2, 3)]);
-    let lie = with_error(head, &response, Some(1), Lie::TooFewReplicas).unwrap();
+    let lie = with_error(head, &response, Some(1), 20).unwrap();
     assert_eq!(produced(head, &lie), [(0, 0), (1, 20), (2, 3)]);
-    assert!(with_error(head, &response, Some(9), Lie::TimedOut).is_none());
+    assert!(with_error(head, &response, Some(9), 7).is_none());
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn what_was_fetched_is_kept_from_the_client() {
         .with_partitions(vec![partition]);
     let response = FetchResponse::default().with_responses(vec![topic]);
     let response = encode(12, &response_header(head).unwrap(), &response).unwrap();
-    let lie = with_error(head, &response, Some(4), Lie::NotLeader).unwrap();
+    let lie = with_error(head, &response, Some(4), 6).unwrap();
     let told: FetchResponse = decode(12, &lie.slice(5..)).unwrap();
     let told = &told.responses[0].partitions[0];
     assert_eq!(
@@ -162,8 +162,8 @@ proptest! {
         let frame = Bytes::from(bytes);
         let head = RequestHead::of(&frame).unwrap();
         expects_response(head, &frame);
-        split(head, &frame, Some(0), Lie::NotLeader);
-        with_error(head, &frame, None, Lie::TimedOut);
+        split(head, &frame, Some(0), 6);
+        with_error(head, &frame, None, 7);
         joined(head, &frame, ProduceResponse::default());
         repeated(head, &frame);
     }
@@ -179,7 +179,7 @@ proptest! {
         bytes[at] = byte;
         let frame = Bytes::from(bytes);
         expects_response(head, &frame);
-        split(head, &frame, Some(0), Lie::NotLeader);
-        with_error(head, &frame, None, Lie::TimedOut);
+        split(head, &frame, Some(0), 6);
+        with_error(head, &frame, None, 7);
     }
 }

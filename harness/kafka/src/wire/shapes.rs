@@ -8,10 +8,10 @@ use broker::wire::shape::{
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
 
-const INT8: broker::wire::shape::Field = Fixed(1);
-const INT16: broker::wire::shape::Field = Fixed(2);
-const INT32: broker::wire::shape::Field = Fixed(4);
-const INT64: broker::wire::shape::Field = Fixed(8);
+pub const INT8: broker::wire::shape::Field = Fixed(1);
+pub const INT16: broker::wire::shape::Field = Fixed(2);
+pub const INT32: broker::wire::shape::Field = Fixed(4);
+pub const INT64: broker::wire::shape::Field = Fixed(8);
 const UUID: broker::wire::shape::Field = Fixed(16);
 
 /// Node, host, port, rack.

@@ -1,8 +1,10 @@
 use std::sync::{Arc, Weak};
 
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, RequestHeader, TopicName};
 use kafka_protocol::protocol::{Encodable as _, StrBytes};
+use nemesis::wire::InjectedError;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
@@ -255,7 +257,7 @@ async fn an_injected_error_keeps_the_request_from_the_broker() {
         request: Request::Produce,
         percent: 100,
         partition,
-        lie: Lie::NotLeader,
+        lie: InjectedError::NotLeader,
     };
     begin(&proxy, lie(Some(5)));
     let mut client = TcpStream::connect(proxy.address).await.unwrap();

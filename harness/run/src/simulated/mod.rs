@@ -142,8 +142,6 @@ struct Simulation<'a> {
     /// The longest delivery time that is normal, if nothing in this run delays a consumer.
     delivery_bound: Option<Duration>,
     elections: Arc<AtomicU64>,
-    /// The proxies of `--odd`, which close when they are dropped.
-    _proxies: KafkaProxies,
 }
 
 impl<'a> Simulation<'a> {
@@ -156,7 +154,7 @@ impl<'a> Simulation<'a> {
         let odd = &config.cluster.odd;
         let mut testbed = Testbed::at(Brokers::new(addresses(&cluster)));
         let mut proxies = KafkaProxies::of(Odd::new(odd, config.seed));
-        if !odd.is_empty() {
+        if !odd.is_empty() || schedule.needs_wire() {
             let mut advertised = addresses(&cluster);
             for (node, (_, address)) in cluster.nodes().into_iter().zip(&mut advertised) {
                 let proxy = proxies.open(node, address.parse()?)?;
@@ -167,6 +165,7 @@ impl<'a> Simulation<'a> {
             testbed = Testbed::at(Brokers::new(advertised));
             testbed.direct = direct;
         }
+        cluster.set_proxies(proxies);
         cluster.start_all();
         // Members of a group are late whenever it rebalances.
         let is_calm = schedule.faults.is_empty()
@@ -179,7 +178,6 @@ impl<'a> Simulation<'a> {
             testbed,
             delivery_bound: is_calm.then(|| lateness::bound(&links)),
             elections: Arc::default(),
-            _proxies: proxies,
         })
     }
 }

@@ -18,10 +18,11 @@ use broker::config::BrokerConfig;
 use broker::net;
 use broker::sim::{World, process};
 use broker::storage::Storage as _;
+use harness_kafka::wire::KafkaProxies;
 use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{
     ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
-    Platform, Ports, Skew,
+    Platform, Ports, Skew, WireCommand, WireStatus,
 };
 
 use super::plan::API_VERSIONS;
@@ -41,6 +42,7 @@ pub(super) const RUNTIME: Definition = Definition::new(
 pub struct SimCluster {
     world: World,
     machines: BTreeMap<NodeId, Mutex<Machine>>,
+    proxies: Mutex<KafkaProxies>,
 }
 
 #[must_use]
@@ -63,6 +65,7 @@ impl SimCluster {
         Arc::new(Self {
             world: world.clone(),
             machines: machines.collect(),
+            proxies: Mutex::new(KafkaProxies::of(None)),
         })
     }
 
@@ -81,6 +84,11 @@ impl SimCluster {
     pub fn advertise(&self, node: NodeId, address: SocketAddr) -> Result<(), ClusterError> {
         self.machine(node)?.advertise(address);
         Ok(())
+    }
+
+    /// Takes over the proxies that the brokers advertise, for request faults.
+    pub fn set_proxies(&self, proxies: KafkaProxies) {
+        *lock(&self.proxies) = proxies;
     }
 
     /// Starts every stopped broker.
@@ -235,6 +243,14 @@ impl Cluster for SimCluster {
             failed_reads: disk.failed_reads(),
             ..DiskReport::default()
         }))
+    }
+
+    async fn wire(
+        &self,
+        node: NodeId,
+        command: &WireCommand,
+    ) -> Result<Vec<WireStatus>, ClusterError> {
+        lock(&self.proxies).obey(node, command)
     }
 
     async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {
