@@ -10,6 +10,7 @@ use super::settings::Given;
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
     workloads::NEW_PRODUCER_EVERY,
+    super::requests::REQUESTS,
     workloads::CHANGE_TOPICS,
     workloads::SLOW_CONSUMERS,
 ];

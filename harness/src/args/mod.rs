@@ -11,6 +11,7 @@ mod inapplicable;
 mod limits;
 mod names;
 mod odd_list;
+mod requests;
 mod resolve;
 mod run_args;
 mod schedule;

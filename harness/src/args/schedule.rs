@@ -24,7 +24,11 @@ pub fn schedule_spec(args: &RunArgs) -> ScheduleSpec {
 pub fn schedule_of(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
     let spec = schedule_spec(args);
     match &args.faults {
-        None => Schedule::generate(seed, &spec),
+        None => {
+            let mut schedule = Schedule::generate(seed, &spec)?;
+            schedule.aim_at(&args.requests());
+            Ok(schedule)
+        }
         Some(faults) => {
             let mut kinds = faults.iter().map(|fault| fault.action.kind());
             match kinds.find(|kind| kind.needs_two_brokers() && spec.nodes < 2) {

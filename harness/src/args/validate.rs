@@ -92,6 +92,7 @@ impl RunArgs {
     }
 
     fn validate_faults(&self) -> Result<(), String> {
+        self.validate_requests()?;
         let (platform, wanted) = (self.platform(), self.nemesis());
         self.target.validate_clock(platform, &wanted.0, self.keep)?;
         let missing = |kind: &&FaultKind| kind.fidelity(platform).is_none();
