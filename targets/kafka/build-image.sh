@@ -106,5 +106,9 @@ has_image "$java" || build_java_8
 
 echo "== the image"
 printf 'FROM %s\nCOPY opt /opt\n' "$java" >"$work/root/Dockerfile"
-docker build -q -t "$image" "$work/root" >/dev/null
+if [ "$java" = "$java_17" ]; then
+  cp "$here/share-classes.sh" "$work/root/opt/kafka/"
+  echo "RUN sh /opt/kafka/share-classes.sh" >>"$work/root/Dockerfile"
+fi
+docker build -q --network none -t "$image" "$work/root" >/dev/null
 echo "built $image"
