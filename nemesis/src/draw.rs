@@ -61,7 +61,7 @@ pub(crate) struct Draw {
     pub partitions: u32,
     /// Whether network partitions also cut off the clients.
     pub cut_clients: bool,
-    /// The coordinators that the workload uses.
+    /// The coordinators that the workload uses, and the supporting services.
     pub coordinators: Vec<Target>,
     decks: BTreeMap<&'static str, Deck<usize>>,
 }

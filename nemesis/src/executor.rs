@@ -4,6 +4,8 @@
 //! An effect that cannot be verified is an error: the fault is healed and the run ends as an
 //! infrastructure failure. A fault whose target role is vacant is reported as `skipped`.
 
+mod halt;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,16 +15,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use crate::clients::ClientControl;
 use crate::cluster::{Cluster, ClusterError};
+use crate::effect::process::restart_exited;
 use crate::effect::{Context, Effect, Failure, Measured, NOTHING};
 use crate::fault::{Fault, Resolved};
 use crate::journal::{Journal, Lease, unix_ms};
 use crate::node::NodeId;
 use crate::roles::Roles;
 use crate::schedule::Schedule;
+use halt::Halt;
 
 /// A fault is skipped if its target role stays vacant for this long.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -56,7 +60,7 @@ pub struct Step {
     /// The nodes that had the target role when the fault started.
     pub targets: Vec<NodeId>,
     /// The value of the operation in the history: `fault`, `id`, `step`, `targets` and, where they
-    /// apply, `role`, `partition`, `epoch`, `spares`, `requires` and `measured`.
+    /// apply, `role`, `service`, `partition`, `epoch`, `spares`, `requires` and `measured`.
     pub value: Value,
 }
 
@@ -181,6 +185,34 @@ impl Executor {
         start: Instant,
         stop: watch::Receiver<bool>,
     ) -> Execution {
+        self.execute(schedule, start, stop, false).await
+    }
+
+    /// Like [`Executor::run`], for brokers that need not keep the reference broker's promises. They
+    /// may exit after any disk error, continue after a failed fsync, and shut down with any exit
+    /// code. What they do is recorded, and a broker that has exited is started again.
+    pub async fn run_foreign(
+        &self,
+        schedule: &Schedule,
+        start: Instant,
+        stop: watch::Receiver<bool>,
+    ) -> Execution {
+        self.execute(schedule, start, stop, true).await
+    }
+
+    async fn execute(
+        &self,
+        schedule: &Schedule,
+        start: Instant,
+        stop: watch::Receiver<bool>,
+        foreign: bool,
+    ) -> Execution {
+        let context = Context {
+            cluster: self.cluster.clone(),
+            roles: self.roles.clone(),
+            clients: self.clients.clone(),
+            foreign,
+        };
         let (halt, halted) = watch::channel(false);
         let (marks, _) = watch::channel(BTreeSet::new());
         let marks = Arc::new(marks);
@@ -201,6 +233,7 @@ impl Executor {
             let healed = |fault: &Fault| (Progress::Healed, fault.id);
             let course = FaultTask {
                 executor: self.clone(),
+                context: context.clone(),
                 fault: fault.clone(),
                 tag: format!("f{}", fault.id),
                 start,
@@ -238,36 +271,6 @@ impl Executor {
     }
 }
 
-/// The two reasons to end early: a stop request, and the failure of another fault.
-#[derive(Clone)]
-struct Halt {
-    asked: watch::Receiver<bool>,
-    failed: watch::Receiver<bool>,
-}
-
-impl Halt {
-    fn now(&self) -> bool {
-        *self.asked.borrow() || *self.failed.borrow()
-    }
-
-    /// Returns false if the sleep was interrupted.
-    async fn sleep_until(&mut self, until: Instant) -> bool {
-        tokio::select! {
-            biased;
-            () = turns_true(&mut self.asked) => false,
-            () = turns_true(&mut self.failed) => false,
-            () = sleep_until(until) => true,
-        }
-    }
-}
-
-/// Never completes if the sender has been dropped.
-async fn turns_true(value: &mut watch::Receiver<bool>) {
-    if value.wait_for(|value| *value).await.is_err() {
-        std::future::pending::<()>().await;
-    }
-}
-
 /// The progress of a fault, which other faults wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Progress {
@@ -287,6 +290,7 @@ fn both(outer: &Fault, one: &Fault, other: &Fault) -> bool {
 /// The task that takes one fault through its steps.
 struct FaultTask {
     executor: Executor,
+    context: Context,
     fault: Fault,
     tag: String,
     start: Instant,
@@ -318,11 +322,7 @@ impl FaultTask {
         if !self.due().await {
             return (None, None);
         }
-        let context = Context {
-            cluster: self.executor.cluster.clone(),
-            roles: self.executor.roles.clone(),
-            clients: self.executor.clients.clone(),
-        };
+        let context = self.context.clone();
         let Some(resolved) = self.resolve(&context).await else {
             if self.halt.now() {
                 return (None, None);
@@ -416,7 +416,7 @@ impl FaultTask {
             self.until(&self.nested).await;
         }
         if let Err(Failure::NoTarget(why)) = &applied {
-            let about = Map::from_iter([("why".to_owned(), json!(why))]);
+            let about = Map::from_iter([("why".to_owned(), json!(context.with_names(why)))]);
             self.report(StepKind::Skipped, targets, &about, None);
         }
         effect.heal(context).await.map_err(|f| self.not_healed(f))?;
@@ -424,11 +424,10 @@ impl FaultTask {
         self.mark(Progress::Healed);
         // A restarted broker need not respond while an outer fault cuts it off.
         self.until(&self.outer).await;
-        let gone = match self.outer.is_empty() {
-            true => context.until_healed(effect.as_ref()).await,
-            false => context.until_healed_nested(effect.as_ref()).await,
-        };
-        if let Err(Failure::Unavailable(node, _)) = &gone {
+        let gone = self.verify_healed(context, effect.as_ref()).await;
+        if let Err(Failure::Unavailable(node, _)) = &gone
+            && !context.is_service(*node)
+        {
             self.measured.insert(UNAVAILABLE.to_owned(), json!(node));
         }
         let gone = gone.map_err(|failure| self.not_healed(failure))?;
@@ -436,9 +435,27 @@ impl FaultTask {
         journal.release(self.fault.id).map_err(unwritten)?;
         match applied {
             Ok(_) => Ok(None),
-            Err(Failure::NoTarget(why)) => Ok(Some(why)),
+            Err(Failure::NoTarget(why)) => Ok(Some(context.with_names(&why))),
             Err(failure) => Err(self.no_effect(failure)),
         }
+    }
+
+    async fn verify_healed(&self, context: &Context, effect: &dyn Effect) -> Measured {
+        let mut gone = match self.outer.is_empty() {
+            true => context.until_healed(effect).await?,
+            false => context.until_healed_nested(effect).await?,
+        };
+        let may_have_lost_a_service = match self.fault.action.kind().is_of_links() {
+            true => !context.service_nodes().is_empty(),
+            false => effect.nodes().iter().any(|node| context.is_service(*node)),
+        };
+        if may_have_lost_a_service {
+            let exited = restart_exited(context).await?;
+            if !exited.is_empty() {
+                gone = json!({"gone": gone, "brokers-started-again": exited});
+            }
+        }
+        Ok(gone)
     }
 
     async fn apply(&self, context: &Context, effect: &dyn Effect) -> Measured {
@@ -476,11 +493,12 @@ impl FaultTask {
     ) {
         let since = self.start.elapsed().as_millis() as u64;
         self.times_ms.insert(kind, since);
+        let labels = targets.iter().map(|node| self.context.label(*node));
         let mut value = Map::from_iter([
             ("fault".to_owned(), json!(self.kind())),
             ("id".to_owned(), json!(self.fault.id)),
             ("step".to_owned(), json!(kind)),
-            ("targets".to_owned(), json!(targets)),
+            ("targets".to_owned(), labels.collect()),
         ]);
         value.extend(about.clone());
         if let Some(measured) = measured {
@@ -524,7 +542,7 @@ impl FaultTask {
                 NemesisError::NoEffect {
                     id: self.fault.id,
                     fault: self.kind().to_owned(),
-                    why,
+                    why: self.context.with_names(&why),
                 }
             }
         }
@@ -537,7 +555,7 @@ impl FaultTask {
                 NemesisError::NotHealed {
                     id: self.fault.id,
                     fault: self.kind().to_owned(),
-                    why,
+                    why: self.context.with_names(&why),
                 }
             }
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, NOTHING};
+use crate::effect::{Context, Effect, Inapplicable, NOTHING, with_timeout};
 pub use crate::faults::{Action, Impairment, TRICKLE_KIB};
 pub use crate::kind::{FaultKind, Platform, UnknownFault};
 use crate::node::NodeId;
@@ -37,11 +37,23 @@ impl Action {
         self.behavior().invalid_field()
     }
 
-    /// Checks that the action fits a cluster of that size.
+    /// Checks that the action fits a cluster of that size. [`crate::Layout::check`] knows more
+    /// about the cluster.
     ///
     /// # Errors
     /// A message for the author of the schedule file.
     pub fn validate(&self, brokers: u32, partitions: u32) -> Result<(), String> {
+        self.check_numbers(brokers, partitions)?;
+        match self {
+            Self::Partition { .. } if brokers < 2 => {
+                Err("a partition needs two brokers; there is one (--brokers)".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the partitions and nodes that it names.
+    pub(crate) fn check_numbers(&self, brokers: u32, partitions: u32) -> Result<(), String> {
         let behavior = self.behavior();
         let (mut partition, mut nodes) = (behavior.partition(), behavior.nodes().to_vec());
         match self.target() {
@@ -150,11 +162,32 @@ impl Fault {
         // Always recorded, because the checker guesses when the field is missing.
         let requires = self.action.requires().map_or(NOTHING, Requirement::name);
         resolution.record("requires", requires);
-        let effect = self.action.behavior().resolve(&mut resolution).await?;
+        let mut effect = self.action.behavior().resolve(&mut resolution).await?;
+        if let Some(why) = self.why_inapplicable(context, &resolution.targets).await {
+            effect = Box::new(Inapplicable(why));
+        }
         Some(Resolved {
             targets: resolution.targets,
             about: resolution.about,
             effect,
         })
+    }
+
+    /// Returns the reason why the fault cannot be applied to these nodes, if there is one.
+    async fn why_inapplicable(&self, context: &Context, nodes: &[NodeId]) -> Option<String> {
+        for &node in nodes.iter().filter(|node| !context.is_reference(**node)) {
+            if context.is_service(node)
+                && let Some(why) = self.action.why_not_on_a_service()
+            {
+                return Some(why);
+            }
+            if self.action.kind().is_of_disks() {
+                let report = context.cluster.disk_report(node);
+                if let Ok(None) = with_timeout(node, "the disk's report", report).await {
+                    return Some(format!("{node} has no data directory"));
+                }
+            }
+        }
+        None
     }
 }

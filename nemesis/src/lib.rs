@@ -5,6 +5,7 @@
 //! * `faults/`: the definition of each fault kind. [`kind`] and [`fault`] are their public API.
 //! * [`schedule`]: faults in time, as a pure function of a seed.
 //! * [`cluster`], [`roles`] and [`clients`]: the traits that the harness implements.
+//! * [`Layout`]: which faults make sense in a cluster.
 //! * [`executor`]: runs a schedule, and verifies each effect and each healing.
 //! * [`journal`]: active faults on disk, so that none outlives a harness that was killed.
 //! * [`wire`] and [`clock`]: the parameters of request-level faults and of clock skew.
@@ -27,6 +28,7 @@ pub mod fault;
 mod faults;
 pub mod journal;
 pub mod kind;
+mod layout;
 pub mod node;
 pub mod roles;
 pub mod schedule;
@@ -40,10 +42,11 @@ pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, Firewall, NodeSt
 pub use executor::{Execution, Executor, NemesisError, Observer, Step, StepKind};
 pub use fault::{Action, Fault, FaultKind, Impairment, Platform, Requirement, Shape, Target};
 pub use journal::Journal;
+pub use layout::Layout;
 #[doc(inline)]
 pub use nemesis_agent as agent;
 pub use node::{Listener, NodeId, Ports};
-pub use roles::{Leadership, Roles};
+pub use roles::{Leadership, ReplicaSet, Roles};
 pub use schedule::{Schedule, ScheduleSpec};
 pub use service::Service;
 pub use wire::{WireCommand, WireFault, WireStatus};

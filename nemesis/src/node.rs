@@ -37,8 +37,8 @@ pub(crate) fn join(items: &[impl fmt::Display], separator: &str) -> String {
     names.join(separator)
 }
 
-/// A broker's listener. The reference broker has all four. A broker with a single port has only
-/// [`Listener::Client`], and faults that need another are refused.
+/// A broker's listener. The reference broker has a port for each. In other brokers several may
+/// share a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Listener {

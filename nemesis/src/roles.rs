@@ -14,6 +14,29 @@ pub struct Leadership {
     pub epoch: i32,
 }
 
+/// The replicas of one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplicaSet {
+    /// The partition's name, such as `topic-0`.
+    pub partition: String,
+    /// The nodes that are assigned a replica.
+    pub replicas: Vec<NodeId>,
+    /// Its ISR.
+    pub in_sync: Vec<NodeId>,
+}
+
+impl ReplicaSet {
+    /// Describes a partition.
+    pub fn new(partition: String, replicas: Vec<NodeId>, in_sync: Vec<NodeId>) -> Self {
+        Self {
+            partition,
+            replicas,
+            in_sync,
+        }
+    }
+}
+
 /// Resolves roles to nodes. `None` means that the role is vacant or that no broker responded. The
 /// executor then retries for some seconds before it skips the fault.
 #[async_trait]
@@ -26,6 +49,11 @@ pub trait Roles: Send + Sync {
 
     /// The in-sync replicas of a partition, leader included.
     async fn in_sync(&self, partition: u32) -> Option<Vec<NodeId>>;
+
+    /// The replicas of every partition that holds data of the run.
+    async fn replica_sets(&self) -> Option<Vec<ReplicaSet>> {
+        None
+    }
 
     /// The leader of the metadata quorum.
     async fn controller(&self) -> Option<NodeId>;

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::{Fault, FaultKind, Target};
 use crate::faults::Category;
+use crate::layout::Layout;
 use timeline::{LEAD_IN_MS, MIN_HOLD_MS, MIN_HOLD_OUTER_MS, TAIL_MS, Timeline};
 
 /// The inputs of a schedule, apart from the seed.
@@ -42,9 +43,24 @@ pub struct ScheduleSpec {
     /// Whether each period gets a random, possibly empty, combination of the kinds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub random: bool,
-    /// The coordinators that the workload uses. They are targets, like leaders and the controller.
+    /// Further targets besides leaders and the controller: the coordinators that the workload uses,
+    /// and the cluster's supporting services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub coordinators: Vec<Target>,
+}
+
+impl ScheduleSpec {
+    /// What the spec says about the cluster.
+    fn layout(&self) -> Layout {
+        let mut layout = Layout::new(self.nodes);
+        for target in &self.coordinators {
+            if let Target::Service { name, instance } = target {
+                let instances = instance.unwrap_or(1) as usize;
+                layout.services.extend(vec![name.clone(); instances]);
+            }
+        }
+        layout
+    }
 }
 
 /// The reason why no schedule can be generated for a spec.
@@ -227,8 +243,11 @@ fn check(spec: &ScheduleSpec) -> Result<(), SpecError> {
             partitions: spec.partitions,
         });
     }
-    if let Some(kind) = spec.kinds.iter().find(|kind| kind.needs_two_brokers())
-        && spec.nodes < 2
+    let layout = spec.layout();
+    if let Some(kind) = spec
+        .kinds
+        .iter()
+        .find(|it| layout.rules_out(**it).is_some())
     {
         return Err(SpecError::TooFewNodes { kind: *kind });
     }

@@ -39,6 +39,14 @@ pub enum Target {
         /// The node.
         node: NodeId,
     },
+    /// A supporting service, such as ZooKeeper.
+    Service {
+        /// Its name in the target file, Compose file or driver.
+        name: String,
+        /// The instance, counted from 1. Without it, the fault's id chooses one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        instance: Option<u32>,
+    },
 }
 
 impl fmt::Display for Target {
@@ -51,6 +59,10 @@ impl fmt::Display for Target {
             Self::GroupCoordinator => f.write_str("group coordinator"),
             Self::TransactionCoordinator => f.write_str("transaction coordinator"),
             Self::Node { node } => write!(f, "node {}", node.0),
+            Self::Service { name, instance } => match instance {
+                Some(instance) => write!(f, "instance {instance} of service {name}"),
+                None => write!(f, "service {name}"),
+            },
         }
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! * each fault that removes a leader changed the leader epoch, unless there is only one replica;
 //! * at least 10 % of the acknowledgements are of sends invoked inside fault windows, unless there
-//!   is only one broker;
+//!   is only one broker or a fault hit a supporting service;
 //! * at least 95 % of the messages sent outside fault windows were acknowledged.
 //!
 //! For all kinds: every requested fault that had a target took effect, and at least one did; client
@@ -70,7 +70,10 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         .config
         .get("brokers")
         .is_some_and(|brokers| brokers == 1);
-    criteria.extend((!alone).then_some(inside));
+    // The same holds while a service is down that every broker depends on.
+    let mut steps = history.nemesis.iter();
+    let of_service = steps.any(|step| step.value.get("service").is_some());
+    criteria.extend((!alone && !of_service).then_some(inside));
     criteria.extend(available(&tally));
     criteria
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis::{Leadership, NodeId, Roles};
+use nemesis::{Leadership, NodeId, ReplicaSet, Roles};
 
 use harness_cluster::runtime::driver::Driven;
 use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest};
@@ -18,6 +18,8 @@ pub struct MetadataRoles {
     topic: Arc<str>,
     /// The driver of an external cluster, which takes precedence over the metadata.
     driven: Option<Arc<Driven>>,
+    /// The brokers' own topics that hold data of the run.
+    internal: Vec<&'static str>,
 }
 
 impl MetadataRoles {
@@ -27,6 +29,7 @@ impl MetadataRoles {
             brokers,
             topic,
             driven: None,
+            internal: Vec::new(),
         }
     }
 
@@ -34,6 +37,29 @@ impl MetadataRoles {
     #[must_use]
     pub fn driven(self, driven: Option<Arc<Driven>>) -> Self {
         Self { driven, ..self }
+    }
+
+    /// Includes the topics of group offsets and of transactions in the replica sets.
+    pub(crate) fn with_internal_topics(self, groups: bool, transactions: bool) -> Self {
+        let groups = groups.then_some("__consumer_offsets");
+        let transactions = transactions.then_some("__transaction_state");
+        let internal = groups.into_iter().chain(transactions).collect();
+        Self { internal, ..self }
+    }
+
+    /// A replica counts as in sync only if every broker that knows the newest leader epoch says so.
+    async fn replica_sets_of(&self, topic: &str) -> Vec<ReplicaSet> {
+        let views = self.brokers.views(Some(topic), WITHIN).await;
+        let nodes = |ids: Vec<i32>| ids.into_iter().filter_map(node).collect();
+        let set = |(number, mut newest): (i32, PartitionView)| {
+            let all = views.values().filter_map(|it| it.partitions.get(&number));
+            for view in all.filter(|view| view.epoch == newest.epoch) {
+                newest.isr.retain(|id| view.isr.contains(id));
+            }
+            let name = format!("{topic}-{number}");
+            ReplicaSet::new(name, nodes(newest.replicas), nodes(newest.isr))
+        };
+        newest(&views).into_iter().map(set).collect()
     }
 
     /// Returns `None` if the driver defers to the brokers.
@@ -70,6 +96,17 @@ impl Roles for MetadataRoles {
     async fn in_sync(&self, partition: u32) -> Option<Vec<NodeId>> {
         let view = self.partition(partition).await?;
         view.isr.into_iter().map(node).collect()
+    }
+
+    async fn replica_sets(&self) -> Option<Vec<ReplicaSet>> {
+        let mut sets = self.replica_sets_of(&self.topic).await;
+        if sets.is_empty() {
+            return None;
+        }
+        for topic in &self.internal {
+            sets.extend(self.replica_sets_of(topic).await);
+        }
+        Some(sets)
     }
 
     async fn controller(&self) -> Option<NodeId> {

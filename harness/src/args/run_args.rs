@@ -269,7 +269,7 @@ impl RunArgs {
             return Ok(());
         };
         let file = ScheduleFile::read(path)?;
-        file.check(&self.limits())?;
+        self.check_schedule(&file)?;
         self.set_faults(file.faults());
         Ok(())
     }

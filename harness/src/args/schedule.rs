@@ -16,7 +16,7 @@ pub fn schedule_spec(args: &RunArgs) -> ScheduleSpec {
         clients: args.cut_clients,
         overlap: args.overlap,
         random: args.nemesis().1 == Choice::Random,
-        coordinators: args.coordinators(),
+        coordinators: [args.coordinators(), args.layout().service_targets()].concat(),
     }
 }
 
@@ -31,7 +31,7 @@ pub fn schedule_of(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
         }
         Some(faults) => {
             let mut kinds = faults.iter().map(|fault| fault.action.kind());
-            match kinds.find(|kind| kind.needs_two_brokers() && spec.nodes < 2) {
+            match kinds.find(|kind| spec.nodes < 2 && args.layout().rules_out(*kind).is_some()) {
                 Some(kind) => Err(SpecError::TooFewNodes { kind }),
                 None => Ok(Schedule {
                     seed,

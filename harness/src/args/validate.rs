@@ -190,6 +190,7 @@ impl RunArgs {
                     .to_owned(),
             );
         }
+        self.validate_layout()?;
         self.validate_external()?;
         self.validate_clients()?;
         if self.keep && self.runtime().kind().is_some_and(|kind| !kind.can_keep()) {

@@ -91,7 +91,11 @@ impl Progress {
         shown.faults.retain(|(other, _)| *other != id);
         match step.kind {
             StepKind::Asked | StepKind::Effective => {
-                let targets: Vec<String> = step.targets.iter().map(ToString::to_string).collect();
+                let name = |(at, node): (usize, _)| match step.value["targets"][at].as_str() {
+                    Some(service) => service.to_owned(),
+                    None => format!("{node}"),
+                };
+                let targets: Vec<String> = step.targets.iter().enumerate().map(name).collect();
                 let kind = step.fault.action.kind();
                 let words = match targets.is_empty() {
                     // A target that is not a node appears in the fault's description.

@@ -51,7 +51,7 @@ fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
         let end = std::time::Duration::from_millis(end_ms.unwrap_or(0));
         run.time = run.time.max(end);
     }
-    file.check(&run.limits())?;
+    run.check_schedule(&file)?;
     // Keep the nemesis's name if it matches, so that a simulated history repeats byte for byte.
     let (platform, kinds) = (run.platform(), run.nemesis());
     let same = stored.config["nemesis"] == kinds.to_string().as_str();
@@ -179,6 +179,8 @@ fn aim_as_recorded(faults: &mut [Fault], executed: &[ExecutedFault]) -> anyhow::
     for (fault, done) in pairs(faults, executed)? {
         if let (Some(done), Some(target)) = (done, fault.action.target_mut())
             && let Some(node) = done.targets.first()
+            // A service has no node number, and its role always picks the same instance.
+            && done.measured["about"]["service"].is_null()
         {
             *target = Target::Node { node: *node };
         }

@@ -1,15 +1,20 @@
 //! Checks that a run can execute a schedule: its nodes and partitions exist, the runtime supports
 //! its faults, and the executor can keep its timing.
 
-use nemesis::{Platform, Target};
+use nemesis::{FaultKind, Layout, Platform, Target};
 
 use super::{Entry, Limits};
 use harness_base::source::{SourceError, Text};
 
-pub(super) fn check(text: Text<'_>, entries: &[Entry], limits: &Limits) -> Result<(), SourceError> {
+pub(super) fn check(
+    text: Text<'_>,
+    entries: &[Entry],
+    limits: &Limits,
+    layout: &Layout,
+) -> Result<(), SourceError> {
     for entry in entries {
         offered(text, entry, limits.platform)?;
-        check_target(text, entry, limits)?;
+        check_target(text, entry, limits, layout)?;
         let ends_ms = entry.fault.at_ms + entry.fault.for_ms;
         if ends_ms > limits.main_ms {
             let (ends, main) = (seconds(ends_ms), seconds(limits.main_ms));
@@ -20,7 +25,8 @@ pub(super) fn check(text: Text<'_>, entries: &[Entry], limits: &Limits) -> Resul
             return Err(text.error_at(entry.length.clone(), what));
         }
     }
-    nested(text, entries)
+    nested(text, entries)?;
+    keeps_a_copy(text, entries)
 }
 
 fn seconds(ms: u64) -> f64 {
@@ -43,7 +49,12 @@ fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), Sour
     Err(text.error_at(entry.target.clone(), what))
 }
 
-fn check_target(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), SourceError> {
+fn check_target(
+    text: Text<'_>,
+    entry: &Entry,
+    limits: &Limits,
+    layout: &Layout,
+) -> Result<(), SourceError> {
     let action = &entry.fault.action;
     let no_coordinator = match action.target() {
         Some(Target::GroupCoordinator) => limits.no_group,
@@ -52,7 +63,7 @@ fn check_target(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), So
     };
     let result = match no_coordinator {
         Some(why) => Err(why.to_owned()),
-        None => action.validate(limits.nodes, limits.partitions),
+        None => layout.check(action, limits.partitions),
     };
     result.map_err(|why| text.error_at(entry.target.clone(), why))
 }
@@ -72,6 +83,44 @@ fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
                  fault comes after another, or begins later and ends no later"
             );
             return Err(text.error_at(later.length.clone(), what));
+        }
+    }
+    Ok(())
+}
+
+/// A broker with a new disk catches up only after the outermost fault is healed. Until then no
+/// other fault may destroy data, or a correct cluster could lose all copies.
+fn keeps_a_copy(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
+    use FaultKind::{BitFlip, Blackout, LoseUnsynced, NewDisk, TornWrites, Truncation};
+    let destructive = [
+        NewDisk,
+        LoseUnsynced,
+        TornWrites,
+        Blackout,
+        BitFlip,
+        Truncation,
+    ];
+    let outermost = |entry: &Entry| {
+        let outer = entries
+            .iter()
+            .find(|it| it.fault.holds_around(&entry.fault));
+        outer.unwrap_or(entry).fault.id
+    };
+    let kind = |entry: &Entry| entry.fault.action.kind();
+    for new_disk in entries.iter().filter(|entry| kind(entry) == NewDisk) {
+        let rival = entries.iter().find(|other| {
+            other.fault.id != new_disk.fault.id
+                && destructive.contains(&kind(other))
+                && outermost(other) == outermost(new_disk)
+        });
+        if let Some(rival) = rival {
+            let what = format!(
+                "new-disk and {} (line {}) together can destroy every copy of a record; put one \
+                 after the other, and not inside the same fault",
+                kind(rival),
+                text.line(&rival.whole)
+            );
+            return Err(text.error_at(new_disk.target.clone(), what));
         }
     }
     Ok(())

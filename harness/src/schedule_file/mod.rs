@@ -24,7 +24,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use anyhow::Context as _;
-use nemesis::{Fault, Platform, Schedule};
+use nemesis::{Fault, Layout, Platform, Schedule};
 use serde_json::Value as Json;
 use toml::de::DeValue;
 
@@ -106,7 +106,12 @@ impl ScheduleFile {
     /// Checks that a run with these limits can execute the schedule. The error names the first
     /// fault that does not fit, its line, and a fix.
     pub fn check(&self, limits: &Limits) -> Result<(), SourceError> {
-        check::check(self.source(), &self.entries, limits)
+        self.check_in(limits, &Layout::new(limits.nodes))
+    }
+
+    /// Like [`ScheduleFile::check`], for a cluster of which more is known than its size.
+    pub(crate) fn check_in(&self, limits: &Limits, layout: &Layout) -> Result<(), SourceError> {
+        check::check(self.source(), &self.entries, limits, layout)
     }
 }
 

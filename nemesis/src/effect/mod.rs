@@ -3,13 +3,13 @@
 
 pub(crate) mod process;
 pub(crate) mod resolve;
+mod topology;
 
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::agent::{AgentCommand, AgentReply, Probe, ProbeResult};
@@ -67,24 +67,43 @@ pub(crate) trait Effect: Send + Sync {
     async fn verify_healed(&self, context: &Context) -> Measured;
 }
 
+/// A fault that makes no sense for its target, and is skipped for this reason.
+pub(crate) struct Inapplicable(pub String);
+
+#[async_trait]
+impl Effect for Inapplicable {
+    fn nodes(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
+    async fn apply(&self, _: &Context) -> Result<(), Failure> {
+        Err(Failure::NoTarget(self.0.clone()))
+    }
+
+    async fn verify_active(&self, _: &Context) -> Measured {
+        Err(Failure::NoTarget(self.0.clone()))
+    }
+
+    async fn heal(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn verify_healed(&self, _: &Context) -> Measured {
+        Ok(json!({}))
+    }
+}
+
 /// The cluster and clients that faults act on.
 #[derive(Clone)]
 pub(crate) struct Context {
     pub cluster: Arc<dyn Cluster>,
     pub roles: Arc<dyn Roles>,
     pub clients: Option<Arc<dyn ClientControl>>,
+    /// The brokers are not the reference broker, so nothing is assumed about when they exit.
+    pub foreign: bool,
 }
 
 impl Context {
-    /// The addresses of all other nodes, and of the clients.
-    pub fn peers_of(&self, node: NodeId) -> Result<Vec<Ipv4Addr>, Failure> {
-        let mut addresses = self.cluster.client_addresses();
-        for other in self.cluster.nodes().into_iter().filter(|n| *n != node) {
-            addresses.push(self.cluster.address(other)?);
-        }
-        Ok(addresses)
-    }
-
     /// Removes whatever a node's agent installed for one fault.
     pub async fn remove_rules(&self, node: NodeId, tag: &str) -> Result<(), Failure> {
         let tag = Some(tag.to_owned());
@@ -125,7 +144,7 @@ impl Context {
     ) -> Result<Vec<ProbeResult>, Failure> {
         let mut addresses = Vec::with_capacity(to.len());
         for (node, listener) in to {
-            addresses.push(self.cluster.endpoint(*node, *listener)?);
+            addresses.push(self.endpoint(*node, *listener)?);
         }
         let command = AgentCommand::Probe(Probe {
             to: addresses,
@@ -162,7 +181,7 @@ impl Context {
             {
                 effect.heal(self).await?;
                 let mut measured = self.until_healed(effect).await?;
-                measured["started-again"] = Value::from(node.0);
+                measured["started-again"] = self.label(node);
                 return Ok(measured);
             }
             if late {
@@ -174,9 +193,17 @@ impl Context {
 
     /// Repeats the measurement until the fault is gone or the healing limit has passed.
     pub async fn until_healed(&self, effect: &dyn Effect) -> Measured {
+        self.until_measured(|| effect.verify_healed(self)).await
+    }
+
+    /// Repeats a measurement until it succeeds or the healing limit has passed.
+    pub async fn until_measured<F>(&self, measure: impl Fn() -> F) -> Measured
+    where
+        F: Future<Output = Measured>,
+    {
         let deadline = Instant::now() + self.cluster.healing_limit();
         loop {
-            let measured = effect.verify_healed(self).await;
+            let measured = measure().await;
             if measured.is_ok() || Instant::now() >= deadline {
                 return measured;
             }

@@ -1,4 +1,4 @@
-//! Operations on broker processes, shared by several fault kinds.
+//! Operations on the processes of brokers and services, shared by several fault kinds.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{Context, Failure, Measured, with_timeout};
 use crate::cluster::NodeState;
-use crate::node::NodeId;
+use crate::node::{Listener, NodeId};
 
 /// A healthy broker responds within this time, even on a busy machine.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,12 +21,15 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
     if state != NodeState::Running {
         let why = match state {
             NodeState::Stopped { code: Some(code) } => {
-                format!("the broker of {node} ended again, with exit code {code}; see its log")
+                format!("{node} exited again, with code {code}; see its log")
             }
             NodeState::Stopped { code: None } => format!("{node} is still down"),
             _ => format!("{node} accepts connections and does not respond"),
         };
         return Err(Failure::Unavailable(node, why));
+    }
+    if let Some(service) = context.service(node) {
+        return verify_listening(context, node, service.port).await;
     }
     let (listener, question) = context.cluster.question();
     let to = [(node, listener)];
@@ -43,6 +46,36 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
             ),
         )),
     }
+}
+
+/// A service does not speak Kafka's protocol, so it counts as up when its port is open.
+async fn verify_listening(context: &Context, node: NodeId, port: Option<u16>) -> Measured {
+    let Some(port) = port else {
+        return Ok(json!({"process": "running"}));
+    };
+    let to = [(node, Listener::Client)];
+    match context.probe(node, &to, RESPONSE_TIMEOUT, None).await?[0].connect_us {
+        Some(us) => Ok(json!({"process": "running", "connect-us": us})),
+        None => {
+            let why = format!("{node} runs, but does not accept connections on port {port}");
+            Err(Failure::Unavailable(node, why))
+        }
+    }
+}
+
+/// Starts the brokers that have exited, and returns them once they respond. A broker may exit when
+/// it loses a service that it depends on.
+pub(crate) async fn restart_exited(context: &Context) -> Result<Vec<NodeId>, Failure> {
+    let mut exited = Vec::new();
+    for node in context.cluster.nodes() {
+        if matches!(state(context, node).await?, NodeState::Stopped { .. }) {
+            exited.push(node);
+        }
+    }
+    start_all(context, &exited).await?;
+    let respond = || verify_all_responsive(context, &exited);
+    context.until_measured(respond).await?;
+    Ok(exited)
 }
 
 pub(crate) async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {

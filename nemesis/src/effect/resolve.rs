@@ -88,7 +88,22 @@ impl Context {
                 record_role("node");
                 self.nth(*node)
             }
+            Target::Service { name, instance } => {
+                record_role("service");
+                let mut instances = self.cluster.services();
+                instances.retain(|service| service.name == *name);
+                let pick = match instance {
+                    Some(number) => (*number as usize).checked_sub(1)?,
+                    None => fault_id as usize % instances.len().max(1),
+                };
+                instances.get(pick)?.node
+            }
         };
+        // The controller may be a service too.
+        if let Some(service) = self.service(node) {
+            about.insert("service".to_owned(), json!(service.name));
+            return Some(node);
+        }
         known.contains(&node).then_some(node)
     }
 

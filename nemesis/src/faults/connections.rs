@@ -16,7 +16,9 @@ use crate::agent::{AgentCommand, PortsOf};
 use crate::cluster::NodeState;
 use crate::effect::process::state;
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, no_rule_left};
+use crate::effect::{
+    Context, Effect, Failure, Measured, PROBE_TIMEOUT, no_rule_left, with_timeout,
+};
 use crate::node::{Listener, NodeId, join};
 use crate::shape::Target;
 
@@ -67,8 +69,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// the current ones are blocked instead.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
+fn or_default(listeners: &[Listener]) -> &[Listener] {
+    match listeners {
+        [] => &DATA_LISTENERS,
+        named => named,
+    }
+}
+
 fn describe(target: &Target, listeners: &[Listener]) -> String {
-    format!("the port of {} of {target}", join(listeners, ", "))
+    match target {
+        Target::Service { .. } => format!("the port of {target}"),
+        _ => format!(
+            "the port of {} of {target}",
+            join(or_default(listeners), ", ")
+        ),
+    }
 }
 
 /// The listeners of one node.
@@ -76,39 +91,79 @@ struct Ports {
     tag: String,
     node: NodeId,
     listeners: Vec<Listener>,
+    /// Whether the clients' connections are affected, and whether those of other nodes are. Where
+    /// the client port also serves other listeners, only the peer's address tells them apart.
+    of_clients: bool,
+    of_nodes: bool,
 }
 
 impl Ports {
     fn new(resolution: &mut Resolution<'_>, listeners: &[Listener]) -> Self {
-        resolution.record("only", listeners);
-        Self {
+        let (context, node) = (resolution.context, resolution.node());
+        let mut ports = Self {
             tag: resolution.tag.to_owned(),
-            node: resolution.node(),
-            listeners: listeners.to_vec(),
+            node,
+            listeners: vec![Listener::Client],
+            of_clients: true,
+            of_nodes: true,
+        };
+        if !context.is_service(node) {
+            let listeners = or_default(listeners);
+            resolution.record("only", listeners);
+            let internal = [Listener::Replication, Listener::Controller];
+            ports.of_clients = listeners.contains(&Listener::Client)
+                || !context.shares_port(node, Listener::Client, listeners);
+            ports.of_nodes = listeners != [Listener::Client]
+                || !context.shares_port(node, Listener::Client, &internal);
+            ports.listeners = listeners.to_vec();
         }
+        ports
     }
 
     fn command(&self, context: &Context) -> Result<PortsOf, Failure> {
-        let ports = context.cluster.ports();
+        let node = self.node;
+        if context.service(node).is_some_and(|it| it.port.is_none()) {
+            return Err(Failure::NoTarget(format!("no port of {node} is known")));
+        }
+        let peers = match (self.of_clients, self.of_nodes) {
+            (true, true) => context.peers_of(node)?,
+            (true, false) => context.cluster.client_addresses(),
+            (false, _) => context.other_addresses(node)?,
+        };
         Ok(PortsOf {
             tag: self.tag.clone(),
-            ports: self.listeners.iter().map(|l| ports.of(*l)).collect(),
-            peers: context.peers_of(self.node)?,
+            ports: context.ports(&[node], &self.listeners)?,
+            peers,
         })
     }
 
-    /// Connects to each listener from another node. Returns each connect time or error.
+    /// Connects to each listener as an affected peer. Returns each connect time or error.
     async fn connects(&self, context: &Context) -> Result<Vec<Result<u64, String>>, Failure> {
-        let nodes = context.cluster.nodes();
-        let peer = nodes.into_iter().find(|node| *node != self.node);
-        let peer = peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))?;
+        if !self.of_nodes {
+            let reach = (context.cluster).reach(self.node, Listener::Client, PROBE_TIMEOUT);
+            let took = with_timeout(self.node, "reach", reach).await?;
+            let took = took.map(|took| took.as_micros() as u64);
+            return Ok(vec![took.ok_or_else(|| "refused".to_owned())]);
+        }
+        let peer = context.neighbor(self.node)?;
         let to: Vec<_> = self.listeners.iter().map(|l| (self.node, *l)).collect();
         let probes = context.probe(peer, &to, PROBE_TIMEOUT, None).await?;
         let results = |probe: crate::agent::ProbeResult| {
-            let why = probe.error.unwrap_or_else(|| "no answer".to_owned());
+            let why = probe.error.unwrap_or_else(|| "no response".to_owned());
             probe.connect_us.ok_or(why)
         };
         Ok(probes.into_iter().map(results).collect())
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        no_rule_left(context, self.node, &self.tag).await?;
+        if context
+            .service(self.node)
+            .is_some_and(|it| it.port.is_none())
+        {
+            return Ok(json!({"rules": 0}));
+        }
+        Ok(json!({"rules": 0, "connect-us": self.open(context).await?}))
     }
 
     async fn open(&self, context: &Context) -> Measured {
@@ -175,8 +230,7 @@ impl Effect for ResetEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        no_rule_left(context, self.0.node, &self.0.tag).await?;
-        Ok(json!({"rules": 0, "connect-us": self.0.open(context).await?}))
+        self.0.verify_healed(context).await
     }
 }
 
@@ -224,8 +278,12 @@ impl Effect for HalfOpenEffect {
         let mut packets = 0;
         while packets == 0 {
             if began.elapsed() > TRAFFIC_TIMEOUT {
-                let why = "nothing came over the connections that stood";
-                return Err(Failure::Measured(why.to_owned()));
+                let why = "no packet arrived on the established connections".to_owned();
+                // The reference broker's connections are never idle.
+                return Err(match context.is_reference(self.0.node) {
+                    true => Failure::Measured(why),
+                    false => Failure::NoTarget(why),
+                });
             }
             if blocked_at.elapsed() > IDLE_TIMEOUT {
                 self.heal(context).await?;
@@ -248,7 +306,6 @@ impl Effect for HalfOpenEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        no_rule_left(context, self.0.node, &self.0.tag).await?;
-        Ok(json!({"rules": 0, "connect-us": self.0.open(context).await?}))
+        self.0.verify_healed(context).await
     }
 }

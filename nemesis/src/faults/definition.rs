@@ -35,7 +35,7 @@ pub(crate) struct Definition {
 /// What a fault acts on. The harness sets up the cluster accordingly.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Category {
-    /// Network links. It needs at least two brokers.
+    /// Network links. It needs two brokers, or a broker and a supporting service.
     Network,
     /// A disk. It needs the fault-injecting file system.
     Disk,

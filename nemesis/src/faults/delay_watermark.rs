@@ -90,9 +90,7 @@ impl PortDelay {
 
     /// Time to connect to the port from another node.
     async fn round_trip(&self, context: &Context) -> Result<Duration, Failure> {
-        let others = context.cluster.nodes();
-        let peer = others.into_iter().find(|node| *node != self.node);
-        let peer = peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))?;
+        let peer = context.neighbor(self.node)?;
         let to = [(self.node, self.listener)];
         let probe = &context.probe(peer, &to, self.both() + MARGIN, None).await?[0];
         let failed = || {
@@ -115,10 +113,16 @@ impl Effect for PortDelay {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        // On a shared port, only the sender's address shows that traffic is not a client's.
+        let others = [Listener::Client, Listener::Admin];
+        let peers = match context.shares_port(self.node, self.listener, &others) {
+            true => context.other_addresses(self.node)?,
+            false => Vec::new(),
+        };
         let command = AgentCommand::Delay(agent::Delay {
             tag: self.tag.clone(),
-            ports: vec![context.cluster.ports().of(self.listener)],
-            peers: Vec::new(),
+            ports: context.ports(&[self.node], &[self.listener])?,
+            peers,
             inbound_ms: self.inbound_ms,
             outbound_ms: self.outbound_ms,
         });

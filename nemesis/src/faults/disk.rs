@@ -3,7 +3,11 @@
 //! A full disk is active when it has no space left; an fsync error when the broker has exited, as
 //! it must; a slow disk when an fsync took the configured time; read errors when a read has failed.
 //! The history also records the disk's own counters.
+//!
+//! Other brokers and services promise nothing about disk errors. For them a fault is active when
+//! the disk has failed an operation, and skipped if none came. One that exits is started again.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,10 +16,11 @@ use tokio::time::{Instant, sleep};
 
 use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
 use super::{Action, BitFlip, DiskFull, FaultKind, ReadError, SlowDisk, SyncError, Truncation};
-use crate::cluster::{DiskOrder, DiskReport, NodeState};
+use crate::agent::disk::NO_RECORDS;
+use crate::cluster::{ClusterError, DiskOrder, DiskReport, NodeState};
 use crate::effect::process::{start, state, verify_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::effect::{Context, Effect, Failure, Measured, NOTHING, with_timeout};
 use crate::node::NodeId;
 
 pub(super) const DISK_FULL: Definition = Definition {
@@ -34,7 +39,7 @@ pub(super) const DISK_FULL: Definition = Definition {
 
 pub(super) const SYNC_ERROR: Definition = Definition {
     name: "sync-error",
-    about: "a sync that fails: the broker has to stop",
+    about: "an fsync fails; the reference broker must then exit",
     draw: |draw| Action::SyncError {
         target: draw.target(),
     },
@@ -90,12 +95,22 @@ pub(super) async fn report(context: &Context, node: NodeId) -> Result<Option<Dis
 }
 
 async fn command(context: &Context, node: NodeId, command: DiskOrder) -> Result<(), Failure> {
-    with_timeout(
-        node,
-        "an order to the disk",
-        context.cluster.disk(node, command),
-    )
-    .await
+    let sent = context.cluster.disk(node, command);
+    match with_timeout(node, "a command to the disk", sent).await {
+        Err(Failure::Cluster(ClusterError::Refused { why, .. })) if why.contains(NO_RECORDS) => {
+            Err(Failure::NoTarget(format!("{node} has written no file")))
+        }
+        done => done,
+    }
+}
+
+/// Verifies that a node responds after a disk error. Unless it must survive the error, it is
+/// started on each attempt, because it may have been about to exit when the fault was healed.
+async fn verify_recovered(context: &Context, node: NodeId) -> Measured {
+    if !context.is_reference(node) {
+        start(context, node).await?;
+    }
+    verify_responsive(context, node).await
 }
 
 /// Polls the disk until `wanted` accepts its report. Returns the last report, and whether it did.
@@ -127,12 +142,15 @@ impl Behavior for DiskFull {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         let node = resolution.node();
-        Some(Box::new(DiskFullEffect { node }))
+        let refused = AtomicU64::new(0);
+        Some(Box::new(DiskFullEffect { node, refused }))
     }
 }
 
 struct DiskFullEffect {
     node: NodeId,
+    /// The writes that the disk had refused before this fault.
+    refused: AtomicU64,
 }
 
 #[async_trait]
@@ -142,11 +160,21 @@ impl Effect for DiskFullEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let before = report(context, self.node).await?.unwrap_or_default();
+        self.refused.store(before.refused, Ordering::Relaxed);
         let full = context.cluster.disk(self.node, DiskOrder::Full(true));
         with_timeout(self.node, "fill the disk", full).await
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
+        if !context.is_reference(self.node) {
+            let before = self.refused.load(Ordering::Relaxed);
+            let (disk, reached) = until(context, self.node, |disk| disk.refused > before).await?;
+            return match reached {
+                true => Ok(json!({"room": disk.room, "refused-writes": disk.refused - before})),
+                false => Err(no_io(self.node, "appended")),
+            };
+        }
         let room = report(context, self.node)
             .await?
             .map_or(u64::MAX, |disk| disk.room);
@@ -166,7 +194,7 @@ impl Effect for DiskFullEffect {
             // Retried each time: the broker may have been about to exit when space was freed.
             start(context, self.node).await?;
         }
-        verify_responsive(context, self.node).await
+        verify_recovered(context, self.node).await
     }
 }
 
@@ -186,6 +214,10 @@ impl Behavior for SyncError {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         let node = resolution.node();
+        if !resolution.context.is_reference(node) {
+            // A leader that continues keeps its leadership.
+            resolution.record("requires", NOTHING);
+        }
         Some(Box::new(SyncErrorEffect { node }))
     }
 }
@@ -206,6 +238,13 @@ impl Effect for SyncErrorEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
+        if !context.is_reference(self.node) {
+            let (disk, failed) = until(context, self.node, |disk| !disk.sync_will_fail).await?;
+            return match failed {
+                true => Ok(json!({"failed-syncs": disk.failed_syncs})),
+                false => Err(no_io(self.node, "synced")),
+            };
+        }
         let began = Instant::now();
         while began.elapsed() < SYNC_TIMEOUT {
             if matches!(state(context, self.node).await?, NodeState::Stopped { .. }) {
@@ -236,7 +275,7 @@ impl Effect for SyncErrorEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        verify_responsive(context, self.node).await
+        verify_recovered(context, self.node).await
     }
 }
 
@@ -284,7 +323,7 @@ impl Effect for SlowDiskEffect {
         let sync_ms = u64::try_from(self.sync.as_millis()).unwrap_or(u64::MAX);
         let Some(before) = report(context, self.node)
             .await?
-            .filter(|disk| disk.syncs > 0)
+            .filter(|disk| disk.syncs > 0 || !context.is_reference(self.node))
         else {
             // A simulated disk does not count its syncs, so the delay is assumed.
             return Ok(json!({"sync-ms": sync_ms}));
@@ -294,8 +333,10 @@ impl Effect for SlowDiskEffect {
         let (disk, reached) = until(context, self.node, long).await?;
         match (reached, disk.syncs > before.syncs) {
             (true, _) => Ok(json!({"sync-us": disk.last_sync_us, "at-least-ms": sync_ms})),
-            (false, true) => Err(Failure::Measured(format!("{disk:?}"))),
-            (false, false) => Err(no_io(self.node, "synced")),
+            (false, true) if context.is_reference(self.node) => {
+                Err(Failure::Measured(format!("{disk:?}")))
+            }
+            (false, _) => Err(no_io(self.node, "synced")),
         }
     }
 
@@ -304,7 +345,7 @@ impl Effect for SlowDiskEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        verify_responsive(context, self.node).await
+        verify_recovered(context, self.node).await
     }
 }
 
@@ -361,7 +402,7 @@ impl Effect for ReadErrorEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        verify_responsive(context, self.node).await
+        verify_recovered(context, self.node).await
     }
 }
 
@@ -408,7 +449,7 @@ impl Effect for BitFlipEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        verify_responsive(context, self.node).await
+        verify_recovered(context, self.node).await
     }
 }
 
@@ -461,6 +502,6 @@ impl Effect for TruncationEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        verify_responsive(context, self.node).await
+        verify_recovered(context, self.node).await
     }
 }

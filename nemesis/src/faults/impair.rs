@@ -105,6 +105,8 @@ const QUICK_US: u64 = 700_000;
 const FLOOD_MS: u64 = 600;
 /// A transfer must span several packets, because the first passes immediately.
 const MIN_FLOOD_BYTES: u64 = 6 << 10;
+/// The agent sends no more, because brokers reject a larger request.
+const MAX_FLOOD_BYTES: u64 = 900 << 10;
 
 /// An impairment of a node's link. Percentages and rates apply to each direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -225,18 +227,22 @@ impl Link {
         manner
     }
 
-    fn peer(&self, context: &Context) -> Result<NodeId, Failure> {
-        let nodes = context.cluster.nodes();
-        let peer = nodes.into_iter().find(|node| *node != self.node);
-        peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))
+    /// Returns the node that measures the link, and the broker that it connects to. A service may
+    /// have no port, or may reject what a measurement sends, so it measures its own link.
+    fn ends(&self, context: &Context) -> Result<(NodeId, NodeId), Failure> {
+        let neighbor = context.neighbor(self.node)?;
+        Ok(match context.is_service(self.node) {
+            true => (self.node, neighbor),
+            false => (neighbor, self.node),
+        })
     }
 
     /// Returns the sorted times of many connects, in microseconds. A failed one counts as the
     /// timeout.
     async fn connects(&self, context: &Context) -> Result<Vec<u64>, Failure> {
-        let to = [(self.node, Listener::Replication); CONNECTIONS];
-        let peer = self.peer(context)?;
-        let probes = context.probe(peer, &to, CONNECT_TIMEOUT, None).await?;
+        let (from, to) = self.ends(context)?;
+        let to = [(to, Listener::Replication); CONNECTIONS];
+        let probes = context.probe(from, &to, CONNECT_TIMEOUT, None).await?;
         let whole = CONNECT_TIMEOUT.as_micros() as u64;
         let mut took: Vec<u64> = probes
             .iter()
@@ -249,15 +255,15 @@ impl Link {
     /// Measures the throughput to the node in bytes per second. The result is an upper bound if the
     /// transfer times out, which can happen because the brokers also fill the link.
     async fn rate(&self, context: &Context, kib: u32) -> Result<u64, Failure> {
-        let bytes = (u64::from(kib) * 1024 * FLOOD_MS / 1_000).max(MIN_FLOOD_BYTES);
-        let ip = context.cluster.address(self.node)?;
-        let port = context.cluster.ports().of(Listener::Replication);
+        let bytes = u64::from(kib) * 1024 * FLOOD_MS / 1_000;
+        let bytes = bytes.clamp(MIN_FLOOD_BYTES, MAX_FLOOD_BYTES);
+        let (from, to) = self.ends(context)?;
         let command = AgentCommand::Flood(Flood {
-            to: std::net::SocketAddrV4::new(ip, port),
+            to: context.endpoint(to, Listener::Replication)?,
             bytes: bytes as u32,
             timeout_ms: 10 * FLOOD_MS as u32,
         });
-        let response = context.agent(self.peer(context)?, &command).await?;
+        let response = context.agent(from, &command).await?;
         let probe = response.probes.first();
         let whole = 10 * FLOOD_MS * 1_000;
         match probe {
@@ -295,12 +301,20 @@ impl Effect for Link {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let ports = context.cluster.ports();
+        // Health checks and metrics are spared, unless their port also carries the broker's work.
+        let working = [
+            Listener::Client,
+            Listener::Replication,
+            Listener::Controller,
+        ];
+        let spare = match context.shares_port(self.node, Listener::Admin, &working) {
+            true => Vec::new(),
+            false => context.ports(&[self.node], &[Listener::Admin])?,
+        };
         let command = AgentCommand::Impair(agent::Impair {
             tag: self.tag.clone(),
             peers: context.peers_of(self.node)?,
-            // The nemesis's own health checks use this port.
-            spare: vec![ports.of(Listener::Admin)],
+            spare,
             manner: self.manner(),
         });
         context.agent(self.node, &command).await.map(|_| ())

@@ -84,6 +84,12 @@ impl Effect for KillEffect {
         if !matches!(state, NodeState::Stopped { .. }) {
             return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
         }
+        if context
+            .service(self.node)
+            .is_some_and(|it| it.port.is_none())
+        {
+            return Ok(json!({"process": "gone"}));
+        }
         // From the node itself: whatever the network does, its own kernel answers.
         let to = [(self.node, Listener::Client)];
         let probe = &context.probe(self.node, &to, PROBE_TIMEOUT, None).await?[0];
@@ -92,7 +98,7 @@ impl Effect for KillEffect {
                 Ok(json!({"process": "gone", "client-port": error}))
             }
             _ => Err(Failure::Measured(format!(
-                "somebody still accepts on the client port of {}",
+                "the port of {} still accepts connections",
                 self.node
             ))),
         }

@@ -67,7 +67,7 @@ register! {
     Blackout = power_loss::BLACKOUT => Blackout { nodes: Vec<NodeId>, torn: bool };
     /// A disk runs out of space.
     DiskFull in disk = DISK_FULL => DiskFull { target: Target };
-    /// An fsync fails, after which the broker must exit.
+    /// An fsync fails, after which the reference broker must exit.
     SyncError = disk::SYNC_ERROR => SyncError { target: Target };
     /// Each fsync takes a large fraction of a second.
     SlowDisk = disk::SLOW_DISK => SlowDisk { target: Target, sync_ms: u32 };
@@ -78,7 +78,7 @@ register! {
     /// Adds latency and jitter to every packet of a node.
     Latency in impair = LATENCY => Impair {
         target: Target,
-        /// Applies to the target's links to all brokers and clients.
+        /// Applies to the target's links to all brokers, services and clients.
         #[serde(flatten)]
         impairment: Impairment,
     };
@@ -91,9 +91,19 @@ register! {
     /// Limits a node's bandwidth to almost nothing, so a large request takes very long.
     Trickle = impair::TRICKLE;
     /// Resets connections to a node's listeners. Those that the node opened to others stay up.
-    Reset in connections = RESET => Reset { target: Target, listeners: Vec<Listener> };
+    Reset in connections = RESET => Reset {
+        target: Target,
+        /// If empty, the listeners that carry records, or a service's port.
+        #[serde(default)]
+        listeners: Vec<Listener>,
+    };
     /// Drops the packets of established connections. New connections work.
-    HalfOpen = connections::HALF_OPEN => HalfOpen { target: Target, listeners: Vec<Listener> };
+    HalfOpen = connections::HALF_OPEN => HalfOpen {
+        target: Target,
+        /// If empty, the listeners that carry records, or a service's port.
+        #[serde(default)]
+        listeners: Vec<Listener>,
+    };
     /// Sends SIGTERM to a broker, and restarts it some seconds later.
     Stop in restart = STOP => Stop { target: Target };
     /// Stops and restarts one broker after another.
@@ -162,4 +172,6 @@ register! {
     /// Sends SIGKILL to all in-sync followers of a partition at once, so the leader has the only
     /// copy of whatever it acknowledges next.
     KillFollowers = kill::KILL_FOLLOWERS => KillFollowers { partition: u32 };
+    /// Kills a broker, and restarts it with an empty disk.
+    NewDisk in new_disk = NEW_DISK => NewDisk { target: Target };
 }

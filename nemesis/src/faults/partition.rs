@@ -1,9 +1,10 @@
 //! Network partitions: between brokers, in one direction, on one port, or from the clients.
 //!
 //! The agents' packet filters cut the links ([`rules`]), unless the cluster has its own
-//! [`firewall`].
+//! [`firewall`]. [`plan`] decides which links and ports those are.
 
 mod firewall;
+mod plan;
 mod rules;
 
 use async_trait::async_trait;
@@ -12,10 +13,11 @@ use rand::Rng;
 use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
 use super::{Action, FaultKind, Partition};
 use crate::draw::{Draw, Role};
-use crate::effect::Effect;
 use crate::effect::resolve::Resolution;
+use crate::effect::{Effect, Inapplicable, NOTHING};
 use crate::node::{Listener, NodeId, join};
 use crate::shape::{Shape, Target};
+use plan::{Plan, is_between_brokers};
 
 const SEGMENTS: &str = "segments of simulated TCP: sent again when healed";
 const DROPPED: Runtimes =
@@ -219,18 +221,29 @@ impl Behavior for Partition {
             Shape::Ring { .. } | Shape::Bridge { .. } if !names_all => {
                 Err("the order has all nodes")
             }
-            _ if brokers < 2 => Err("a partition needs two brokers; there is one (--brokers)"),
             _ => Ok(()),
         }
     }
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
-        let cluster = &resolution.context.cluster;
-        let all = cluster.nodes();
-        let links = self.shape.cut_links(&all, resolution.target);
-        resolution.targets = targets(&self.shape, resolution.target, &all);
+        let context = resolution.context;
+        resolution.targets = targets(&self.shape, resolution.target, &context.cluster.nodes());
         resolution.record("shape", self.shape.name());
-        resolution.record("spares", &self.spares);
+        let plan = match Plan::new(context, self, resolution.target) {
+            Ok(plan) => plan,
+            Err(why) => return Some(Box::new(Inapplicable(why.to_owned()))),
+        };
+        // A listener on the port that is cut is spared only if services stand for it.
+        let keeps_services = !context.service_nodes().is_empty();
+        let (spared, not_spared): (Vec<Listener>, Vec<Listener>) =
+            self.spares.iter().partition(|listener| {
+                plan.spares.contains(listener)
+                    || (keeps_services && **listener == Listener::Controller)
+            });
+        resolution.record("spares", spared);
+        if !not_spared.is_empty() {
+            resolution.record("not-spared", not_spared);
+        }
         if !self.only.is_empty() {
             resolution.record("only", &self.only);
         }
@@ -239,14 +252,23 @@ impl Behavior for Partition {
             true => resolution.targets.clone(),
             false => Vec::new(),
         };
-        if cluster.firewall().is_some() && self.only.is_empty() && without_clients.is_empty() {
-            let cut = firewall::Cut::new(&links, &self.spares);
-            resolution.record("links", &cut.links);
+        if plan.links.is_empty() && without_clients.is_empty() {
+            let why = "the cluster has no link that this partition cuts";
+            return Some(Box::new(Inapplicable(why.to_owned())));
+        }
+        if !(plan.links.iter()).any(|link| is_between_brokers(context, *link)) {
+            // Nothing says that a leader's session depends on a service.
+            resolution.record("requires", NOTHING);
+        }
+        let labeled = |&(from, to): &(NodeId, NodeId)| [context.label(from), context.label(to)];
+        let has_firewall = context.cluster.firewall().is_some();
+        if has_firewall && self.only.is_empty() && without_clients.is_empty() {
+            let cut = firewall::Cut::new(&plan.links, &plan.spares);
+            resolution.record("links", Vec::from_iter(cut.links.iter().map(labeled)));
             return Some(Box::new(cut));
         }
-        resolution.record("links", &links);
-        let listeners = (&self.spares[..], &self.only[..]);
-        let cut = rules::Cut::new(resolution.tag, links, listeners, without_clients);
+        resolution.record("links", Vec::from_iter(plan.links.iter().map(labeled)));
+        let cut = rules::Cut::new(resolution.tag, plan, without_clients);
         Some(Box::new(cut))
     }
 }

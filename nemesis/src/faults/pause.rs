@@ -72,6 +72,9 @@ impl Effect for PauseEffect {
         if state != NodeState::Paused {
             return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
         }
+        if context.is_service(self.node) {
+            return Ok(json!({"process": "paused"}));
+        }
         let (listener, question) = context.cluster.question();
         let to = [(self.node, listener)];
         let probe = &context

@@ -125,6 +125,9 @@ impl Effect for PowerLossEffect {
             if !matches!(state, NodeState::Stopped { .. }) {
                 return Err(Failure::Measured(format!("{node} is {state:?}")));
             }
+            if context.is_service(*node) {
+                continue;
+            }
             let reach = context
                 .cluster
                 .reach(*node, Listener::Client, PROBE_TIMEOUT);
@@ -135,7 +138,7 @@ impl Effect for PowerLossEffect {
         let mut details = json!({"process": "gone", "torn": self.torn});
         for node in &self.nodes {
             if let Some(report) = report(context, *node).await? {
-                details[node.to_string()] = json!({
+                details[context.with_names(&node.to_string())] = json!({
                     "lost-writes": report.lost_writes,
                     "lost-bytes": report.lost_bytes,
                     "kept-bytes": report.kept_bytes,

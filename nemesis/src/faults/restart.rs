@@ -23,7 +23,7 @@ use crate::shape::Target;
 
 pub(super) const STOP: Definition = Definition {
     name: "stop",
-    about: "SIGTERM to a broker, which ends in good order; started again later",
+    about: "SIGTERM to a broker, which shuts down gracefully; started again later",
     category: Category::OneProcess,
     needs: &[],
     nesting: Nesting::Inner,
@@ -76,8 +76,9 @@ async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
     match state(context, node).await? {
         NodeState::Stopped { code: Some(0) } => Ok(Some(0)),
         NodeState::Stopped { code } if code.is_none_or(|code| code == TERMINATED) => Ok(code),
+        NodeState::Stopped { code } if !context.is_reference(node) => Ok(code),
         other => Err(Failure::Measured(format!(
-            "{node} did not end in good order: it is {other:?}"
+            "{node} did not shut down gracefully: it is {other:?}"
         ))),
     }
 }

@@ -30,6 +30,8 @@ const HOLD_NESTED_MS: std::ops::RangeInclusive<u64> = 1_000..=2_500;
 const GAP_NESTED_MS: std::ops::RangeInclusive<u64> = 800..=2_500;
 /// The time without faults at the end of the main phase.
 pub(super) const TAIL_MS: u64 = 1_000;
+/// Far more than the cards of any deck, each of which has a suitable one.
+const REDRAWS: u32 = 200;
 
 fn push(faults: &mut Vec<Fault>, at_ms: u64, for_ms: u64, action: Action) {
     let id = faults.len() as u32 + 1;
@@ -124,7 +126,19 @@ impl<'a> Timeline<'a> {
     }
 
     fn action(&mut self, kind: FaultKind) -> Action {
-        (kind.definition().draw)(&mut self.draw)
+        let layout = self.spec.layout();
+        let mut action = (kind.definition().draw)(&mut self.draw);
+        // Not every draw suits a service, or a single broker beside services. Without services
+        // nothing is drawn again, so that existing seeds keep their schedules.
+        for _ in (0..REDRAWS).take_while(|_| !layout.services.is_empty()) {
+            let lacks_follower =
+                layout.brokers < 2 && matches!(action.target(), Some(Target::Follower { .. }));
+            if !lacks_follower && layout.check(&action, self.spec.partitions).is_ok() {
+                break;
+            }
+            action = (kind.definition().draw)(&mut self.draw);
+        }
+        action
     }
 
     /// Generates a random combination for each period: no fault, one fault, or an outer fault with

@@ -6,6 +6,7 @@ use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE};
 use harness_base::history::{self, Kind, Process, Recorder, Value};
 use harness_cluster::runtime::NoCluster;
 use harness_workload::workload::Clients;
+use harness_workload::workloads::SubVia;
 use nemesis::executor::ExecutedFault;
 use nemesis::{ClientControl, Execution, Executor, FaultKind, Journal, NemesisError, Step};
 use serde_json::json;
@@ -49,6 +50,9 @@ impl Run<'_> {
     pub(super) fn start_nemesis(&self, clients: &Clients, start: Instant) -> Nemesis {
         let (session, testbed, backend) = (self.session, self.testbed, self.backend);
         let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone());
+        let workload = &self.config.workload;
+        let has_group = workload.members > 0 || workload.sub_via == SubVia::Subscribe;
+        let roles = roles.with_internal_topics(has_group, workload.transactions);
         let steps = StepRecorder(session.recorder.clone(), session.observer.clone());
         let executor = Executor {
             cluster: (backend.cluster().or(testbed.proxied.clone()))
@@ -64,8 +68,15 @@ impl Run<'_> {
         };
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
+        let is_reference = self.config.is_reference_broker();
+        let execution = async move {
+            match is_reference {
+                true => executor.run(&schedule, start, stopping).await,
+                false => executor.run_foreign(&schedule, start, stopping).await,
+            }
+        };
         Nemesis {
-            executor: tokio::spawn(async move { executor.run(&schedule, start, stopping).await }),
+            executor: tokio::spawn(execution),
             ambush: backend.spawn_ambush(clients, start, stopped),
             stop,
         }

@@ -26,7 +26,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use self::mount::Mounted;
-pub use self::protocol::{DiskOrder, DiskReport};
+pub use self::protocol::{DiskOrder, DiskReport, NO_RECORDS};
 use self::volume::{Volume, WRITE_BACK_EVERY, locked};
 
 /// The mount's source name, by which stale mounts are found.

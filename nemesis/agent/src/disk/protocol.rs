@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// The error of a command that damages a file, on a disk without data.
+pub const NO_RECORDS: &str = "no file holds records yet";
+
 /// A command to a node's fault-injecting disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

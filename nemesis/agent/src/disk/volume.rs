@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::content::{Content, Lost};
-use super::protocol::{DiskOrder, DiskReport};
+use super::protocol::{DiskOrder, DiskReport, NO_RECORDS};
 use super::tree::{Node, Tree};
 
 /// The extensions of record files. Metadata files are never corrupted, because nothing replicates
@@ -45,7 +45,7 @@ pub struct Volume {
 }
 
 fn no_records() -> io::Error {
-    io::Error::other("no file holds records yet")
+    io::Error::other(NO_RECORDS)
 }
 
 /// Ignores poisoning: continuing matters more than any update that a panic left incomplete.
@@ -261,7 +261,8 @@ impl Volume {
         Ok(())
     }
 
-    /// The non-empty record files, with their names.
+    /// The non-empty record files, with their names. If no file has a known extension, the largest
+    /// is taken to hold the records.
     fn records(&self) -> Vec<(String, Arc<Mutex<Content>>)> {
         let files = locked(&self.tree).files();
         let named = files.into_iter().map(|(name, content)| {
@@ -271,7 +272,12 @@ impl Volume {
         let holds = |(name, content): &(String, Arc<Mutex<Content>>)| {
             RECORDS.iter().any(|end| name.ends_with(end)) && locked(content).len() > 0
         };
-        named.filter(holds).collect()
+        let (known, others): (Vec<_>, Vec<_>) = named.partition(holds);
+        if !known.is_empty() {
+            return known;
+        }
+        let others = others.into_iter().filter(|it| locked(&it.1).len() > 0);
+        Vec::from_iter(others.max_by_key(|it| locked(&it.1).len()))
     }
 
     /// Returns the current counters.

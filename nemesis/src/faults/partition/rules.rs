@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
 
+use super::plan::{PROBED, Plan, is_between_brokers};
 use crate::agent::{self, AgentCommand, RuleStatus};
 use crate::effect::{
     Context, Effect, Failure, Measured, PROBE_TIMEOUT, path_is_cut, path_is_open, with_timeout,
@@ -20,20 +21,9 @@ use crate::node::{Listener, NodeId};
 /// The number of times to probe the links until every rule has dropped a packet.
 const TRIES: usize = 3;
 
-/// A probe uses the first of these listeners that is cut.
-const PROBED: [Listener; 3] = [
-    Listener::Replication,
-    Listener::Controller,
-    Listener::Client,
-];
-
 pub(super) struct Cut {
     tag: String,
-    /// (from, to): `to` drops the packets of `from`.
-    links: Vec<(NodeId, NodeId)>,
-    spares: Vec<Listener>,
-    /// If not empty, only these listeners are cut.
-    only: Vec<Listener>,
+    plan: Plan,
     /// Nodes that also drop the clients' packets.
     clients_of: Vec<NodeId>,
 }
@@ -42,65 +32,57 @@ pub(super) struct Cut {
 type Pair = (NodeId, NodeId, Listener);
 
 impl Cut {
-    pub fn new(
-        tag: &str,
-        links: Vec<(NodeId, NodeId)>,
-        (spares, only): (&[Listener], &[Listener]),
-        clients_of: Vec<NodeId>,
-    ) -> Self {
+    pub fn new(tag: &str, plan: Plan, clients_of: Vec<NodeId>) -> Self {
         Self {
             tag: tag.to_owned(),
-            links,
-            spares: spares.to_vec(),
-            only: only.to_vec(),
+            plan,
             clients_of,
         }
     }
 
     /// Returns one command for each node that drops packets.
     fn commands(&self, context: &Context) -> Result<Vec<(NodeId, AgentCommand)>, Failure> {
-        let mut senders: BTreeMap<NodeId, Vec<Ipv4Addr>> = BTreeMap::new();
-        for (from, to) in &self.links {
-            let ip = context.cluster.address(*from)?;
-            senders.entry(*to).or_default().push(ip);
-        }
-        for node in &self.clients_of {
-            let clients = context.cluster.client_addresses();
-            senders.entry(*node).or_default().extend(clients);
-        }
-        let ports = context.cluster.ports();
-        let of = |listeners: &[Listener]| -> Vec<u16> {
-            listeners.iter().map(|l| ports.of(*l)).collect()
-        };
-        let (spare, only) = (of(&self.spares), of(&self.only));
-        let command = |(node, from)| {
+        let mut commands = Vec::new();
+        for node in self.nodes() {
+            let links = self.plan.links.iter().filter(|(_, to)| *to == node);
+            let mut ends: Vec<NodeId> = links.map(|(from, _)| *from).collect();
+            let from = ends.iter().map(|sender| context.cluster.address(*sender));
+            let mut from: Vec<Ipv4Addr> = from.collect::<Result<_, _>>()?;
+            if self.clients_of.contains(&node) {
+                from.extend(context.cluster.client_addresses());
+            }
+            // A connection has the listener's port at either end, and nodes may differ in it.
+            ends.push(node);
+            let only = context.ports(&ends, &self.plan.only)?;
+            ends.retain(|end| !context.is_service(*end));
             let cut = agent::Cut {
                 tag: self.tag.clone(),
                 from,
-                spare: spare.clone(),
-                only: only.clone(),
+                spare: context.ports(&ends, &self.plan.spares)?,
+                only,
             };
-            (node, AgentCommand::Cut(cut))
-        };
-        Ok(senders.into_iter().map(command).collect())
+            commands.push((node, AgentCommand::Cut(cut)));
+        }
+        Ok(commands)
     }
 
     /// Both ends of each cut link, for one listener.
     fn pairs(&self, listener: Listener) -> Vec<Pair> {
         let ends = |(from, to): &(NodeId, NodeId)| [(*from, *to, listener), (*to, *from, listener)];
-        let mut pairs: Vec<Pair> = self.links.iter().flat_map(ends).collect();
+        let mut pairs: Vec<Pair> = self.plan.links.iter().flat_map(ends).collect();
         pairs.sort_unstable();
         pairs.dedup();
         pairs
     }
 
-    fn probed(&self) -> Option<Listener> {
-        PROBED.into_iter().find(|l| self.is_cut(*l))
-    }
-
-    fn is_cut(&self, listener: Listener) -> bool {
-        let hit = self.only.is_empty() || self.only.contains(&listener);
-        hit && !self.spares.contains(&listener)
+    /// The pairs on which a listener that is not cut must still be reachable.
+    fn spared_pairs(&self, context: &Context, listener: Listener) -> Vec<Pair> {
+        let mut pairs = self.pairs(listener);
+        pairs.retain(|&(from, to, _)| {
+            is_between_brokers(context, (from, to))
+                && !context.shares_port(to, listener, &self.plan.only)
+        });
+        pairs
     }
 
     /// Probes all pairs concurrently. Fails unless `wanted` accepts every result.
@@ -127,7 +109,12 @@ impl Cut {
                         "a connection from {from} to the {listener} port of {node}: {seen}"
                     )));
                 }
-                details.push(json!({"from": from, "to": node, "port": listener, "seen": seen}));
+                let port = match context.is_service(*node) {
+                    true => json!(result.to.port()),
+                    false => json!(listener),
+                };
+                let (from, to) = (context.label(*from), context.label(*node));
+                details.push(json!({"from": from, "to": to, "port": port, "seen": seen}));
             }
         }
         Ok(details)
@@ -152,7 +139,7 @@ impl Cut {
 
     async fn clients_reach(&self, context: &Context) -> Result<Vec<(NodeId, bool)>, Failure> {
         let mut observed = Vec::new();
-        for node in &self.clients_of {
+        for node in (self.clients_of.iter()).filter(|node| !context.is_service(**node)) {
             let reach = context
                 .cluster
                 .reach(*node, Listener::Client, PROBE_TIMEOUT);
@@ -189,7 +176,7 @@ impl Cut {
         for (node, rules) in self.rules(context).await? {
             // One of a port's two rules matches nothing if the other end drops the packets first.
             let some = rules.iter().any(|rule| rule.packets > 0);
-            let excused = self.clients_of.contains(&node) || (some && !self.only.is_empty());
+            let excused = self.clients_of.contains(&node) || (some && !self.plan.only.is_empty());
             for rule in rules {
                 if rule.packets == 0 && !excused {
                     let why = format!("{node}: the rule `{}` has dropped nothing", rule.what);
@@ -213,7 +200,7 @@ fn seen(result: &agent::ProbeResult) -> String {
 #[async_trait]
 impl Effect for Cut {
     fn nodes(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.links.iter().map(|(_, to)| *to).collect();
+        let mut nodes: Vec<NodeId> = self.plan.links.iter().map(|(_, to)| *to).collect();
         nodes.extend(&self.clients_of);
         nodes.sort_unstable();
         nodes.dedup();
@@ -230,12 +217,13 @@ impl Effect for Cut {
 
     async fn verify_active(&self, context: &Context) -> Measured {
         let listener = self
+            .plan
             .probed()
             .ok_or_else(|| Failure::Measured("every listener is spared".to_owned()))?;
         let (cut, dropped) = self.cut(context, listener).await?;
         let mut spared = Vec::new();
-        for listener in PROBED.into_iter().filter(|l| !self.is_cut(*l)) {
-            let pairs = self.pairs(listener);
+        for listener in PROBED.into_iter().filter(|l| !self.plan.is_cut(*l)) {
+            let pairs = self.spared_pairs(context, listener);
             spared.extend(self.probe_pairs(context, pairs, path_is_open).await?);
         }
         if let Some((node, _)) = self
@@ -266,7 +254,7 @@ impl Effect for Cut {
                 return Err(Failure::Measured(why));
             }
         }
-        let listener = self.probed().unwrap_or(Listener::Client);
+        let listener = self.plan.probed().unwrap_or(Listener::Client);
         let open = self
             .probe_pairs(context, self.pairs(listener), path_is_open)
             .await?;

@@ -190,6 +190,12 @@ impl Machine {
         }
     }
 
+    /// Replaces the disk by an empty one, and returns the bytes that the old one held.
+    pub fn replace_disk(&mut self) -> u64 {
+        let old = std::mem::replace(&mut self.disk, MemoryStorage::new());
+        old.files().iter().map(|(_, size)| *size as u64).sum()
+    }
+
     /// Corrupts a random WAL file at a random offset, without the broker's knowledge.
     fn corrupt_wal(&mut self, change: impl FnOnce(&mut Vec<u8>, usize)) {
         let mut files = self.disk.files();

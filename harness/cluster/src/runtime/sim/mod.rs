@@ -234,6 +234,10 @@ impl Cluster for SimCluster {
         Ok(())
     }
 
+    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
+        Ok(self.machine(node)?.replace_disk())
+    }
+
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
         let disk = self.machine(node)?.disk();
         let failed = |error: std::io::Error| refused("room", node, error);

@@ -1,0 +1,34 @@
+//! Ends the waits of a fault early.
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+/// The two reasons to end early: a stop request, and the failure of another fault.
+#[derive(Clone)]
+pub(super) struct Halt {
+    pub asked: watch::Receiver<bool>,
+    pub failed: watch::Receiver<bool>,
+}
+
+impl Halt {
+    pub fn now(&self) -> bool {
+        *self.asked.borrow() || *self.failed.borrow()
+    }
+
+    /// Returns false if the sleep was interrupted.
+    pub async fn sleep_until(&mut self, until: Instant) -> bool {
+        tokio::select! {
+            biased;
+            () = turns_true(&mut self.asked) => false,
+            () = turns_true(&mut self.failed) => false,
+            () = sleep_until(until) => true,
+        }
+    }
+}
+
+/// Never completes if the sender has been dropped.
+async fn turns_true(value: &mut watch::Receiver<bool>) {
+    if value.wait_for(|value| *value).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}

@@ -1,0 +1,146 @@
+//! What a cluster consists of, and which faults make sense in it.
+
+use crate::fault::{Action, FaultKind, Target};
+use crate::faults::Category;
+use crate::node::{Listener, Ports, join};
+
+/// The facts about a cluster that decide which faults make sense in it. They are known before it
+/// starts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Layout {
+    /// The number of brokers.
+    pub brokers: u32,
+    /// The name of each instance of a supporting service, so a name may repeat.
+    pub services: Vec<String>,
+    /// The brokers' ports, if they are known.
+    pub ports: Option<Ports>,
+    /// The replication factor of the run's topic, if it is known.
+    pub replication_factor: Option<u32>,
+}
+
+impl Layout {
+    /// Describes a cluster of this many brokers, without services.
+    pub fn new(brokers: u32) -> Self {
+        Self {
+            brokers,
+            services: Vec::new(),
+            ports: None,
+            replication_factor: None,
+        }
+    }
+
+    /// Returns one target for each service.
+    pub fn service_targets(&self) -> Vec<Target> {
+        let target = |name: &str| Target::Service {
+            name: name.to_owned(),
+            instance: None,
+        };
+        self.service_names().into_iter().map(target).collect()
+    }
+
+    fn service_names(&self) -> Vec<&str> {
+        let mut names: Vec<&str> = self.services.iter().map(String::as_str).collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// Returns the reason why no fault of this kind makes sense in the cluster, if there is one. It
+    /// continues a sentence that begins with the kind's name.
+    pub fn rules_out(&self, kind: FaultKind) -> Option<&'static str> {
+        let has_services = !self.services.is_empty();
+        // A link to a service can be cut or impaired, and a service can measure a broker's link.
+        let is_between_brokers = !kind.is_of_links()
+            || matches!(kind, FaultKind::DelayWatermark | FaultKind::PortPartition);
+        if self.brokers < 2 && kind.needs_two_brokers() && (is_between_brokers || !has_services) {
+            return Some("needs at least two brokers, and there is one (--brokers)");
+        }
+        let has_one_port = self.ports.is_some_and(|it| it.controller == it.replication);
+        match kind {
+            FaultKind::PortPartition if has_one_port && !has_services => Some(
+                "needs separate ports for replication and the controller, and these brokers use \
+                 one for both; use partition",
+            ),
+            FaultKind::NewDisk if self.replication_factor == Some(1) => Some(
+                "would destroy the only copy of a partition; it needs --replication-factor 2 or \
+                 more",
+            ),
+            _ => None,
+        }
+    }
+
+    /// Checks that an action fits the cluster and a topic with this many partitions.
+    ///
+    /// # Errors
+    /// A message for the author of the schedule file.
+    pub fn check(&self, action: &Action, partitions: u32) -> Result<(), String> {
+        if let Some(Target::Service { name, instance }) = action.target() {
+            self.check_service(name, *instance)?;
+            if let Some(why) = action.why_not_on_a_service() {
+                return Err(why);
+            }
+        }
+        let kind = action.kind();
+        if let Some(why) = self.rules_out(kind) {
+            return Err(format!("{kind} {why}"));
+        }
+        action.check_numbers(self.brokers, partitions)?;
+        match action {
+            Action::Partition { spares, .. }
+                if self.brokers < 2 && spares.contains(&Listener::Controller) =>
+            {
+                let why = "a single broker has links only to services, and sparing the controller \
+                           spares them all";
+                Err(why.to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_service(&self, name: &str, instance: Option<u32>) -> Result<(), String> {
+        let count = self.services.iter().filter(|it| *it == name).count() as u32;
+        match instance {
+            _ if self.services.is_empty() => Err(format!(
+                "there is no service `{name}`: this cluster has none; services come from a target \
+                 file, a Compose file or a driver"
+            )),
+            _ if count == 0 => Err(format!(
+                "there is no service `{name}`: this cluster has {}",
+                join(&self.service_names(), ", ")
+            )),
+            Some(instance) if !(1..=count).contains(&instance) => Err(format!(
+                "there is no instance {instance} of `{name}`: they are 1 to {count}"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Action {
+    /// Returns the reason why it cannot be aimed at a supporting service, if there is one.
+    pub(crate) fn why_not_on_a_service(&self) -> Option<String> {
+        let kind = self.kind();
+        let needs_broker = match kind.definition().category {
+            Category::OneProcess | Category::Disk => false,
+            Category::Network => matches!(
+                kind,
+                FaultKind::DelayWatermark | FaultKind::ClientPartition | FaultKind::PortPartition
+            ),
+            _ => true,
+        };
+        if needs_broker {
+            return Some(format!(
+                "{kind} needs a broker as its target; a service can be killed, stopped, paused or \
+                 partitioned, and its link, connections and disk can fail"
+            ));
+        }
+        match self {
+            Self::Partition { spares, only, .. } if spares.len() + only.len() > 0 => Some(
+                "`spares` and `only` name a broker's ports; a service is cut off on all ports"
+                    .to_owned(),
+            ),
+            _ => None,
+        }
+    }
+}
