@@ -11,6 +11,7 @@ use super::{AgentCommand, Cut, Delay, Flood, Impair, Manner, PortsOf, Press, Pro
 /// Acts inside a node's network namespace: cuts, delays, probes. Prints one line of JSON.
 #[derive(Debug, Parser)]
 #[command(name = "nemesis-agent", version, about, disable_help_subcommand = true)]
+#[command(after_help = "`nemesis-agent serve` stays on a node, and reads these commands.")]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]

@@ -3,7 +3,7 @@
 //! It runs as `nemesis-agent`, or as the harness in that role ([`process`]). The `hold` command
 //! owns the namespace. Every other command runs next to it, performs one operation, and prints an
 //! [`AgentReply`] as one line of JSON. Rules are stored only in the kernel, so killing an agent
-//! loses none.
+//! loses none. On a node that is reached by a driver's `exec`, one process does both: [`serve`].
 
 pub mod cli;
 mod delayer;
@@ -11,6 +11,7 @@ pub mod disk;
 pub mod echo;
 pub mod enter;
 pub mod hold;
+mod host;
 pub mod kernel;
 pub mod link;
 mod netlink;
@@ -20,6 +21,7 @@ pub mod press;
 mod probe;
 pub mod process;
 mod relay;
+pub mod serve;
 mod strand;
 pub mod work;
 

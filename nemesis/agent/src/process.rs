@@ -2,7 +2,7 @@
 //! (success), 1 (failure) or 64 (usage).
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -10,20 +10,29 @@ use nix::sched::{CloneFlags, unshare};
 
 use super::cli::{Cli, EnterArgs, HoldArgs, LinkArgs, Order};
 use super::link::Links;
-use super::{AgentReply, disk, echo, enter, hold, relay, work};
+use super::serve::ServeArgs;
+use super::{AgentReply, disk, echo, enter, hold, relay, serve, work};
 
 const USAGE: u8 = 64;
 
 /// Runs the command in `arguments`, which begin with the program's name.
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let arguments = Vec::from_iter(arguments);
+    if arguments.get(1).is_some_and(|word| word == serve::COMMAND) {
+        return match ServeArgs::try_parse_from(&arguments[1..]).map(|args| serve::run(&args)) {
+            Ok(Ok(())) => ExitCode::SUCCESS,
+            Ok(Err(error)) => {
+                // Nothing can be done if standard error is closed.
+                let _ = writeln!(io::stderr(), "{error}");
+                ExitCode::FAILURE
+            }
+            Err(error) => usage(&error),
+        };
+    }
     let cli = match Cli::try_parse_from(arguments) {
         Ok(cli) => cli,
-        Err(error) => {
-            let _ = error.print();
-            let asked = !error.use_stderr();
-            return ExitCode::from(if asked { 0 } else { USAGE });
-        }
+        Err(error) => return usage(&error),
     };
     let reply = match cli.order.command() {
         Ok(command) => work::execute(&command),
@@ -31,6 +40,11 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     println!("{}", serde_json::json!(reply));
     ExitCode::from(u8::from(!reply.ok))
+}
+
+fn usage(error: &clap::Error) -> ExitCode {
+    let _ = error.print();
+    ExitCode::from(if error.use_stderr() { USAGE } else { 0 })
 }
 
 fn run(order: Order) -> io::Result<()> {
