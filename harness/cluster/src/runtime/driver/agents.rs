@@ -10,11 +10,14 @@ use futures_util::future::join_all;
 use harness_kafka::secure::admission;
 use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
 use nemesis::{Cluster as _, ClusterError, Listener, NodeId, NodeState, Ports};
+use tokio::time::timeout;
 
 use super::{Broker, Driven};
 use crate::runtime::plan::API_VERSIONS;
 use crate::runtime::{lock, probing, refused};
 
+/// The time that an agent may add to a probe.
+const AGENT_MARGIN: Duration = Duration::from_secs(5);
 const LISTENERS: [Listener; 4] = [
     Listener::Client,
     Listener::Replication,
@@ -85,7 +88,12 @@ impl Driven {
         if self.driver.is_stopped(&broker.entry).await {
             return Ok(refused);
         }
-        let response = self.send(node, &api_versions(to, limit)).await?;
+        let command = api_versions(to, limit);
+        // An agent in the broker's container is frozen and killed with it.
+        let Ok(Ok(response)) = timeout(limit + AGENT_MARGIN, self.send(node, &command)).await
+        else {
+            return Ok(self.probe(broker, limit).await);
+        };
         let mut result = response.probes.into_iter().next().unwrap_or(refused);
         // The agent does not speak TLS. Only a running broker rejects its plaintext request.
         if self.tls.is_some() && result.connect_us.is_some() && !result.is_too_late() {
@@ -109,10 +117,9 @@ impl Driven {
     pub(super) async fn remove_rules(&self) {
         let rules = std::mem::take(&mut *lock(&self.rules));
         let heal = |(node, tag)| async move {
-            // The driver's tear-down reports an agent that cannot be reached.
-            let _ = self
-                .send(node, &AgentCommand::Heal { tag: Some(tag) })
-                .await;
+            // The driver's tear-down ends an agent that cannot be reached.
+            let command = AgentCommand::Heal { tag: Some(tag) };
+            let _ = timeout(AGENT_MARGIN, self.send(node, &command)).await;
         };
         join_all(rules.into_iter().map(heal)).await;
     }

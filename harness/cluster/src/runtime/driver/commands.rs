@@ -1,21 +1,26 @@
 //! The driver that runs the commands of a `driver.toml`.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use harness_security::secrets;
+use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis::journal::Lease;
 use nemesis::{FaultKind, Firewall, NodeId};
 use serde_json::{Value as Json, json};
 
-use super::Driver;
+use super::exec::{Agents, Exec};
 use super::file::{DriverFile, FileError, NodeEntry, Verb, is_address};
 use super::firewall::CommandFirewall;
 use super::shell::{Shell, variables};
+use super::{Driver, DriverRun, NodeNetwork, STARTED_KIND};
 
 #[derive(Debug)]
 pub struct FileDriver {
     file: DriverFile,
     shell: Shell,
+    agents: Agents,
 }
 
 impl FileDriver {
@@ -52,7 +57,22 @@ impl FileDriver {
         Self {
             file,
             shell: Shell { dir, limit, common },
+            agents: Agents::default(),
         }
+    }
+
+    fn exec(&self) -> Option<Exec> {
+        Some(Exec {
+            settings: self.file.exec.clone()?,
+            shell: self.shell.clone(),
+        })
+    }
+
+    /// Whether a run with these faults has agents. In a pause, an agent resumes the broker if the
+    /// harness dies.
+    fn uses_agents(&self, kinds: &[FaultKind]) -> bool {
+        let uses = |kind: &FaultKind| kind.needs_agent() || *kind == FaultKind::Pause;
+        self.has_agents() && kinds.iter().any(uses)
     }
 }
 
@@ -121,6 +141,83 @@ impl Driver for FileDriver {
             nodes: nodes.to_vec(),
             logs: dir.to_owned(),
         }))
+    }
+
+    fn has_agents(&self) -> bool {
+        self.file.exec.is_some()
+    }
+
+    fn describe(&self, kinds: &[FaultKind]) -> Vec<String> {
+        let line =
+            "  run an agent on each node by `exec`; if the harness dies, it removes its rules";
+        Vec::from_iter(self.uses_agents(kinds).then(|| line.to_owned()))
+    }
+
+    async fn start_agents(&self, run: &DriverRun) -> Result<(), String> {
+        let Some(exec) = self.exec().filter(|_| self.uses_agents(&run.kinds)) else {
+            return Ok(());
+        };
+        let for_links = run.kinds.iter().any(|kind| kind.is_of_links());
+        let started = (self.agents)
+            .start(&exec, &self.nodes().await?, for_links)
+            .await;
+        match started {
+            Err(why) if !run.needs_agents() => {
+                notice!("warning: a pause will not end by itself if the harness dies: {why}");
+                Ok(())
+            }
+            started => started,
+        }
+    }
+
+    async fn try_agents(&self) -> Result<(), String> {
+        let Some(exec) = self.exec() else {
+            return Ok(());
+        };
+        self.agents.start(&exec, &self.nodes().await?, true).await?;
+        self.tear_down().await
+    }
+
+    async fn tear_down(&self) -> Result<(), String> {
+        self.agents.stop().await;
+        Ok(())
+    }
+
+    async fn clean_up(&self, _dir: &Path, open: &[Lease]) -> Result<Vec<String>, String> {
+        let is_of_links = |lease: &Lease| lease.kind.parse().is_ok_and(FaultKind::is_of_links);
+        let Some(exec) = self.exec().filter(|_| open.iter().any(is_of_links)) else {
+            return Ok(Vec::new());
+        };
+        let mut removed = Vec::new();
+        for node in self.nodes().await? {
+            let leases = || open.iter().filter(|it| it.nodes.contains(&NodeId(node.id)));
+            if !leases().any(is_of_links) {
+                continue;
+            }
+            match exec.clean(&node).await {
+                Ok(0) => {}
+                Ok(rules) => removed.push(format!("{rules} rules on broker {}", node.id)),
+                // `exec` fails in a container that another fault has stopped, and that fault must
+                // still be healed.
+                Err(why) if !leases().all(|it| is_of_links(it) || it.kind == STARTED_KIND) => {
+                    notice!("warning: rules may be left until the next run: {why}");
+                }
+                Err(why) => return Err(why),
+            }
+        }
+        Ok(removed)
+    }
+
+    async fn agent(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, String> {
+        self.agents.send(node, command).await
+    }
+
+    fn network(&self, node: NodeId) -> Option<NodeNetwork> {
+        self.agents.network(node)
+    }
+
+    fn client_addresses(&self) -> Vec<Ipv4Addr> {
+        self.agents.client_addresses()
     }
 
     fn stored(&self) -> Json {

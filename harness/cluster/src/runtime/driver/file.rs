@@ -3,6 +3,8 @@
 //! Every error has a line and a column, and an unknown key gets a suggestion.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::num::NonZeroU16;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,6 +14,7 @@ pub use nemesis::cluster::ProcessCommand as Verb;
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::network::{ExecSettings, RolePorts};
 use checker::suggest::nearest;
 
 /// The default timeout of a command, in seconds.
@@ -25,6 +28,7 @@ struct Commands {
     kill: Option<Spanned<String>>,
     pause: Option<Spanned<String>>,
     resume: Option<Spanned<String>>,
+    exec: Option<Spanned<String>>,
     cut: Option<Spanned<String>>,
     heal: Option<Spanned<String>>,
     reaches: Option<Spanned<String>>,
@@ -38,6 +42,8 @@ struct Commands {
 struct Entry {
     id: Spanned<u32>,
     address: Spanned<String>,
+    peer_address: Option<Spanned<String>>,
+    ports: Option<Spanned<RolePorts>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -45,6 +51,10 @@ struct Entry {
 struct Document {
     timeout_seconds: Option<Spanned<f64>>,
     keeps_data: Option<bool>,
+    agent: Option<Spanned<String>>,
+    spare_ports: Option<Spanned<Vec<NonZeroU16>>>,
+    client_addresses: Option<Spanned<Vec<Ipv4Addr>>>,
+    ports: Option<Spanned<RolePorts>>,
     #[serde(default)]
     variables: BTreeMap<String, Spanned<String>>,
     commands: Spanned<Commands>,
@@ -87,6 +97,7 @@ pub struct DriverFile {
     pub keeps_data: bool,
     /// Added to the environment of every command.
     pub variables: Vec<(String, String)>,
+    pub(super) exec: Option<ExecSettings>,
     commands: Commands,
 }
 
@@ -118,11 +129,11 @@ impl DriverFile {
             let why = with_suggestion(error.message());
             locator.error(error.span().unwrap_or(0..0), why)
         })?;
-        let commands = document.commands;
-        check_commands(&locator, &commands)?;
+        check_commands(&locator, &document.commands)?;
+        let exec = exec(&locator, &document)?;
         let limit = seconds(&locator, document.timeout_seconds)?;
         let nodes = nodes(&locator, document.node)?;
-        let commands = commands.into_inner();
+        let commands = document.commands.into_inner();
         if nodes.is_empty() && commands.addresses.is_none() {
             let why = "no brokers: add a [[node]] with id and address for each, or a command \
                        `addresses` that prints `ID HOST:PORT` lines";
@@ -134,6 +145,7 @@ impl DriverFile {
             nodes,
             keeps_data: document.keeps_data.unwrap_or(true),
             variables: variables(&locator, document.variables)?,
+            exec,
             commands,
             text,
         })
@@ -185,15 +197,26 @@ impl DriverFile {
 
     /// What the file lacks for a fault, as the rest of a sentence that begins with its name.
     pub(super) fn why_not(&self, kind: FaultKind) -> Option<String> {
-        if kind == FaultKind::Partition {
-            let why = "has no commands `cut`, `heal` and `reaches`";
-            return self.links().is_none().then(|| why.to_owned());
+        if kind.is_of_disks() {
+            let why = "has no access to the brokers' disks; that needs --compose or --target FILE";
+            return Some(why.to_owned());
+        }
+        if kind.needs_agent() {
+            let why = match (&self.exec, kind) {
+                (Some(_), _) => return None,
+                (None, FaultKind::Partition) if self.links().is_some() => return None,
+                (None, FaultKind::Partition) => {
+                    "has no command `exec`, nor `cut`, `heal` and `reaches`"
+                }
+                (None, _) => "has no command `exec`, which runs the agent on a node",
+            };
+            return Some(why.to_owned());
         }
         let needed = Verb::needed(kind);
         let lacks = needed.iter().filter(|verb| self.command(**verb).is_none());
         let lacks = Vec::from_iter(lacks.map(|verb| format!("`{}`", verb.name())));
         if needed.is_empty() {
-            Some("cannot apply it to its brokers".to_owned())
+            Some("has no command for it; that needs --target FILE".to_owned())
         } else if !lacks.is_empty() {
             Some(format!("has no command {}", lacks.join(" and no command ")))
         } else if needed.contains(&Verb::Start) && !self.keeps_data {
@@ -236,6 +259,7 @@ fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result
         ("kill", &of.kill),
         ("pause", &of.pause),
         ("resume", &of.resume),
+        ("exec", &of.exec),
         ("cut", &of.cut),
         ("heal", &of.heal),
         ("reaches", &of.reaches),
@@ -271,6 +295,55 @@ fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result
     Ok(())
 }
 
+/// Collects `exec` and the keys that need it.
+fn exec(locator: &Locator<'_>, of: &Document) -> Result<Option<ExecSettings>, FileError> {
+    fn value<T: Clone + Default>(given: &Option<Spanned<T>>) -> T {
+        let given = given.as_ref();
+        given.map(|it| it.get_ref().clone()).unwrap_or_default()
+    }
+    fn span<T>(given: &Option<Spanned<T>>) -> Option<Range<usize>> {
+        given.as_ref().map(Spanned::span)
+    }
+    let Some(command) = text_of(&of.commands.get_ref().exec) else {
+        let mut keys = vec![
+            ("agent", span(&of.agent)),
+            ("spare-ports", span(&of.spare_ports)),
+            ("client-addresses", span(&of.client_addresses)),
+            ("ports", span(&of.ports)),
+        ];
+        for node in &of.node {
+            keys.push(("peer-address", span(&node.peer_address)));
+            keys.push(("ports", span(&node.ports)));
+        }
+        return match keys.into_iter().find_map(|(key, at)| Some((key, at?))) {
+            Some((key, at)) => Err(locator.error(at, format!("`{key}` needs a command `exec`"))),
+            None => Ok(None),
+        };
+    };
+    if let Some(agent) = of.agent.as_ref().filter(|it| it.get_ref().is_empty()) {
+        let why = "`agent` is empty; without it, the harness copies itself to the nodes";
+        return Err(locator.error(agent.span(), why.to_owned()));
+    }
+    let mut nodes = BTreeMap::new();
+    for node in &of.node {
+        let is_host = |it: &str| !it.is_empty() && !it.contains([':', '/', ' ']);
+        if let Some(wrong) = (node.peer_address.as_ref()).filter(|it| !is_host(it.get_ref())) {
+            let why = "`peer-address` is an IPv4 address or a host name; ports go in `ports`";
+            return Err(locator.error(wrong.span(), why.to_owned()));
+        }
+        let address = text_of(&node.peer_address).map(str::to_owned);
+        nodes.insert(*node.id.get_ref(), (address, value(&node.ports)));
+    }
+    Ok(Some(ExecSettings {
+        command: command.to_owned(),
+        agent: text_of(&of.agent).map(str::to_owned),
+        spare_ports: value(&of.spare_ports),
+        client_addresses: value(&of.client_addresses),
+        ports: value(&of.ports),
+        nodes,
+    }))
+}
+
 fn variables(
     locator: &Locator<'_>,
     table: BTreeMap<String, Spanned<String>>,
@@ -300,7 +373,7 @@ fn seconds(locator: &Locator<'_>, given: Option<Spanned<f64>>) -> Result<Duratio
 
 fn nodes(locator: &Locator<'_>, entries: Vec<Entry>) -> Result<Vec<NodeEntry>, FileError> {
     let mut nodes: Vec<NodeEntry> = Vec::new();
-    for Entry { id, address } in entries {
+    for Entry { id, address, .. } in entries {
         let (id_span, address_span) = (id.span(), address.span());
         let (id, address) = (id.into_inner(), address.into_inner());
         if i32::try_from(id).is_err() {

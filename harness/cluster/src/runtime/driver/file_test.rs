@@ -129,3 +129,58 @@ fn a_cut_comes_with_its_healing_and_its_measurement() {
         assert!(why.contains(expected), "{why}");
     }
 }
+
+const EXEC: &str = r#"
+[ports]
+replication = 9093
+
+[commands]
+exec = "ssh $NODE_HOST"
+
+[[node]]
+id = 1
+address = "a.example:19092"
+
+[[node]]
+id = 2
+address = "b.example:29092"
+peer-address = "10.0.0.2"
+ports = { client = 9092, controller = 9094 }
+"#;
+
+#[test]
+fn exec_offers_network_faults_on_each_nodes_ports() {
+    let file = parse(EXEC).expect("it is read");
+    assert!(file.offers(FaultKind::HalfOpen) && file.offers(FaultKind::Cpu));
+    assert!(!file.offers(FaultKind::LoseUnsynced) && !file.offers(FaultKind::Kill));
+    let exec = file.exec.expect("it has one");
+    let ports = |id, advertised| {
+        let ports = exec.ports_of(id, advertised);
+        [ports.client, ports.replication, ports.controller]
+    };
+    assert_eq!(ports(1, 19092), [19092, 9093, 9093]);
+    assert_eq!(ports(2, 29092), [9092, 9093, 9094]);
+    assert_eq!(exec.peer_address(2), Some("10.0.0.2"));
+}
+
+#[test]
+fn mistakes_in_the_keys_of_exec_have_a_position() {
+    for (from, to, expected) in [
+        ("exec =", "logs =", ":2:1: `ports` needs a command `exec`"),
+        (
+            "replication",
+            "replicaton",
+            ":3:1: unknown key `replicaton`; did",
+        ),
+        ("9093", "0", ":3:15: invalid value"),
+        (
+            "10.0.0.2",
+            "10.0.0.2:9093",
+            ":15:16: `peer-address` is an IPv4",
+        ),
+        ("\n[ports]", "agent = ''\n[ports]", ":1:9: `agent` is empty"),
+    ] {
+        let why = parse(&EXEC.replacen(from, to, 1)).expect_err(expected);
+        assert!(why.to_string().contains(expected), "{why}");
+    }
+}

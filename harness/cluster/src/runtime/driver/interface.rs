@@ -160,6 +160,17 @@ pub trait Driver: Send + Sync {
         false
     }
 
+    /// Called after [`Driver::set_up`] when all brokers respond, for agents that need a running
+    /// node. [`Driver::tear_down`] undoes it.
+    async fn start_agents(&self, _run: &DriverRun) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// For `harness doctor`: tries whether agents work on the nodes, and leaves none there.
+    async fn try_agents(&self) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Runs a command of the agent in the network namespace of a broker or a service. A broker's
     /// health is probed from the harness, unless a fault has rules on its node.
     async fn agent(&self, _node: NodeId, _command: &AgentCommand) -> Result<AgentReply, String> {

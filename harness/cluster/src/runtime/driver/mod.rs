@@ -8,15 +8,17 @@
 mod agents;
 mod cluster;
 mod commands;
+mod exec;
 pub mod file;
 mod firewall;
 mod heal;
 mod interface;
+mod network;
 mod proxied;
 mod shell;
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, SocketAddrV4};
+use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -136,7 +138,15 @@ pub async fn up_for(
         Ok(cluster) => Arc::new(cluster),
         Err(error) => return Err(error.after(tear_down(driver.as_ref()).await)),
     };
-    if let Err(error) = cluster.begin(journal).await {
+    let begin = async {
+        cluster.begin(journal).await?;
+        let what = format!("starting the agents of {}", driver.name());
+        driver
+            .start_agents(run)
+            .await
+            .map_err(RuntimeError::at(what))
+    };
+    if let Err(error) = begin.await {
         return Err(error.after(cluster.down().await));
     }
     Ok(cluster)
@@ -188,7 +198,7 @@ impl Driven {
             return Err(RuntimeError::failed(
                 format!("brokers {}", listed(&down)),
                 format!(
-                    "they do not answer, and {} has no `start`",
+                    "they do not respond, and {} has no `start`",
                     self.driver.name()
                 ),
             ));
@@ -279,7 +289,7 @@ impl Driven {
             if began.elapsed() >= START_TIMEOUT {
                 let seconds = START_TIMEOUT.as_secs();
                 let why = format!(
-                    "it does not answer within {seconds} s; {}",
+                    "it does not respond within {seconds} s; {}",
                     self.log_tail(node).await
                 );
                 return Err(command_failed(Verb::Start, node, why));
@@ -288,7 +298,7 @@ impl Driven {
             if !warned && began.elapsed() >= WARN_AFTER {
                 warned = true;
                 notice!(
-                    "broker {} does not answer yet; {}",
+                    "broker {} does not respond yet; {}",
                     node.0,
                     self.log_tail(node).await
                 );
@@ -424,15 +434,8 @@ impl Driven {
 
 /// Resolves a broker's IPv4 address.
 async fn resolve(entry: NodeEntry) -> Result<Broker, RuntimeError> {
-    let looking = format!("looking up {}", entry.address);
-    let found = tokio::net::lookup_host(&entry.address)
-        .await
-        .map_err(RuntimeError::at(looking.clone()))?;
-    let at = found.into_iter().find_map(|at| match at {
-        SocketAddr::V4(at) => Some(at),
-        SocketAddr::V6(_) => None,
-    });
-    let at = at.ok_or(RuntimeError::failed(looking, "it has no IPv4 address"))?;
+    let at = network::ipv4(&entry.address).await;
+    let at = at.map_err(RuntimeError::at(format!("broker {}", entry.id)))?;
     let node = NodeId(entry.id);
     Ok(Broker { node, at, entry })
 }

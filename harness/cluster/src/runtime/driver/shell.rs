@@ -96,6 +96,13 @@ impl Shell {
         }
     }
 
+    /// Starts a command with pipes for its input and both outputs. It has no timeout.
+    pub fn pipe(&self, command: &str, variables: &Variables) -> Result<Child, String> {
+        let mut process = self.command(command, variables);
+        process.stdin(Stdio::piped());
+        spawned(process.stdout(Stdio::piped()).stderr(Stdio::piped()))
+    }
+
     fn command(&self, command: &str, variables: &Variables) -> Command {
         let mut process = Command::new("sh");
         // Every user can read arguments; only this one can read the environment.
