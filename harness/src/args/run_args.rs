@@ -192,7 +192,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "ADDRESSES")]
     pub bootstrap: Option<String>,
     /// Somebody else's cluster, and the commands that start, stop, kill and pause its brokers: a
-    /// `driver.toml` (docs/bring-your-own-broker.md); implies --runtime external.
+    /// `driver.toml` (docs/drivers.md); implies --runtime external.
     #[arg(long, value_name = "FILE", conflicts_with = "bootstrap")]
     pub driver: Option<PathBuf>,
     /// Somebody else's cluster in the running containers of a compose file, which are killed,

@@ -9,6 +9,7 @@ use super::list::Listing;
 use crate::args::RunArgs;
 use crate::bench::BenchArgs;
 use crate::matrix::MatrixArgs;
+use crate::run::availability::cluster_flags;
 use crate::run::{PowerLossArgs, ReplayArgs};
 use harness_base::exit;
 use harness_results::index::IndexArgs;
@@ -67,7 +68,9 @@ pub enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Say what this machine can do, what it cannot, and how to get the rest.
+    /// Say what this machine can do, what it cannot, and how to get the rest. With a cluster's
+    /// flags, also which faults it can have.
+    #[command(args = cluster_flags())]
     Doctor {
         /// One JSON object on standard output.
         #[arg(long)]
@@ -124,6 +127,7 @@ pub enum Command {
     #[command(hide = true)]
     Client,
     /// List what can be asked for.
+    #[command(args = cluster_flags())]
     List {
         /// Which list.
         what: Listing,

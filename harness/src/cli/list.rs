@@ -8,6 +8,7 @@ use nemesis::FaultKind;
 use serde_json::json;
 
 use crate::args::Workload;
+use crate::run::availability::Availability;
 use harness_base::exit::Exit;
 use harness_kafka::wire::odd::Oddity;
 
@@ -43,6 +44,33 @@ pub fn list(what: Listing, json: bool) -> Exit {
         .unwrap_or(0);
     for (name, about) in entries {
         to_stdout!("{name:width$}  {about}");
+    }
+    Exit::Valid
+}
+
+/// Lists the faults of one cluster.
+pub(super) fn faults(faults: &[Availability], json: bool) -> Exit {
+    if json {
+        let entries = faults.iter().map(|it| {
+            json!({
+                "name": it.kind.name(),
+                "about": it.kind.about(),
+                "available": it.why_not.is_none(),
+                "in-all": it.in_all,
+                "why-not": it.why_not,
+            })
+        });
+        to_stdout!("{}", serde_json::Value::from_iter(entries));
+        return Exit::Valid;
+    }
+    let width = faults.iter().map(|it| it.kind.name().len()).max();
+    let width = width.unwrap_or(0);
+    for fault in faults {
+        let (name, about) = (fault.kind.name(), fault.kind.about());
+        match &fault.why_not {
+            Some(why) => to_stdout!("{name:width$}  not available: {why}"),
+            None => to_stdout!("{name:width$}  {}: {about}", fault.detail()),
+        }
     }
     Exit::Valid
 }

@@ -27,6 +27,8 @@ pub use harness_results::index::IndexArgs;
 pub use harness_results::power::PowerArgs;
 pub use list::Listing;
 
+use crate::run::availability::{examine, given_cluster_flags};
+use crate::run::doctor_with;
 use harness_base::exit::Exit;
 
 #[must_use]
@@ -71,6 +73,12 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
         Some((name, own)) => (name, own),
         None => (settings::RUN, &matches),
     };
+    // Their variants of `Command` are released, and have no fields for these flags.
+    if ["doctor", "list"].contains(&name)
+        && let flags @ [_, ..] = &given_cluster_flags(own)[..]
+    {
+        return Err(of_cluster(&command_of(&matches)?, flags.to_vec()));
+    }
     if WITHOUT_SETTINGS.contains(&name) {
         return command_of(&matches);
     }
@@ -133,6 +141,25 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
         })?;
     }
     Ok(command)
+}
+
+/// Runs `doctor` or `list` for the cluster that `flags` select.
+fn of_cluster(command: &Command, flags: Vec<String>) -> Exit {
+    let done = match *command {
+        Command::Doctor { json } => examine(flags, true).map(|it| doctor_with(&it, json)),
+        Command::List {
+            what: Listing::Nemeses,
+            json,
+        } => examine(flags, false).map(|it| list::faults(&it, json)),
+        _ => Err((
+            Exit::Usage,
+            "only `list nemeses` depends on a cluster".into(),
+        )),
+    };
+    done.unwrap_or_else(|(exit, why)| {
+        to_stderr!("error: {why}");
+        exit
+    })
 }
 
 /// Prints clap's message. `--help` and `--version` are not errors.

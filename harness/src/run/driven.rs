@@ -11,6 +11,11 @@ use crate::args::RunArgs;
 pub fn open(args: &mut RunArgs) -> Result<Option<OpenDriver>, (Exit, String)> {
     // Each run of a series is a separate process that locks the cluster itself.
     let lock = args.dry_run.is_none() && args.seeds == 1;
+    open_with(args, lock)
+}
+
+/// [`open`]. With `lock`, no other run can use the cluster meanwhile.
+pub fn open_with(args: &mut RunArgs, lock: bool) -> Result<Option<OpenDriver>, (Exit, String)> {
     let Some(open) = args.resolve(0).open_driver(lock)? else {
         // A request fault may be aimed at any broker, so the schedule needs their number.
         if !args.is_given("brokers") && kinds(args).iter().any(|kind| kind.is_of_the_wire()) {
@@ -26,14 +31,9 @@ pub fn open(args: &mut RunArgs) -> Result<Option<OpenDriver>, (Exit, String)> {
         return Err((Exit::Usage, why));
     }
     args.brokers = brokers;
-    // The harness runs the clients and the Kafka proxy, so their faults need no driver support.
-    let why_not = |kind: FaultKind| match kind.is_of_clients() || kind.is_of_the_wire() {
-        true => None,
-        false => driver.why_not(kind),
-    };
-    let in_all = |kind: &FaultKind| why_not(*kind).is_none() && driver.is_in_all(*kind);
+    let in_all = |kind: &FaultKind| why_not(&open, *kind).is_none() && driver.is_in_all(*kind);
     args.driven = Some(FaultKind::every().filter(in_all).collect());
-    let refused = |kind| Some(format!("--nemesis {kind}: {}", why_not(kind)?));
+    let refused = |kind| Some(format!("--nemesis {kind}: {}", why_not(&open, kind)?));
     if let Some(why) = kinds(args).into_iter().find_map(refused) {
         return Err((Exit::Usage, why));
     }
@@ -44,6 +44,15 @@ pub fn open(args: &mut RunArgs) -> Result<Option<OpenDriver>, (Exit, String)> {
         return Err((Exit::Usage, why.to_owned()));
     }
     Ok(Some(open))
+}
+
+/// Why a driver's cluster cannot have a fault, and what would enable it.
+pub fn why_not(open: &OpenDriver, kind: FaultKind) -> Option<String> {
+    // The harness runs the clients and the Kafka proxy, so their faults need no driver support.
+    match kind.is_of_clients() || kind.is_of_the_wire() {
+        true => None,
+        false => open.driver.why_not(kind),
+    }
 }
 
 /// Prints the driver's part of `--dry-run`.

@@ -5,9 +5,11 @@ use std::path::Path;
 use harness_base::exit::Exit;
 use harness_base::threads::block_on;
 use harness_cluster::runtime;
-use harness_cluster::runtime::doctor::Health;
+use harness_cluster::runtime::doctor::{Finding, Health};
 use harness_kafka::secure::claim;
 use harness_run::journal_dir;
+
+use super::availability::Availability;
 
 /// Removes what killed runs left behind.
 #[must_use]
@@ -59,13 +61,31 @@ async fn heal_all(dir: &Path) -> Result<(runtime::Healed, Vec<String>), runtime:
 /// Reports what this machine supports. Exits with 0 if a run is possible.
 #[must_use]
 pub fn doctor(json: bool) -> Exit {
-    let findings = match block_on(runtime::doctor::examine()) {
+    doctor_with(&[], json)
+}
+
+/// [`doctor`], followed by a finding for each of a cluster's `faults`.
+pub(crate) fn doctor_with(faults: &[Availability], json: bool) -> Exit {
+    let mut findings = match block_on(runtime::doctor::examine()) {
         Ok(findings) => findings,
         Err(error) => {
             to_stderr!("error: {error:#}");
             return Exit::Internal;
         }
     };
+    // The cluster was found, so it does not matter whether this machine could start another.
+    for finding in findings.iter_mut().filter(|_| !faults.is_empty()) {
+        if finding.health == Health::Needed {
+            finding.health = Health::Missing;
+        }
+    }
+    findings.extend(faults.iter().map(|fault| Finding {
+        what: fault.kind.name(),
+        health: (fault.why_not.as_ref()).map_or(Health::Good, |_| Health::Missing),
+        detail: fault.detail().to_owned(),
+        for_what: "--nemesis",
+    }));
+    let width = if faults.is_empty() { 12 } else { 17 };
     let word = |health| match health {
         Health::Good => "good",
         Health::Missing => "missing",
@@ -85,7 +105,7 @@ pub fn doctor(json: bool) -> Exit {
         for finding in &findings {
             let (what, for_what) = (finding.what, finding.for_what);
             to_stdout!(
-                "{:8} {what:12} {} (for {for_what})",
+                "{:8} {what:width$} {} (for {for_what})",
                 word(finding.health),
                 finding.detail
             );

@@ -2,10 +2,12 @@
 //! [`harness_run::run`].
 //!
 //! * `command`: from flags to an exit code; `driven`: what a driver adds to the flags
+//! * `availability`: which faults a cluster can have
 //! * `seeds`: the runner for many seeds; `series`: `--seeds`
 //! * `console`, `progress`, `tui`: events on the terminal
 //! * `store`, `repeat`: a run's folder; `publish`: the index, GitHub and `--fail-on`
 
+pub(crate) mod availability;
 mod command;
 mod console;
 mod deprecated;
@@ -29,6 +31,7 @@ pub(crate) use console::print_not_checked;
 #[allow(deprecated)]
 pub use deprecated::{Own, Place, simulated};
 pub use harness_base::exit::exit_of;
+pub(crate) use housekeeping::doctor_with;
 pub use housekeeping::{doctor, heal};
 pub use power_loss::power_loss;
 pub use power_loss_args::PowerLossArgs;

@@ -11,8 +11,11 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use harness_cluster::artifacts::{self, Executable, Wanted};
+use serde_json::Value as Json;
 
-use crate::support::{HARNESS, LIGHT, assert_exit, harness, healed_faults, run, stored, until};
+use crate::support::{
+    HARNESS, LIGHT, assert_exit, assert_runs, harness, healed_faults, run, stored, until,
+};
 
 /// Brokers that are started, killed and paused by commands of a file.
 struct Cluster {
@@ -202,8 +205,8 @@ fn what_a_killed_harness_left_is_healed_by_the_next_one() {
     }
 }
 
-/// Starts a broker as its owner would, by the command of the file.
-fn start(cluster: &Cluster, node: u32) {
+/// Starts a broker as its owner would, by the command of the file. Returns its address.
+fn start(cluster: &Cluster, node: u32) -> String {
     let text = std::fs::read_to_string(cluster.path("driver.toml")).expect("a file");
     let document: toml::Table = text.parse().expect("TOML");
     let command = document["commands"]["start"].as_str().expect("a command");
@@ -218,6 +221,7 @@ fn start(cluster: &Cluster, node: u32) {
     until("a broker that listens", || {
         TcpStream::connect(address).is_ok()
     });
+    address.to_owned()
 }
 
 #[test]
@@ -228,7 +232,7 @@ fn a_command_that_does_nothing_is_found_out() {
     let text = text.replace("kill -9 $(cat $NODE_ID.pid)", "true");
     std::fs::write(&path, text).expect("written");
     let output = cluster.run(&["--nemesis", "kill", "--seed", "5", "--time", "7"]);
-    assert_exit(&output, 5, "still answers");
+    assert_exit(&output, 5, "still responds");
 }
 
 #[test]
@@ -237,7 +241,7 @@ fn mistakes_are_reported_before_anything_is_done() {
     let path = cluster.path("driver.toml");
     let refused = |flags: &[&str], code, text| assert_exit(&cluster.run(flags), code, text);
     let partition = ["--nemesis", "partition"];
-    refused(&partition, 64, "somebody else's network");
+    refused(&partition, 64, "has no command `exec`");
     let text = std::fs::read_to_string(&path).expect("a file");
     std::fs::write(&path, text.replace("\nresume = ", "\nresum = ")).expect("written");
     refused(&[], 65, "driver.toml:12:1: unknown key `resum`");
@@ -263,4 +267,39 @@ fn a_driver_that_mistakes_one_broker_for_another_is_found_out_before_it_hits_one
     assert_exit(&output, 5, "the driver says that broker");
     // The run did not start them, so it leaves them running.
     assert!((1..=3).all(|node| cluster.state(node).is_some()));
+}
+
+#[test]
+fn request_faults_need_neither_commands_nor_a_driver() {
+    let cluster = Cluster::new("");
+    let schedule = cluster.path("faults.toml");
+    let fault = "[[fault]]\nat-ms = 1000\nfor-ms = 1500\nkind = 'wire'\nwire = 'drop-response'\n\
+                 request = 'produce'\npercent = 100\nlinger-ms = 0\n[run]\ntime = 4\n";
+    std::fs::write(&schedule, fault).expect("written");
+    let addresses = Vec::from_iter((1..=3).map(|node| start(&cluster, node)));
+    let mut bootstrap = harness(LIGHT);
+    bootstrap.args(["--bootstrap", &addresses.join(",")]);
+    bootstrap.arg("--out").arg(cluster.path("results"));
+    for mut command in [cluster.harness(), bootstrap] {
+        assert_runs(command.arg("--schedule").arg(&schedule), 0, "Valid");
+        assert_eq!(healed_faults(&cluster.path("results")), ["wire"]);
+    }
+}
+
+#[test]
+fn the_list_of_faults_has_the_reasons_that_a_run_gives() {
+    let cluster = Cluster::new("");
+    let mut list = harness("list nemeses --json --driver");
+    let output = list.arg(cluster.path("driver.toml")).output();
+    let listed: Vec<Json> = serde_json::from_slice(&output.expect("it runs").stdout).expect("JSON");
+    let of = |name: &str| listed.iter().find(|it| it["name"] == name).expect("a kind");
+    assert_eq!(of("kill")["in-all"], true);
+    assert_eq!(of("error-code")["available"], true);
+    assert_eq!(of("error-code")["in-all"], false);
+    for name in ["partition", "latency", "torn-writes", "clock"] {
+        let why = of(name)["why-not"].as_str().expect("a reason");
+        assert_exit(&cluster.run(&["--nemesis", name]), 64, why);
+    }
+    let alone = &mut harness("list nemeses --runtime sim --brokers 1");
+    assert_runs(alone, 0, "partition          not available");
 }

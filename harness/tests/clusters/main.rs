@@ -5,6 +5,7 @@
 mod compose;
 mod driver;
 mod end_to_end;
+mod exec;
 mod image;
 mod kernel;
 mod kubernetes;
