@@ -167,7 +167,7 @@ fn a_partition_and_a_pause_end_when_the_harness_is_killed() {
     // As if the agent had been killed too.
     assert_runs(&mut agent(2, "cut --tag=left --from=10.77.0.1"), 0, "");
     let healed = run("heal", &example.path("results"));
-    assert_exit(&healed, 0, "removed 1 rules on broker 2");
+    assert_exit(&healed, 0, "removed the rules on broker 2");
     assert!(rules().is_empty());
 }
 

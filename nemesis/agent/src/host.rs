@@ -1,4 +1,4 @@
-//! What a resident agent finds out about its node: its addresses, the SSH port through which the
+//! What a resident agent finds out about its node: its addresses, the port through which the
 //! agent was started, and the broker's process.
 
 use std::fs;
@@ -19,50 +19,83 @@ pub fn addresses() -> io::Result<Vec<Ipv4Addr>> {
     Ok(all.filter(|ip| !ip.is_loopback()).collect())
 }
 
-/// The server's port, if this process descends from an SSH session. Ancestors are searched because
-/// `sudo` clears the environment.
-pub fn ssh_port() -> Option<u16> {
-    let parent = |pid: &u32| {
+/// The server ports of the connections that this process descends from, such as an SSH session.
+/// `sudo` clears `SSH_CONNECTION`, but then the sockets of the ancestors can be read.
+pub fn session_ports() -> Vec<u16> {
+    let parent = |pid: &i32| {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
         let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
         parent.trim().parse().ok()
     };
-    std::iter::successors(Some(std::process::id()), parent).find_map(|pid| {
-        let environment = fs::read(format!("/proc/{pid}/environ")).ok()?;
-        let environment = String::from_utf8_lossy(&environment);
-        let mut variables = environment.split('\0');
-        let connection = variables.find_map(|it| it.strip_prefix("SSH_CONNECTION="))?;
-        connection.rsplit(' ').next()?.parse().ok()
-    })
+    let ancestors = std::iter::successors(Some(Pid::this().as_raw()), parent);
+    let held = Vec::from_iter(ancestors.flat_map(open_files));
+    let (listeners, connections): (Vec<_>, Vec<_>) = sockets().partition(|it| it.listens);
+    let ours = connections.iter().filter(|it| held.contains(&it.file));
+    let accepted = ours.filter(|it| listeners.iter().any(|server| server.port == it.port));
+    let ssh = std::env::var("SSH_CONNECTION").ok();
+    let ssh = ssh.and_then(|text| text.rsplit(' ').next()?.parse().ok());
+    accepted.map(|it| it.port).chain(ssh).collect()
 }
 
 /// Sends SIGCONT to the processes that listen on a TCP port of this network namespace.
 pub fn resume_listeners(port: u16) {
-    let tables = ["/proc/self/net/tcp", "/proc/self/net/tcp6"].map(fs::read_to_string);
-    let tables = tables.into_iter().flatten();
-    let sockets = Vec::from_iter(tables.flat_map(|table| listening(&table, port)));
-    for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let Ok(pid) = process.file_name().to_string_lossy().parse() else {
-            continue;
-        };
-        let files = fs::read_dir(process.path().join("fd"))
-            .into_iter()
-            .flatten();
-        let mut targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
-        if targets.any(|target| sockets.contains(&target)) {
+    let listeners = sockets().filter(|it| it.listens && it.port == port);
+    let listeners = Vec::from_iter(listeners.map(|it| it.file));
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    for pid in processes.filter_map(|it| it.file_name().to_str()?.parse().ok()) {
+        if open_files(pid).any(|file| listeners.contains(&file)) {
             // It may have exited, or belong to another user. `harness heal` resumes it then.
             let _ = kill(Pid::from_raw(pid), Signal::SIGCONT);
         }
     }
 }
 
-/// The sockets that listen on `port`, as `/proc/PID/fd` names them.
-fn listening(table: &str, port: u16) -> Vec<PathBuf> {
+/// Empty if the process is gone or cannot be read.
+fn open_files(pid: i32) -> impl Iterator<Item = PathBuf> {
+    let files = fs::read_dir(format!("/proc/{pid}/fd"))
+        .into_iter()
+        .flatten();
+    files.filter_map(|file| fs::read_link(file.ok()?.path()).ok())
+}
+
+struct Socket {
+    /// Its local port.
+    port: u16,
+    listens: bool,
+    /// Its name among a process's [`open_files`].
+    file: PathBuf,
+}
+
+/// The TCP sockets of this network namespace.
+fn sockets() -> impl Iterator<Item = Socket> {
     let socket = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let (local, state, inode) = (fields.get(1)?, fields.get(3)?, fields.get(9)?);
-        let matches = *state == LISTEN && local.ends_with(&format!(":{port:04X}"));
-        matches.then(|| format!("socket:[{inode}]").into())
+        Some(Socket {
+            port: u16::from_str_radix(fields.get(1)?.rsplit(':').next()?, 16).ok()?,
+            listens: *fields.get(3)? == LISTEN,
+            file: format!("socket:[{}]", fields.get(9)?).into(),
+        })
     };
-    table.lines().filter_map(socket).collect()
+    let tables = ["/proc/self/net/tcp", "/proc/self/net/tcp6"].map(fs::read_to_string);
+    let tables = tables.into_iter().flatten();
+    tables.flat_map(move |table| Vec::from_iter(table.lines().filter_map(socket)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn only_the_server_port_of_an_accepted_connection_is_a_sessions() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let at = listener.local_addr().unwrap();
+        assert!(!session_ports().contains(&at.port()));
+        let client = TcpStream::connect(at).unwrap();
+        let _accepted = listener.accept().unwrap();
+        let ports = session_ports();
+        assert!(ports.contains(&at.port()));
+        assert!(!ports.contains(&client.local_addr().unwrap().port()));
+    }
 }

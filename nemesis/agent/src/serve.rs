@@ -100,7 +100,7 @@ pub(crate) fn run(args: &ServeArgs) -> io::Result<()> {
     });
 
     let mut spare = args.spare.clone();
-    spare.extend([SSH_PORT].into_iter().chain(host::ssh_port()));
+    spare.extend([SSH_PORT].into_iter().chain(host::session_ports()));
     spare.sort_unstable();
     spare.dedup();
     let is_leased = Arc::new(Mutex::new(true));

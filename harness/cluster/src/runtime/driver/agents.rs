@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use harness_kafka::secure::admission;
 use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
-use nemesis::{Cluster as _, ClusterError, Listener, NodeId, NodeState, Ports};
+use nemesis::{Cluster as _, ClusterError, Listener, NodeId, NodeState};
 use tokio::time::timeout;
 
 use super::{Broker, Driven};
@@ -18,12 +18,6 @@ use crate::runtime::{lock, probing, refused};
 
 /// The time that an agent may add to a probe.
 const AGENT_MARGIN: Duration = Duration::from_secs(5);
-const LISTENERS: [Listener; 4] = [
-    Listener::Client,
-    Listener::Replication,
-    Listener::Controller,
-    Listener::Admin,
-];
 
 impl Driven {
     /// See [`nemesis::Cluster::agent`].
@@ -44,7 +38,7 @@ impl Driven {
         if let Some(tag) = tag_of_rules(command) {
             lock(&self.rules).insert((node, tag.to_owned()));
         }
-        let response = self.send(node, &self.with_own_ports(node, command)).await?;
+        let response = self.send(node, command).await?;
         if let (AgentCommand::Heal { tag }, true) = (command, response.ok) {
             let is_healed = |own: &String| tag.as_ref().is_none_or(|tag| tag == own);
             lock(&self.rules).retain(|(at, own)| *at != node || !is_healed(own));
@@ -123,50 +117,6 @@ impl Driven {
         };
         join_all(rules.into_iter().map(heal)).await;
     }
-
-    fn with_own_ports(&self, node: NodeId, command: &AgentCommand) -> AgentCommand {
-        let ports_of = |node| Some(self.driver.network(node)?.ports);
-        let all: Vec<Ports> = self.nodes().into_iter().filter_map(ports_of).collect();
-        let own = Vec::from_iter(ports_of(node).filter(|_| self.broker(node).is_ok()));
-        let (named, mut command) = (self.ports(), command.clone());
-        match &mut command {
-            AgentCommand::Cut(cut) => {
-                translate(&mut cut.spare, named, &all);
-                translate(&mut cut.only, named, &all);
-            }
-            AgentCommand::Impair(impair) => translate(&mut impair.spare, named, &all),
-            AgentCommand::Delay(delay) => translate(&mut delay.ports, named, &own),
-            AgentCommand::Reset(at) | AgentCommand::Strand(at) => {
-                translate(&mut at.ports, named, &own);
-            }
-            AgentCommand::Flood(flood) => {
-                let networks = self.nodes().into_iter().map(|it| self.driver.network(it));
-                let there = networks.flatten().find(|it| it.address == *flood.to.ip());
-                let mut port = vec![flood.to.port()];
-                translate(&mut port, named, there.map(|it| it.ports).as_slice());
-                flood.to.set_port(port[0]);
-            }
-            _ => {}
-        }
-        command
-    }
-}
-
-/// Faults name a listener by its port in `named`, but each broker of an external cluster may have
-/// its own. Replaces each port by those of the same roles in `nodes`.
-fn translate(ports: &mut Vec<u16>, named: Ports, nodes: &[Ports]) {
-    let mut translated = Vec::new();
-    for port in ports.iter() {
-        let roles = LISTENERS.into_iter().filter(|it| named.of(*it) == *port);
-        let before = translated.len();
-        translated.extend(roles.flat_map(|role| nodes.iter().map(move |node| node.of(role))));
-        if translated.len() == before {
-            translated.push(*port);
-        }
-    }
-    translated.sort_unstable();
-    translated.dedup();
-    *ports = translated;
 }
 
 fn tag_of_rules(command: &AgentCommand) -> Option<&str> {
@@ -186,28 +136,4 @@ fn api_versions(to: SocketAddrV4, limit: Duration) -> AgentCommand {
         timeout_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX),
         say: Some(API_VERSIONS.to_owned()),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_port_stands_for_the_ports_of_its_roles_on_other_nodes() {
-        let ports = |client, replication| Ports {
-            client,
-            replication,
-            controller: replication,
-            admin: 0,
-        };
-        let nodes = [ports(19092, 19093), ports(29092, 29093)];
-        let translated = |mut list: Vec<u16>, to: &[Ports]| {
-            translate(&mut list, nodes[0], to);
-            list
-        };
-        assert_eq!(translated(vec![19093], &nodes), [19093, 29093]);
-        assert_eq!(translated(vec![19092, 19093], &nodes[1..]), [29092, 29093]);
-        assert_eq!(translated(vec![2181], &nodes), [2181]);
-        assert_eq!(translated(vec![19092], &[]), [19092]);
-    }
 }

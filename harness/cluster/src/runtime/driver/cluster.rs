@@ -37,7 +37,7 @@ impl Cluster for Driven {
         }
     }
 
-    /// Those of the first broker. Commands to an agent get the ports of its own node instead.
+    /// Those of the first broker. Others may differ, as [`Cluster::endpoint`] shows.
     fn ports(&self) -> Ports {
         let first = self.brokers.first();
         let known = first.and_then(|broker| self.driver.network(broker.node));

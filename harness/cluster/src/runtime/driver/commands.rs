@@ -196,7 +196,7 @@ impl Driver for FileDriver {
             }
             match exec.clean(&node).await {
                 Ok(0) => {}
-                Ok(rules) => removed.push(format!("{rules} rules on broker {}", node.id)),
+                Ok(rules) => removed.push(format!("the rules on broker {} ({rules})", node.id)),
                 // `exec` fails in a container that another fault has stopped, and that fault must
                 // still be healed.
                 Err(why) if !leases().all(|it| is_of_links(it) || it.kind == STARTED_KIND) => {

@@ -169,7 +169,7 @@ impl Agents {
         for (node, agent) in nodes.iter().zip(agents) {
             let (id, removed, network) = (node.id, agent.greeting.removed, agent.network);
             if removed > 0 {
-                notice!("left by a killed agent, removed: {removed} rules on broker {id}");
+                notice!("left by a killed agent, removed: the rules on broker {id} ({removed})");
             }
             let (sender, current) = watch::channel(Ok(Arc::new(agent)));
             let supervised = Supervised {
