@@ -15,7 +15,7 @@ mod requests;
 mod resolve;
 mod run_args;
 mod schedule;
-mod services;
+pub(crate) mod services;
 pub mod settings;
 mod sim_args;
 mod target_args;

@@ -1,12 +1,25 @@
 //! The supporting services of the cluster under test, and the faults that make sense in it.
 
 use harness_base::source::SourceError;
-use nemesis::{FaultKind, Layout};
+use nemesis::{Fault, FaultKind, Layout, Target};
 
 use super::run_args::RunArgs;
 use crate::schedule_file::ScheduleFile;
 
+/// The entry of [`RunArgs::given`] that holds a driver's services. It is not a flag.
+pub(crate) const DRIVER_SERVICES: &str = "driver-services";
+
 impl RunArgs {
+    /// Records the services that the driver has found.
+    pub(crate) fn set_driver_services(&mut self, names: Vec<String>) {
+        self.given.push((DRIVER_SERVICES.to_owned(), names));
+    }
+
+    fn driver_services(&self) -> Option<&Vec<String>> {
+        let found = self.given.iter().find(|(key, _)| key == DRIVER_SERVICES);
+        found.map(|(_, names)| names)
+    }
+
     /// The name of each instance of a supporting service, so a name may repeat.
     #[must_use]
     pub fn services(&self) -> Vec<String> {
@@ -17,13 +30,21 @@ impl RunArgs {
     #[must_use]
     pub fn layout(&self) -> Layout {
         let mut layout = Layout::new(self.brokers);
-        layout.services = self.services();
+        layout.services = (self.driver_services().cloned()).unwrap_or_else(|| self.services());
         layout.replication_factor = u32::try_from(self.replication_factor()).ok();
         layout
     }
 
     /// Checks that this run can execute a schedule file.
     pub(crate) fn check_schedule(&self, file: &ScheduleFile) -> Result<(), SourceError> {
+        // A Compose project's services are known only once it is open. It is checked again then.
+        let hits_service = |it: &Fault| matches!(it.action.target(), Some(Target::Service { .. }));
+        if self.compose.is_some()
+            && self.driver_services().is_none()
+            && file.faults().iter().any(hits_service)
+        {
+            return Ok(());
+        }
         file.check_in(&self.limits(), &self.layout())
     }
 

@@ -31,6 +31,10 @@ pub fn open_with(args: &mut RunArgs, lock: bool) -> Result<Option<OpenDriver>, (
         return Err((Exit::Usage, why));
     }
     args.brokers = brokers;
+    args.set_driver_services(driver.services().into_iter().map(|it| it.name).collect());
+    // Only now can a schedule file be checked against the cluster's brokers and services.
+    let checked = args.read_schedule();
+    checked.map_err(|error| (Exit::Usage, format!("{error:#}")))?;
     let in_all = |kind: &FaultKind| why_not(&open, *kind).is_none() && driver.is_in_all(*kind);
     args.driven = Some(FaultKind::every().filter(in_all).collect());
     let refused = |kind| Some(format!("--nemesis {kind}: {}", why_not(&open, kind)?));

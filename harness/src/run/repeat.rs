@@ -6,6 +6,7 @@
 use nemesis::Schedule;
 
 use crate::args::RunArgs;
+use crate::args::services::DRIVER_SERVICES;
 use crate::args::settings::Given;
 use crate::schedule_file;
 use harness_base::invocation::called;
@@ -29,7 +30,7 @@ const OF_FAULTS: [&str; 3] = ["nemesis", "overlap", "schedule"];
 /// The flags that define the run, in `--help` order.
 fn lasting(args: &RunArgs) -> impl Iterator<Item = &Given> {
     let given = args.given.iter();
-    given.filter(|(flag, _)| !PASSING.contains(&flag.as_str()))
+    given.filter(|(flag, _)| !PASSING.contains(&flag.as_str()) && flag != DRIVER_SERVICES)
 }
 
 /// Returns the command that reproduces this run. If its faults were not generated from its seed,

@@ -32,6 +32,7 @@ pub(super) const NEW_DISK: Definition = Definition {
     nesting: Nesting::InnerOnRequest,
     in_all: InAll::No,
     runtimes: Runtimes::managed("exact: the data directory is emptied while the broker is down")
+        .external("--compose only, on a private copy of the project")
         .sim("the disk in memory is replaced"),
     commands: &[],
     draw: |draw| Action::NewDisk {

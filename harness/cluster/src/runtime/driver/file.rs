@@ -197,12 +197,15 @@ impl DriverFile {
 
     /// What the file lacks for a fault, as the rest of a sentence that begins with its name.
     pub(super) fn why_not(&self, kind: FaultKind) -> Option<String> {
-        if kind.is_of_disks() {
+        if kind.is_of_disks() || kind == FaultKind::NewDisk {
             let why = "has no access to the brokers' disks; that needs --compose or --target FILE";
             return Some(why.to_owned());
         }
         if kind.needs_agent() {
             let why = match (&self.exec, kind) {
+                (Some(exec), FaultKind::PortPartition) if !exec.names_controller_port() => {
+                    "names no port `controller` in [ports]"
+                }
                 (Some(_), _) => return None,
                 (None, FaultKind::Partition) if self.links().is_some() => return None,
                 (None, FaultKind::Partition) => {

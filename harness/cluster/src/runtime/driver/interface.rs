@@ -43,9 +43,9 @@ impl DriverRun {
         }
     }
 
-    /// Whether a scheduled fault needs fault-injecting disks.
+    /// Whether a scheduled fault damages or replaces a disk.
     pub fn needs_disks(&self) -> bool {
-        self.kinds.iter().any(|kind| kind.is_of_disks())
+        (self.kinds.iter()).any(|kind| kind.is_of_disks() || *kind == FaultKind::NewDisk)
     }
 
     /// Whether a scheduled fault needs an agent on the nodes.

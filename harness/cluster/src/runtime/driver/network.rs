@@ -34,6 +34,11 @@ impl ExecSettings {
         self.nodes.get(&id)?.0.as_deref()
     }
 
+    pub fn names_controller_port(&self) -> bool {
+        let mut tables = self.nodes.values().map(|it| it.1).chain([self.ports]);
+        tables.any(|it| it.controller.is_some())
+    }
+
     /// A role without a port shares that of the role before it.
     pub fn ports_of(&self, id: u32, advertised: u16) -> Ports {
         let own = self.nodes.get(&id).map(|it| it.1).unwrap_or_default();
