@@ -7,3 +7,4 @@ extern crate harness_base;
 pub mod artifacts;
 pub mod runtime;
 pub mod target;
+pub mod target_file;

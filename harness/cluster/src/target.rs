@@ -13,6 +13,7 @@ pub enum Target {
     #[default]
     Broker,
     /// Apache Kafka (KRaft, every node broker and controller), in containers.
+    // Also the broker of any other target file, whose path is kept beside this value.
     Kafka,
 }
 

@@ -6,9 +6,11 @@ use std::path::PathBuf;
 
 use broker::chaos::seeded_bug::SeededBug;
 use harness_base::exit::Exit;
+use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
+use harness_cluster::target_file::{TargetCluster, TargetFile};
 use harness_kafka::secure::{Access, concealed};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
@@ -57,6 +59,9 @@ pub struct ClusterConfig {
     pub runtime: RuntimeName,
     pub brokers: u32,
     pub target: Target,
+    /// The file of `--target FILE`, which [`Target::Kafka`] then stands for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_file: Option<PathBuf>,
     pub image: Option<String>,
     pub broker_binary: Option<PathBuf>,
     #[serde(with = "masked")]
@@ -107,6 +112,7 @@ impl Default for ClusterConfig {
             runtime: RuntimeName::Auto,
             brokers: 3,
             target: Target::Broker,
+            target_file: None,
             image: None,
             broker_binary: None,
             broker_config: Vec::new(),
@@ -146,6 +152,20 @@ impl Config {
 
     pub(crate) fn is_reference_broker(&self) -> bool {
         self.cluster.target == Target::Broker && !self.is_external()
+    }
+
+    /// Reads the target file, unless the cluster is external or of the reference broker.
+    pub fn target(&self) -> Result<Option<TargetCluster>, SourceError> {
+        let file = match (self.cluster.target, &self.cluster.target_file) {
+            _ if self.is_external() => return Ok(None),
+            (Target::Broker, _) => return Ok(None),
+            (Target::Kafka, None) => TargetFile::kafka()?,
+            (Target::Kafka, Some(path)) => TargetFile::read(path)?,
+        };
+        let mut target = TargetCluster::new(file);
+        target.durability = self.cluster.durability;
+        target.min_insync_replicas = self.topic.min_insync_replicas.unsigned_abs();
+        Ok(Some(target))
     }
 
     /// Opens the configured driver, if there is one. With `lock`, no other run can use its cluster

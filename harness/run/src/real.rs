@@ -258,7 +258,8 @@ impl<'a> RealCluster<'a> {
         match testbed.claim.as_ref().map(Claim::bootstrap) {
             Some(at) => notice!("the run's topics are left on the cluster at {at}"),
             None => {
-                let at = &testbed.bootstrap;
+                let at = testbed.runtime.as_ref().map(|it| it.bootstrap());
+                let at = at.unwrap_or_default();
                 notice!("the cluster is left running at {at}; `harness heal` removes it");
             }
         }

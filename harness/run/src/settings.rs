@@ -65,6 +65,12 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "auto-commit": false,
         "recovery-limit-seconds": spec.recovery_limit.as_secs_f64(),
     });
+    if let Some(file) = source.and_then(ClusterSource::target_file) {
+        all["target"] = json!(file.name());
+        if file.durability().is_none() && !file.uses("durability") {
+            all["durability"] = Json::Null;
+        }
+    }
     if config.is_external() {
         for name in ["min-isr", "replication-factor", "brokers", "durability"] {
             all[name] = Json::Null;

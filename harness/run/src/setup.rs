@@ -48,6 +48,9 @@ pub(crate) fn compared(config: &Config, schedule: &Schedule, settings: &Json) ->
         "client-security": access.connector.as_ref().map(ToString::to_string),
     });
     all.extend(unrecorded.as_object().cloned().unwrap_or_default());
+    if let Some(file) = &cluster.target_file {
+        all.insert("target-file".to_owned(), json!(content(file)));
+    }
     Json::Object(all)
 }
 

@@ -8,6 +8,7 @@ use harness_base::threads::block_on;
 use harness_cluster::artifacts::{self, Artifacts, Executable, Wanted};
 use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
 use harness_cluster::target::Target;
+use harness_cluster::target_file::{TargetCluster, TargetFile};
 use nemesis::FaultKind;
 
 use crate::config::Config;
@@ -65,10 +66,17 @@ impl ClusterSource {
         Some(&managed.artifacts).filter(|it| it.choice != artifacts::Choice::Other)
     }
 
+    pub fn target_file(&self) -> Option<&TargetFile> {
+        let Self::Managed(managed) = self else {
+            return None;
+        };
+        Some(&managed.target.as_ref()?.file)
+    }
+
     /// Whether every broker can be killed and started again.
     pub fn can_restart(&self) -> bool {
         match self {
-            Self::Managed(_) => true,
+            Self::Managed(_) => self.target_file().is_none_or(TargetFile::keeps_data),
             Self::Driver(it) => it.driver.offers(FaultKind::Kill) && it.driver.reaches_brokers(),
             Self::Bootstrap(_) => false,
         }
@@ -84,6 +92,8 @@ pub struct ManagedRuntime {
     pub why: String,
     /// The programs that its nodes run.
     pub artifacts: Artifacts,
+    /// The target file that describes its nodes, if one does.
+    pub(crate) target: Option<TargetCluster>,
 }
 
 impl ManagedRuntime {
@@ -91,8 +101,12 @@ impl ManagedRuntime {
     /// executes this program again, so call it while there is only one thread.
     pub fn select(config: &Config, faults: &[FaultKind]) -> anyhow::Result<Self> {
         let cluster = &config.cluster;
-        let choice = match (cluster.target, cluster.runtime.kind()) {
-            (Target::Kafka, _) => RuntimeChoice::Only(RuntimeKind::Docker),
+        let target = config.target()?;
+        let choice = match (&target, cluster.runtime.kind()) {
+            (Some(target), _) => {
+                let image = cluster.image.as_deref();
+                RuntimeChoice::Only(RuntimeKind::of_target(&target.file, cluster.runtime, image))
+            }
             (_, None | Some(RuntimeKind::External)) => RuntimeChoice::Auto,
             (_, Some(kind)) => RuntimeChoice::Only(kind),
         };
@@ -124,6 +138,7 @@ impl ManagedRuntime {
             kind,
             why,
             artifacts,
+            target,
         })
     }
 }

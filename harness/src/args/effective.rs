@@ -24,6 +24,9 @@ impl RunArgs {
         match self.runtime() {
             RuntimeName::Sim => self.for_simulation(),
             _ => Self {
+                brokers: (self.target_file().and_then(|file| file.brokers()))
+                    .filter(|_| !self.is_given("brokers"))
+                    .unwrap_or(self.brokers),
                 groupless: self.broker_binary.as_deref().is_some_and(lacks_groups),
                 ..self.clone()
             },
@@ -40,12 +43,13 @@ impl RunArgs {
                 // Omit disk faults where the harness cannot provide the disks.
                 let disks =
                     self.platform() == Platform::Sim || disks::possible_on(self.platform()).is_ok();
-                let driven = self.driven.as_ref();
+                let (driven, target) = (self.driven.as_ref(), self.target_file());
                 let possible = |kind: &FaultKind| {
                     (disks || !kind.is_of_disks())
                         && (self.bootstrap.is_none() || kind.is_of_clients())
                         && (self.has_places() || !kind.needs_client_ids())
                         && driven.is_none_or(|kinds| kinds.contains(kind))
+                        && target.as_ref().is_none_or(|it| it.why_not(*kind).is_none())
                 };
                 // A driver with agents can offer what the isolating runtimes do.
                 let platform = driven.map_or(self.platform(), |_| Platform::Namespaces);
@@ -95,8 +99,10 @@ impl RunArgs {
     /// `auto` resolves to another runtime, that is detected later.
     #[must_use]
     pub fn platform(&self) -> Platform {
+        if let Some(platform) = self.target_platform() {
+            return platform;
+        }
         match self.runtime() {
-            _ if self.target.target == Target::Kafka => Platform::Docker,
             RuntimeName::Sim => Platform::Sim,
             name => name
                 .kind()
@@ -124,6 +130,7 @@ impl RunArgs {
         let usual = Self::usual_durability(self.target.target);
         self.configured_durability()
             .or(self.durability)
+            .or_else(|| self.target_file()?.durability())
             .unwrap_or(usual)
     }
 
@@ -146,7 +153,11 @@ impl RunArgs {
     /// The flags that select and configure the broker under test, to reproduce a run.
     pub fn target_flags(&self) -> impl Iterator<Item = String> {
         let topic = setting_flags("--topic-config", &self.topic_config);
-        self.target.flags().chain(topic)
+        let mut flags = Vec::from_iter(self.target.flags());
+        if let Some(path) = self.target_path() {
+            flags[1] = path.display().to_string();
+        }
+        flags.into_iter().chain(topic)
     }
 
     /// Number of messages to be acknowledged.

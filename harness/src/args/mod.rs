@@ -19,6 +19,7 @@ pub(crate) mod services;
 pub mod settings;
 mod sim_args;
 mod target_args;
+mod target_file;
 mod validate;
 mod values;
 #[cfg(test)]

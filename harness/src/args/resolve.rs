@@ -43,6 +43,7 @@ impl RunArgs {
         cluster.runtime = self.runtime();
         cluster.brokers = self.brokers;
         cluster.target = self.target.target;
+        cluster.target_file = self.target_path();
         cluster.image.clone_from(&self.target.image);
         cluster.broker_binary.clone_from(&self.broker_binary);
         cluster.broker_config.clone_from(&self.target.broker_config);

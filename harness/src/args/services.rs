@@ -23,14 +23,20 @@ impl RunArgs {
     /// The name of each instance of a supporting service, so a name may repeat.
     #[must_use]
     pub fn services(&self) -> Vec<String> {
-        Vec::new()
+        match self.driver_services() {
+            Some(names) => names.clone(),
+            None => self
+                .target_file()
+                .map_or_else(Vec::new, |it| it.service_instances()),
+        }
     }
 
     /// What is known about the cluster before it starts.
     #[must_use]
     pub fn layout(&self) -> Layout {
         let mut layout = Layout::new(self.brokers);
-        layout.services = (self.driver_services().cloned()).unwrap_or_else(|| self.services());
+        layout.services = self.services();
+        layout.ports = self.target_file().map(|file| file.ports());
         layout.replication_factor = u32::try_from(self.replication_factor()).ok();
         layout
     }

@@ -1,6 +1,8 @@
 //! Flags that select and configure the broker under test.
 
-use clap::Args;
+use std::path::Path;
+
+use clap::{Args, ValueEnum as _};
 use nemesis::{FaultKind, Platform};
 
 use super::{Setting, Target};
@@ -9,17 +11,19 @@ use harness_kafka::secure::concealed;
 /// Flags about the broker under test.
 #[derive(Clone, Debug, Default, Args)]
 pub struct TargetArgs {
-    /// The broker under test: ours, or Apache Kafka in containers (its image is made by
-    /// `targets/kafka/build-image.sh`).
-    #[arg(long, value_enum, default_value_t = Target::Broker)]
+    /// The broker under test: `broker` (ours), `kafka` (Apache Kafka; its image is built by
+    /// `targets/kafka/build-image.sh`), or a target file that describes yours
+    /// (docs/target-files.md).
+    #[arg(long, value_name = "NAME|FILE", default_value = "broker", value_parser = parse_target)]
     pub target: Target,
-    /// Image in which Apache Kafka runs, with Java on its PATH and the jars in /opt/kafka/libs
-    /// [default: harness-kafka:4.3.1].
+    /// The broker's image, instead of the one in the target file. For Apache Kafka it needs Java on
+    /// its PATH and the jars in /opt/kafka/libs [default there: harness-kafka:4.3.1].
     #[arg(long, value_name = "NAME")]
     pub image: Option<String>,
     /// A setting of every broker, may be repeated: a property of Kafka
-    /// (`unclean.leader.election.enable=true`), or a flag of ours without its dashes. On an
-    /// external cluster it only declares retention that the cluster does not report.
+    /// (`unclean.leader.election.enable=true`), a flag of ours without its dashes, or one of
+    /// a target file's `settings`. On an external cluster it only declares retention that the
+    /// cluster does not report.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub broker_config: Vec<Setting>,
 }
@@ -44,8 +48,8 @@ impl TargetArgs {
     pub fn validate(&self) -> Result<(), String> {
         if self.image.is_some() && self.target == Target::Broker {
             return Err(
-                "--image needs --target kafka: the reference broker's image is built \
-                        from this repository"
+                "--image needs --target kafka or a target file: the reference broker's image is \
+                 built from this repository"
                     .to_owned(),
             );
         }
@@ -57,7 +61,7 @@ impl TargetArgs {
         &self,
         platform: Platform,
         wanted: &[FaultKind],
-        keep: bool,
+        _keep: bool,
     ) -> Result<(), String> {
         if platform == Platform::Sim || !wanted.contains(&FaultKind::Clock) {
             return Ok(());
@@ -69,14 +73,23 @@ impl TargetArgs {
                     .to_owned(),
             );
         }
-        if keep {
-            return Err(
-                "--keep and --nemesis clock exclude each other: clocks that can be made wrong end \
-                 with the harness"
-                    .to_owned(),
-            );
+        if platform != Platform::Docker {
+            return Err("--nemesis clock needs --runtime docker".to_owned());
         }
         Ok(())
+    }
+}
+
+/// [`Target::Kafka`] stands for any target file; `RunArgs::target_path` has its path.
+fn parse_target(text: &str) -> Result<Target, String> {
+    let is_file = text.ends_with(".toml") || text.contains('/') || Path::new(text).is_file();
+    match Target::from_str(text, false) {
+        Ok(target) => Ok(target),
+        Err(_) if is_file => Ok(Target::Kafka),
+        Err(_) => Err(match checker::suggest::nearest(text, ["broker", "kafka"]) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "expected `broker`, `kafka`, or the path of a target file".to_owned(),
+        }),
     }
 }
 
@@ -131,7 +144,7 @@ mod tests {
         assert_eq!(of(Target::Broker, Platform::Sim, &clock, false), Ok(()));
         assert_eq!(of(Target::Broker, Platform::Docker, &[], true), Ok(()));
         assert_eq!(of(Target::Kafka, Platform::Docker, &clock, false), Ok(()));
-        assert!(of(Target::Kafka, Platform::Docker, &clock, true).is_err());
+        assert!(of(Target::Kafka, Platform::Namespaces, &clock, false).is_err());
     }
 
     #[test]

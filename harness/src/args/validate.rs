@@ -14,28 +14,12 @@ use harness_cluster::runtime::disks;
 use harness_run::MIN_ISR;
 
 impl RunArgs {
-    fn validate_kafka(&self) -> Result<(), String> {
-        if self.target.target != Target::Kafka {
-            return Ok(());
-        }
-        if !matches!(self.runtime(), RuntimeName::Auto | RuntimeName::Docker) {
-            return Err("--target kafka runs in containers only: --runtime docker".to_owned());
-        }
-        if let Some(bug) = self.seeded_bug {
-            let bug = bug.name();
-            return Err(format!(
-                "--seeded-bug {bug} is one of our broker, not of --target kafka"
-            ));
-        }
-        Ok(())
-    }
-
     /// `--broker-binary` applies only where the reference broker runs as a process.
     fn validate_broker_binary(&self) -> Result<(), String> {
         let other = match self.runtime() {
-            _ if self.target.target == Target::Kafka => "--target kafka, which runs an image",
-            RuntimeName::External => "somebody else's cluster",
-            RuntimeName::Sim => "--runtime sim, which has the broker within the harness",
+            _ if self.target.target == Target::Kafka => self.target_flag(),
+            RuntimeName::External => "an external cluster".to_owned(),
+            RuntimeName::Sim => "--runtime sim, which has the broker within the harness".to_owned(),
             _ => return Ok(()),
         };
         match self.broker_binary {
@@ -138,7 +122,7 @@ impl RunArgs {
         Ok(())
     }
 
-    /// Rejects disk faults if this machine does not support them, or with `--keep`.
+    /// Rejects disk faults if this machine does not support them.
     fn validate_disks(&self, platform: Platform, wanted: &NemesisList) -> Result<(), String> {
         let of_disks = wanted.0.iter().find(|kind| kind.is_of_disks());
         let (Platform::Docker | Platform::Namespaces, Some(kind)) = (platform, of_disks) else {
@@ -147,19 +131,13 @@ impl RunArgs {
         if let Err(why) = disks::possible_on(platform) {
             return Err(format!("--nemesis {kind} is not possible here: {why}"));
         }
-        if self.keep {
-            return Err(format!(
-                "--keep and --nemesis {kind} exclude each other: disks that faults can be done to \
-                 end with the harness"
-            ));
-        }
         Ok(())
     }
 
     /// Rejects conflicting or unsupported flags. The error names them and the fix.
     pub fn validate(&self) -> Result<(), String> {
         self.target.validate()?;
-        self.validate_kafka()?;
+        self.validate_target_file()?;
         self.validate_broker_binary()?;
         self.validate_faults()?;
         self.validate_disks(self.platform(), &self.nemesis())?;

@@ -17,6 +17,11 @@ use crate::args::{Choice, CiArgs, Form, RunArgs, RuntimeName, schedule_of};
 
 #[must_use]
 pub fn main(args: &RunArgs) -> Exit {
+    // The defaults and the schedule's targets depend on the target file.
+    if let Err(error) = args.read_target() {
+        to_stderr!("error: {error}");
+        return Exit::BadInput;
+    }
     let mut args = args.sized();
     if let Err(error) = args.read_schedule() {
         to_stderr!("error: {error:#}");

@@ -135,6 +135,7 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
 fn resolve_path(word: &str, directory: &Path) -> String {
     let of_files = [
         "--client-config-file",
+        "--target",
         "--driver",
         "--compose",
         "--broker-binary",
@@ -142,7 +143,7 @@ fn resolve_path(word: &str, directory: &Path) -> String {
     let elsewhere = std::env::current_dir().is_ok_and(|here| here != directory);
     match word.split_once('=') {
         Some((flag, file))
-            if of_files.contains(&flag) && elsewhere && directory.join(file).exists() =>
+            if of_files.contains(&flag) && elsewhere && directory.join(file).is_file() =>
         {
             format!("{flag}={}", directory.join(file).display())
         }

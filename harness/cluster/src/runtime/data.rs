@@ -2,9 +2,10 @@
 //! are plain processes or have FUSE disks.
 
 use std::fs;
-use std::io;
+use std::io::{self, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
+use harness_security::secrets;
 use nemesis::NodeId;
 
 use super::{Healed, RuntimeError, disks};
@@ -13,6 +14,10 @@ use super::{Healed, RuntimeError, disks};
 const DATA: &str = "data";
 const MARK: &str = ".data-of-a-harness-run";
 const LOGS: &str = "brokers";
+const TAIL_BYTES: u64 = 64 << 10;
+const TAIL_LINES: usize = 10;
+const TAIL_COLUMNS: usize = 300;
+const ERROR_WORDS: [&str; 3] = ["ERROR", "FATAL", "Exception"];
 
 pub fn make(run_dir: &Path) -> Result<PathBuf, RuntimeError> {
     let data = run_dir.join(DATA);
@@ -51,6 +56,76 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Removes everything in a directory, durably. Returns the bytes that its files held.
+pub fn empty(dir: &Path) -> io::Result<u64> {
+    let bytes = size(dir)?;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => fs::remove_dir_all(entry.path())?,
+            false => fs::remove_file(entry.path())?,
+        }
+    }
+    sync(dir).map(|()| bytes)
+}
+
+/// The bytes in the files below a directory.
+fn size(dir: &Path) -> io::Result<u64> {
+    let mut bytes = 0;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        bytes += match entry.file_type()?.is_dir() {
+            true => size(&entry.path())?,
+            false => entry.metadata()?.len(),
+        };
+    }
+    Ok(bytes)
+}
+
+/// Syncs a directory, and everything below it.
+pub fn sync(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        match entry.file_type()? {
+            kind if kind.is_dir() => sync(&entry.path())?,
+            kind if kind.is_file() => fs::File::open(entry.path())?.sync_all()?,
+            _ => {}
+        }
+    }
+    fs::File::open(dir)?.sync_all()
+}
+
+/// The end of a log, as the last clause of an error message.
+pub fn log_tail(file: &Path) -> String {
+    let read = || {
+        let mut file = fs::File::open(file)?;
+        let start = file.metadata()?.len().saturating_sub(TAIL_BYTES);
+        file.seek(io::SeekFrom::Start(start))?;
+        let mut bytes = Vec::new();
+        file.take(TAIL_BYTES).read_to_end(&mut bytes).map(|_| bytes)
+    };
+    let text = secrets::hidden(&String::from_utf8_lossy(&read().unwrap_or_default()));
+    // The frames of a Java stack trace would push its message out.
+    let is_frame = |line: &str| line.starts_with("\tat ") || line.starts_with("\t... ");
+    let lines = text.lines();
+    let lines = Vec::from_iter(lines.filter(|line| !line.trim().is_empty() && !is_frame(line)));
+    let (earlier, last) = lines.split_at(lines.len().saturating_sub(TAIL_LINES));
+    if last.is_empty() {
+        return "it has logged nothing".to_owned();
+    }
+    // A broker often logs many lines of its shutdown after the reason for it.
+    let is_error = |line: &&str| ERROR_WORDS.iter().any(|word| line.contains(word));
+    let error = earlier.iter().copied().rfind(is_error);
+    let error = error.filter(|_| !last.iter().any(is_error));
+    let shown = error
+        .into_iter()
+        .flat_map(|line| [line, "..."])
+        .chain(last.iter().copied());
+    let shown = shown.map(|line| line.chars().take(TAIL_COLUMNS).collect::<String>());
+    let shown = Vec::from_iter(shown).join("\n  ");
+    format!("its log ({}) ends:\n  {shown}", file.display())
 }
 
 pub fn make_logs(run_dir: &Path) -> Result<(), RuntimeError> {

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use nemesis::journal::Found;
 use nemesis::{FaultKind, Platform};
 
-use super::{ClusterSpec, Healed, Runtime, RuntimeError, Selected};
+use super::{Healed, Layout, Runtime, RuntimeError, Selected};
 use crate::artifacts::Artifacts;
 
 type Availability<'a> = BoxFuture<'a, Result<String, String>>;
@@ -39,7 +39,7 @@ pub(super) struct Definition {
     /// If this process is the result of `enter`, the reason why the runtime was selected.
     pub entered: fn() -> Option<String>,
     /// See [`super::up`].
-    pub up: for<'a> fn(&'a ClusterSpec, &'a Artifacts) -> Pending<'a, Arc<dyn Runtime>>,
+    pub up: for<'a> fn(Layout, &'a Artifacts) -> Pending<'a, Arc<dyn Runtime>>,
     /// Removes leftovers that are found without a journal. It is given the journals of dead runs,
     /// and whether to remove kept clusters too.
     pub sweep: for<'a> fn(&'a [Found], bool, &'a mut Healed) -> Pending<'a>,

@@ -219,7 +219,9 @@ async fn read(output: &mut BufReader<ChildStdout>) -> Result<DiskReport, String>
 
 fn peers(cluster: &dyn Cluster, node: NodeId) -> Result<Vec<std::net::Ipv4Addr>, ClusterError> {
     let mut peers = cluster.client_addresses();
-    for other in cluster.nodes().into_iter().filter(|other| *other != node) {
+    let services = cluster.services().into_iter().map(|service| service.node);
+    let all = cluster.nodes().into_iter().chain(services);
+    for other in all.filter(|other| *other != node) {
         peers.push(cluster.address(other)?);
     }
     Ok(peers)

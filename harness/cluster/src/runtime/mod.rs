@@ -9,17 +9,20 @@
 //! A run calls [`heal`], [`select`], [`crate::artifacts::find`], [`enter`], [`up`] and finally
 //! [`Runtime::down`].
 
+mod commands;
 mod data;
 #[macro_use]
 mod definition;
 pub mod disks;
 pub mod doctor;
-mod kafka;
+mod layout;
 mod no_cluster;
 mod node;
 mod plan;
 mod probing;
 mod processes;
+mod proxies;
+mod startup;
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -34,12 +37,17 @@ use nemesis::{Cluster, ClusterError, FaultKind, NodeId, Platform, journal};
 use serde::{Deserialize, Serialize};
 
 use self::definition::Definition;
+use self::layout::Layout;
 use crate::artifacts::Artifacts;
+use crate::target_file::{TargetCluster, TargetFile};
 use harness_kafka::wire::odd::Odd;
 
-pub use kafka::IMAGE as KAFKA_IMAGE;
 pub use no_cluster::NoCluster;
 pub use plan::Program;
+pub use startup::startup_failure;
+
+/// The image that `targets/kafka/build-image.sh` builds by default.
+pub const KAFKA_IMAGE: &str = "harness-kafka:4.3.1";
 
 // `module: RuntimeName => RuntimeKind`, in the order of `--help` and of preference for `auto`.
 runtimes! {
@@ -64,6 +72,16 @@ impl RuntimeName {
 }
 
 impl RuntimeKind {
+    /// The runtime of a target file's cluster, given `--runtime` and `--image`.
+    #[must_use]
+    pub fn of_target(file: &TargetFile, runtime: RuntimeName, image: Option<&str>) -> Self {
+        match runtime {
+            RuntimeName::Namespaces => Self::Namespaces,
+            RuntimeName::Auto if !file.has_image() && image.is_none() => Self::Namespaces,
+            _ => Self::Docker,
+        }
+    }
+
     /// The name on the command line.
     pub fn name(self) -> &'static str {
         self.definition().name
@@ -163,7 +181,7 @@ pub struct ClusterSpec {
     /// The run's open [`nemesis::Journal`], whose lock shows other processes that the run is alive.
     pub journal: PathBuf,
     pub program: Program,
-    /// The image of a third-party broker; [`KAFKA_IMAGE`] by default.
+    /// Replaces the broker's image in a target file.
     pub image: Option<String>,
     /// Whether data directories are on fault-injecting [`disks`].
     pub disks: bool,
@@ -213,6 +231,12 @@ pub trait Runtime: Cluster {
     /// The file with a broker's log, across all its restarts.
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError>;
 
+    /// The end of a node's log, as the last clause of an error message.
+    fn log_tail_of(&self, node: NodeId) -> String {
+        let file = self.log_file(node);
+        file.map_or_else(|error| error.to_string(), |file| data::log_tail(&file))
+    }
+
     /// Copies a stopped broker's data directory to `to`, which must not exist. The copy may use
     /// hard links, so never write to it, and read it before the broker restarts.
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError>;
@@ -238,6 +262,12 @@ pub trait Runtime: Cluster {
         let nodes = self.nodes();
         try_join_all(nodes.iter().map(|node| self.kill(*node))).await?;
         try_join_all(nodes.iter().map(|node| self.start(*node))).await?;
+        Ok(())
+    }
+
+    /// Restarts the cluster without the disks, clocks and proxies that end with this process, if
+    /// it has any. Call it before [`Runtime::keep`].
+    async fn detach(&self) -> Result<(), RuntimeError> {
         Ok(())
     }
 
@@ -304,12 +334,17 @@ pub async fn up(
     spec: &ClusterSpec,
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    if spec.nodes == 0 || spec.nodes > plan::NODES_MAX {
-        let what = format!("a cluster of {} brokers", spec.nodes);
-        let why = format!("between 1 and {} are possible", plan::NODES_MAX);
-        return Err(RuntimeError::failed(what, why));
-    }
-    (kind.definition().up)(spec, artifacts).await
+    up_target(kind, spec, None, artifacts).await
+}
+
+/// [`up`] with the target file that [`Program::Kafka`] runs. Its services are started first.
+pub async fn up_target(
+    kind: RuntimeKind,
+    spec: &ClusterSpec,
+    target: Option<TargetCluster>,
+    artifacts: &Artifacts,
+) -> Result<Arc<dyn Runtime>, RuntimeError> {
+    (kind.definition().up)(Layout::new(spec, target)?, artifacts).await
 }
 
 /// The result of cleaning up after dead runs.

@@ -18,7 +18,12 @@ pub struct Node {
 impl Node {
     /// A node that is reached from outside at its own address.
     pub fn direct(id: NodeId, ip: Ipv4Addr) -> Self {
-        let at = |listener| SocketAddr::from((ip, Ports::REFERENCE.of(listener)));
+        Self::at(id, ip, Ports::REFERENCE)
+    }
+
+    /// [`Node::direct`] for a broker with other ports.
+    pub fn at(id: NodeId, ip: Ipv4Addr, ports: Ports) -> Self {
+        let at = |listener| SocketAddr::from((ip, ports.of(listener)));
         Self {
             id,
             ip,

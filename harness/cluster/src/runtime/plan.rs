@@ -1,5 +1,4 @@
-//! The parts of a cluster that runtimes share: addresses, broker arguments, disks and Kafka
-//! proxies.
+//! The parts of a cluster that runtimes share: addresses, broker arguments and disks.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -9,9 +8,8 @@ use nemesis::{Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, Po
 
 use super::disks::Disk;
 pub use super::node::Node;
-use super::{ClusterSpec, RuntimeError, data, kafka, refused};
+use super::{ClusterSpec, RuntimeError, data, refused};
 use crate::artifacts::{Artifacts, Executable};
-use harness_kafka::wire::KafkaProxies;
 
 /// An ApiVersions v0 request with an empty client id, to which any Kafka broker responds.
 pub const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
@@ -24,7 +22,7 @@ pub const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum Program {
     #[default]
     Broker,
-    /// Apache Kafka; its settings are lines of properties.
+    /// The broker of a target file, by default Apache Kafka. Its settings are `KEY=VALUE`.
     Kafka,
     /// The agent's `echo`, for tests of runtimes and faults that need no broker.
     Echo,
@@ -58,8 +56,8 @@ impl Program {
             Self::Broker => Ok(artifacts.broker.clone()),
             Self::Echo => Ok(artifacts.agent.clone()),
             Self::Kafka => Err(RuntimeError::failed(
-                "starting Apache Kafka as plain processes",
-                "it runs in containers only (--runtime docker)",
+                "starting a target file's broker on the loopback interface",
+                "it needs --runtime docker or --runtime namespaces",
             )),
         }
     }
@@ -89,7 +87,8 @@ impl Program {
                 arguments.extend(more.iter().cloned());
                 arguments
             }
-            Self::Kafka => kafka::properties(nodes, node, data_dir, more),
+            // The target file has the rest.
+            Self::Kafka => more.to_vec(),
             Self::Echo => {
                 let listeners = [
                     ports.client,
@@ -133,17 +132,18 @@ impl Disks {
     pub async fn mount(
         &mut self,
         spec: &ClusterSpec,
+        nodes: Vec<NodeId>,
         agent: &Executable,
     ) -> Result<(), RuntimeError> {
         if !spec.disks {
             return Ok(());
         }
         let dir = data::make(&spec.dir)?;
-        // Kafka does not sync a new partition's parent directory: it relies on the ordering of
-        // ext4 and XFS. The reference broker gets only what POSIX guarantees.
+        // Brokers such as Kafka do not sync a new partition's parent directory: they rely on the
+        // ordering of ext4 and XFS. The reference broker gets only what POSIX guarantees.
         let ordered = spec.program == Program::Kafka;
         let seed = u64::from(crc32c::crc32c(spec.run_id.as_bytes()));
-        for node in ids(spec.nodes) {
+        for node in nodes {
             let what = format!("a disk for {node} that faults can be done to (FUSE)");
             let disk = Disk::mount(agent, &dir, node, (ordered, seed)).await;
             let disk =
@@ -187,19 +187,6 @@ impl Disks {
         }
         Ok(())
     }
-}
-
-/// If the run needs Kafka proxies, opens one per node and makes it the node's client address.
-pub fn open_kafka_proxies(
-    spec: &ClusterSpec,
-    nodes: &mut [Node],
-) -> Result<KafkaProxies, RuntimeError> {
-    let mut proxies = KafkaProxies::of(spec.odd.clone()).secured(spec.connector.clone());
-    for node in nodes.iter_mut().filter(|_| spec.wire) {
-        let opened = proxies.open(node.id, node.client);
-        node.client = opened.map_err(RuntimeError::at("opening a front for clients"))?;
-    }
-    Ok(proxies)
 }
 
 pub fn find(nodes: &[Node], id: NodeId) -> Result<&Node, ClusterError> {

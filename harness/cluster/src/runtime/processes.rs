@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
@@ -12,18 +13,21 @@ use std::{fs, io};
 use async_trait::async_trait;
 use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{
-    Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports, WireOrder,
-    WireStatus,
+    Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports, Service,
+    WireOrder, WireStatus,
 };
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use tokio::time::timeout;
 
+use super::layout::Layout;
 use super::plan::{self, Disks, Node};
-use super::{ClusterSpec, Healed, Runtime, RuntimeError, RuntimeKind, data, lock, refused};
+use super::proxies::ClientProxies;
+use super::{Healed, Runtime, RuntimeError, RuntimeKind, data, lock, refused};
+use super::{commands, startup};
 use crate::artifacts::Executable;
 use harness_base::process::{Process, Spawner};
 use harness_base::signals::{freeze, send, state_of};
-use harness_kafka::wire::KafkaProxies;
 
 /// The network between the brokers of a [`ProcessCluster`].
 #[async_trait]
@@ -57,13 +61,14 @@ pub trait Network: Send + Sync + 'static {
 }
 
 pub struct ProcessCluster<N> {
-    spec: ClusterSpec,
+    layout: Layout,
     nodes: Vec<Node>,
-    program: Executable,
+    /// The harness's own program, unless a target file has the commands.
+    program: Option<Executable>,
     /// The latest process of each node, even if it has exited.
     brokers: Mutex<BTreeMap<NodeId, Process>>,
     spawner: Spawner,
-    kafka_proxies: KafkaProxies,
+    kafka_proxies: ClientProxies,
     disks: Disks,
     network: N,
 }
@@ -71,19 +76,19 @@ pub struct ProcessCluster<N> {
 impl<N: Network> ProcessCluster<N> {
     /// See [`super::up`].
     pub(super) async fn up(
-        spec: &ClusterSpec,
-        program: Executable,
+        layout: Layout,
+        program: Option<Executable>,
         agent: &Executable,
         nodes: Vec<Node>,
         network: N,
     ) -> Result<Arc<dyn Runtime>, RuntimeError> {
         let mut cluster = Self {
-            spec: spec.clone(),
+            layout,
             nodes,
             program,
             brokers: Mutex::default(),
             spawner: Spawner::start(),
-            kafka_proxies: KafkaProxies::of(None),
+            kafka_proxies: ClientProxies::default(),
             disks: Disks::default(),
             network,
         };
@@ -94,17 +99,65 @@ impl<N: Network> ProcessCluster<N> {
     }
 
     async fn begin(&mut self, agent: &Executable) -> Result<(), RuntimeError> {
-        data::make(&self.spec.dir)?;
-        data::make_logs(&self.spec.dir)?;
+        data::make(&self.layout.spec.dir)?;
+        data::make_logs(&self.layout.spec.dir)?;
         self.network.open(&self.nodes).await?;
-        self.kafka_proxies = plan::open_kafka_proxies(&self.spec, &mut self.nodes)?;
+        self.kafka_proxies = ClientProxies::open(&self.layout, &mut self.nodes).await?;
         if N::SUPPORTS_DISK_FAULTS {
-            self.disks.mount(&self.spec, agent).await?;
+            let (spec, all) = (&self.layout.spec, self.layout.ids().collect());
+            self.disks.mount(spec, all, agent).await?;
         }
-        for node in self.nodes() {
-            self.start(node).await?;
+        startup::start_all(self).await
+    }
+
+    /// Spawns a process of a node, whose output goes to the node's log.
+    async fn spawn(
+        &self,
+        id: NodeId,
+        mut command: Command,
+        namespace: Option<Arc<OwnedFd>>,
+    ) -> Result<Process, ClusterError> {
+        let program = command.get_program().display().to_string();
+        let failed = |error: io::Error| match self.program {
+            Some(_) => refused("starting the broker", id, error),
+            None => refused(format!("starting `{program}`"), id, error),
+        };
+        let log = self.log_file(id)?;
+        let log = fs::File::options().create(true).append(true).open(log);
+        let log = log.map_err(failed)?;
+        command.stdout(log.try_clone().map_err(failed)?).stderr(log);
+        self.spawner.spawn(command, namespace).await.map_err(failed)
+    }
+
+    /// Prepares a node of a target file for its start, and returns its command.
+    async fn target_command(&self, node: &Node) -> Result<Command, ClusterError> {
+        let (id, layout) = (node.id, &self.layout);
+        layout.restart_delay(id).await;
+        let (command, init) = commands::prepare(layout, &self.nodes, node)?;
+        if !layout.needs_init(id) {
+            return Ok(command);
         }
-        Ok(())
+        if let Some(init) = init {
+            let namespace = self.network.prepare(node, &mut Vec::new());
+            let process = self.spawn(id, init, namespace).await?;
+            // As the node's process, it is killed if the run ends meanwhile.
+            lock(&self.brokers).insert(id, process.clone());
+            let _ = timeout(layout.start_timeout(), process.wait()).await;
+            let ended = process.ended().flatten();
+            if ended != Some(0) {
+                self.kill(id).await?;
+                return Err(layout.init_failed(id, ended.map(i64::from)));
+            }
+        }
+        layout.finish_init(id).map(|()| command)
+    }
+
+    /// Signals the children of a target file's command too, which may be a script.
+    fn signal_children(&self, process: &Process, signal: Signal) {
+        if self.program.is_none() {
+            // It fails only if no process of the group is left.
+            let _ = killpg(Pid::from_raw(process.pid() as i32), signal);
+        }
     }
 
     fn node(&self, node: NodeId) -> Result<&Node, ClusterError> {
@@ -121,15 +174,26 @@ impl<N: Network> ProcessCluster<N> {
         let Some(broker) = self.broker(id)? else {
             return Ok(true);
         };
+        let was_running = broker.ended().is_none();
         send(&broker, signal).map_err(|why| refused(format!("{signal} to the broker"), id, why))?;
-        Ok(timeout(limit, broker.wait()).await.is_ok())
+        let has_ended = timeout(limit, broker.wait()).await.is_ok();
+        if was_running && has_ended {
+            // As in a container, nothing outlives the first process.
+            self.signal_children(&broker, Signal::SIGKILL);
+            self.layout.note_end(id);
+        }
+        Ok(has_ended)
     }
 }
 
 #[async_trait]
 impl<N: Network> Cluster for ProcessCluster<N> {
     fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.iter().map(|node| node.id).collect()
+        self.layout.brokers()
+    }
+
+    fn services(&self) -> Vec<Service> {
+        self.layout.services()
     }
 
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
@@ -137,11 +201,19 @@ impl<N: Network> Cluster for ProcessCluster<N> {
     }
 
     fn ports(&self) -> Ports {
-        Ports::REFERENCE
+        self.layout.ports()
+    }
+
+    fn healing_limit(&self) -> Duration {
+        self.layout.start_timeout()
+    }
+
+    fn outlives_full_disk(&self) -> bool {
+        self.layout.target.is_none()
     }
 
     fn question(&self) -> (Listener, String) {
-        self.spec.program.liveness_request()
+        self.layout.spec.program.liveness_request()
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
@@ -181,29 +253,32 @@ impl<N: Network> Cluster for ProcessCluster<N> {
             return Ok(());
         }
         self.disks.power_on(self, id).await?;
-        let (spec, node) = (&self.spec, self.node(id)?);
-        let data = data::of_node(&spec.dir, id).display().to_string();
-        let more = &spec.broker_args;
+        let (spec, node) = (&self.layout.spec, self.node(id)?);
+        let data = data::of_node(&spec.dir, id);
+        let made = fs::create_dir_all(&data);
+        made.map_err(|error| refused("creating the data directory", id, error))?;
+        let (data, more) = (data.display().to_string(), &spec.broker_args);
         let mut arguments = spec.program.arguments(&self.nodes, node, &data, more);
         let namespace = self.network.prepare(node, &mut arguments);
-
-        let failed = |error: io::Error| refused("starting the broker", id, error);
-        fs::create_dir_all(data::of_node(&spec.dir, id)).map_err(failed)?;
-        let log = self.log_file(id)?;
-        let log = fs::File::options().create(true).append(true).open(log);
-        let log = log.map_err(failed)?;
-        let mut command = self.program.command_alone();
-        command.args(arguments);
-        command.stdout(log.try_clone().map_err(failed)?).stderr(log);
-        let process = self.spawner.spawn(command, namespace).await;
-        let process = process.map_err(failed)?;
+        let command = match &self.program {
+            Some(program) => {
+                let mut command = program.command_alone();
+                command.args(arguments);
+                command
+            }
+            None => self.target_command(node).await?,
+        };
+        let process = self.spawn(id, command, namespace).await?;
         lock(&self.brokers).insert(id, process.clone());
         self.network.started(id, process.pid())
     }
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
         let frozen = match self.broker(node)? {
-            Some(broker) => freeze(&broker).await,
+            Some(broker) => {
+                self.signal_children(&broker, Signal::SIGSTOP);
+                freeze(&broker).await
+            }
             None => Err(io::Error::other("it was never started")),
         };
         frozen.map_err(|error| refused("SIGSTOP to the broker", node, error))
@@ -211,12 +286,15 @@ impl<N: Network> Cluster for ProcessCluster<N> {
 
     async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
         let broker = self.broker(node)?;
+        if let Some(broker) = broker.as_ref().filter(|it| it.ended().is_none()) {
+            self.signal_children(broker, Signal::SIGCONT);
+        }
         let sent = broker.map_or(Ok(()), |broker| send(&broker, Signal::SIGCONT));
         sent.map_err(|error| refused("SIGCONT to the broker", node, error))
     }
 
     async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
-        self.kafka_proxies.obey(node, order)
+        self.kafka_proxies.obey(node, order).await
     }
 
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
@@ -225,6 +303,13 @@ impl<N: Network> Cluster for ProcessCluster<N> {
             return Err(refused(format!("{order:?}"), node, why));
         }
         self.disks.apply(self, self.node(node)?.id, order).await
+    }
+
+    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
+        match self.state(node).await? {
+            NodeState::Stopped { .. } => self.layout.empty_host_dirs(node),
+            _ => Err(refused("replacing the disk", node, "its broker is running")),
+        }
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
@@ -244,7 +329,7 @@ impl<N: Network> Runtime for ProcessCluster<N> {
     }
 
     fn run_id(&self) -> &str {
-        &self.spec.run_id
+        &self.layout.spec.run_id
     }
 
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
@@ -252,8 +337,15 @@ impl<N: Network> Runtime for ProcessCluster<N> {
     }
 
     fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        let behind = self.kafka_proxies.behind(node);
-        behind.map_or_else(|| self.client_address(node), Ok)
+        Ok(self.kafka_proxies.bypass(self.node(node)?))
+    }
+
+    fn bootstrap(&self) -> String {
+        self.kafka_proxies.bootstrap(&self.layout, &self.nodes)
+    }
+
+    fn restarts(&self) -> bool {
+        self.layout.keeps_data()
     }
 
     fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
@@ -261,13 +353,13 @@ impl<N: Network> Runtime for ProcessCluster<N> {
     }
 
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        Ok(data::log_file(&self.spec.dir, self.node(node)?.id))
+        Ok(self.layout.log_file(self.node(node)?.id))
     }
 
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
         let copied = match self.state(node).await? {
             NodeState::Stopped { .. } => {
-                data::link_or_copy(&data::of_node(&self.spec.dir, node), to)
+                data::link_or_copy(&data::of_node(&self.layout.spec.dir, node), to)
             }
             _ => Err(io::Error::other("its broker runs")),
         };
@@ -279,11 +371,11 @@ impl<N: Network> Runtime for ProcessCluster<N> {
     }
 
     async fn down(&self) -> Result<(), RuntimeError> {
-        for node in self.nodes() {
+        for node in Vec::from_iter(self.layout.ids()) {
             self.kill(node).await?;
         }
         self.network.close().await?;
         self.disks.unmount().await?;
-        data::remove(&self.spec.dir, &mut Healed::default())
+        data::remove(&self.layout.spec.dir, &mut Healed::default())
     }
 }

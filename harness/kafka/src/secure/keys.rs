@@ -1,5 +1,6 @@
 //! `--secure`: a CA, a certificate and a password for a cluster that the harness starts.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use harness_security::{Authority, Connector, Issued, Properties, secrets};
@@ -60,7 +61,23 @@ impl Keys {
         ])
     }
 
-    /// Writes Apache Kafka's files, and returns the arguments of `targets/kafka/start.sh`.
+    /// Writes the key files, and returns the variable `secure` of a target file.
+    pub fn for_target(&self, dir: &PrivateDir) -> io::Result<BTreeMap<String, String>> {
+        let Issued { key, certificate } = &self.broker;
+        let keystore = format!("{key}{certificate}");
+        let all = [
+            ("certificate", dir.write("certificate.pem", certificate)?),
+            ("key", dir.write("key.pem", key)?),
+            ("keystore", dir.write("keystore.pem", &keystore)?),
+            ("mechanism", MECHANISM.to_owned()),
+            ("user", USER.to_owned()),
+            ("password", self.password.clone()),
+        ];
+        Ok(all.map(|(name, value)| (name.to_owned(), value)).into())
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "Apache Kafka is a target file now; use `for_target`"]
     pub fn for_kafka(&self, dir: &PrivateDir) -> io::Result<Vec<String>> {
         let Issued { key, certificate } = &self.broker;
         let store = dir.write("key.pem", &format!("{key}{certificate}"))?;

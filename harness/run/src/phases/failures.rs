@@ -55,11 +55,13 @@ impl Run<'_> {
         }
     }
 
-    /// Records that a broker did not come back, and reports the end of its log if a driver has it.
+    /// Records that a broker did not come back, and reports the end of its log.
     pub(super) async fn broker_unavailable(&mut self, broker: Option<u32>, what: String) {
         self.emit(Event::BrokerFailed(&what));
         if let (Some(driven), Some(id)) = (&self.testbed.driven, broker) {
             notice!("broker {id}: {}", driven.log_tail(NodeId(id)).await);
+        } else if let (Some(runtime), Some(id)) = (&self.testbed.runtime, broker) {
+            notice!("broker {id}: {}", runtime.log_tail_of(NodeId(id)));
         }
         let recorder = &self.session.recorder;
         recorder.observe_with(BROKER_UNAVAILABLE, what, json!({"broker": broker}));

@@ -29,7 +29,7 @@ use crate::event::{Event, Observer};
 use crate::outcome::Summary;
 use crate::settings::ConfigEvent;
 use crate::shutdown::{Shutdown, ShutdownSignal};
-use crate::testbed::{Testbed, UP_WITHIN};
+use crate::testbed::Testbed;
 
 /// How often the loop polls a condition.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -130,7 +130,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn phases(&mut self, began: Instant) -> anyhow::Result<()> {
-        self.testbed.ready(UP_WITHIN).await?;
+        self.testbed.started().await?;
         // Refusals so far came from brokers that were still starting, or from ports only tried.
         let access = &self.testbed.client_access.access;
         access.take_refusals();

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use harness_security::secrets;
 
-use harness_cluster::runtime::{ClusterSpec, Program};
+use harness_cluster::runtime::ClusterSpec;
+use harness_cluster::target_file::TargetCluster;
 use harness_kafka::secure::private::PrivateDir;
 use harness_kafka::secure::{Access, Keys};
 use harness_kafka::wire::Addresses;
@@ -24,20 +24,14 @@ pub struct ClientAccess {
 }
 
 impl ClientAccess {
-    /// For a managed cluster. Secures it if requested, and moves secrets from arguments to files.
+    /// For a managed cluster. Secures it if requested.
     pub(super) fn to_managed(
         spec: &mut ClusterSpec,
+        target: Option<&mut TargetCluster>,
         clients: &ClientConfig,
     ) -> anyhow::Result<Self> {
         let mut access = clients.access.clone();
-        let kafka = spec.program == Program::Kafka;
-        let is_secret = |line: &str| {
-            kafka
-                && line
-                    .split_once('=')
-                    .is_some_and(|(key, value)| secrets::remember_setting(key, value))
-        };
-        if !clients.secure && !spec.broker_args.iter().any(|line| is_secret(line)) {
+        if !clients.secure {
             return Ok(Self {
                 access,
                 ..Self::default()
@@ -45,28 +39,16 @@ impl ClientAccess {
         }
         let dir = PrivateDir::new().context("no private directory can be made in $TMPDIR")?;
         let unwritable = || format!("{} cannot be written", dir.path().display());
-        for (number, line) in spec
-            .broker_args
-            .iter_mut()
-            .filter(|line| is_secret(line))
-            .enumerate()
-        {
-            let file = dir.write(&format!("{number}.properties"), &format!("{line}\n"));
-            *line = format!("@{}", file.with_context(unwritable)?);
+        let keys = Keys::new()?;
+        if let Some(target) = target {
+            target.secure = Some(keys.for_target(&dir).with_context(unwritable)?);
+        } else {
+            let arguments = keys.for_reference(&dir).with_context(unwritable)?;
+            spec.broker_args.splice(..0, arguments);
         }
-        if clients.secure {
-            let keys = Keys::new()?;
-            let arguments = if kafka {
-                keys.for_kafka(&dir)
-            } else {
-                keys.for_reference(&dir)
-            };
-            spec.broker_args
-                .splice(..0, arguments.with_context(unwritable)?);
-            access.connector = Some(Arc::new(keys.connector()));
-            spec.connector.clone_from(&access.connector);
-            spec.wire = true;
-        }
+        access.connector = Some(Arc::new(keys.connector()));
+        spec.connector.clone_from(&access.connector);
+        spec.wire = true;
         spec.private = Some(dir.path().to_owned());
         Ok(Self {
             access,

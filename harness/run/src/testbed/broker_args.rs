@@ -13,10 +13,10 @@ pub const LAG_MAX_MS: u64 = 2_000;
 /// The arguments that all brokers of a run share.
 pub fn broker_args(config: &Config) -> Vec<String> {
     let (cluster, min_isr) = (&config.cluster, config.topic.min_insync_replicas);
-    let mut arguments = durability_args(cluster.target, cluster.durability);
-    if cluster.target == Target::Kafka {
-        arguments.push(format!("min.insync.replicas={min_isr}"));
-    } else {
+    // A target file's templates have variables for the rest.
+    let mut arguments = Vec::new();
+    if cluster.target == Target::Broker {
+        arguments = durability_args(cluster.target, cluster.durability);
         arguments.extend([
             format!("--wal-roll-bytes={WAL_ROLL_BYTES}"),
             format!("--min-insync-replicas={min_isr}"),

@@ -2,6 +2,7 @@
 
 mod access;
 mod broker_args;
+mod startup;
 mod topic;
 
 use std::collections::BTreeSet;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 
 use harness_cluster::runtime::driver::{self, Driven, Driver, DriverRun, ProxiedCluster};
 use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime};
+use harness_cluster::target_file::{TargetCluster, TargetFile};
 use harness_kafka::kafka::{Brokers, ClusterView, RequestError};
 use harness_kafka::secure::admission;
 use harness_kafka::secure::claim::Claim;
@@ -94,8 +96,14 @@ impl Testbed {
         clients: &ClientConfig,
     ) -> anyhow::Result<Self> {
         let spec = &mut spec.clone();
-        let client_access = ClientAccess::to_managed(spec, clients)?;
-        let runtime = runtime::up(managed.kind, spec, &managed.artifacts).await?;
+        let mut target = match (spec.program, &managed.target) {
+            (Program::Kafka, Some(target)) => Some(target.clone()),
+            // The benchmark starts Apache Kafka in the runtime of the reference broker.
+            (Program::Kafka, None) => Some(TargetCluster::new(TargetFile::kafka()?)),
+            _ => None,
+        };
+        let client_access = ClientAccess::to_managed(spec, target.as_mut(), clients)?;
+        let runtime = runtime::up_target(managed.kind, spec, target, &managed.artifacts).await?;
         let testbed = Self::around(runtime.clone(), spec.program, client_access);
         let testbed = testbed.and_then(|testbed| match spec.odd {
             Some(_) => testbed.through_proxies(runtime.as_ref()),
@@ -387,6 +395,7 @@ impl Testbed {
         let Some(runtime) = &self.runtime else {
             return Ok(());
         };
+        runtime.detach().await?;
         runtime.keep()?;
         for node in runtime.nodes() {
             if matches!(runtime.state(node).await?, NodeState::Stopped { .. }) {

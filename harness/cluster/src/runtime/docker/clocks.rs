@@ -21,7 +21,7 @@ use nemesis::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 
 use super::{engine, heal};
-use crate::runtime::{kafka, lock};
+use crate::runtime::{KAFKA_IMAGE, lock};
 use harness_kafka::kafka::{Conn, RequestError, create_clocks, time_of_day};
 
 /// Under the run's data directory.
@@ -215,7 +215,7 @@ pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(
 /// Checks that Apache Kafka's image on this machine supports clock faults.
 pub async fn examine() -> Result<String, String> {
     let docker = engine::connect().await?;
-    let image = kafka::IMAGE;
+    let image = KAFKA_IMAGE;
     let body = ContainerCreateBody {
         image: Some(image.to_owned()),
         cmd: Some(vec!["never started".to_owned()]),

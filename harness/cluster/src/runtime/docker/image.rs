@@ -42,22 +42,11 @@ struct Recipe {
     files: Vec<(String, Bytes)>,
 }
 
-/// Checks that a third-party broker's image exists, and builds the agent's.
-pub async fn beside(
-    docker: &Docker,
-    artifacts: &Artifacts,
-    broker: &str,
-) -> Result<Images, RuntimeError> {
-    let found = docker.inspect_image(broker).await;
-    found.map_err(|error| RuntimeError::failed(format!("the image {broker}"), format!(
-            "{}; `targets/kafka/build-image.sh` makes {}, `docker pull` fetches a published one",
-            engine::message(&error),
-            crate::runtime::KAFKA_IMAGE,
-        )))?;
-    Ok(Images {
-        broker: broker.to_owned(),
-        agent: built(docker, &recipe(&artifacts.agent)?).await?,
-    })
+/// Builds only the agent's image, for a cluster whose target file names the others.
+pub async fn of_agent(docker: &Docker, artifacts: &Artifacts) -> Result<Images, RuntimeError> {
+    let agent = built(docker, &recipe(&artifacts.agent)?).await?;
+    let broker = agent.clone();
+    Ok(Images { broker, agent })
 }
 
 /// Builds the images that do not exist yet.

@@ -13,6 +13,7 @@
 
 pub mod clocks;
 mod compose;
+mod containers;
 mod endpoint;
 mod engine;
 mod heal;
@@ -27,41 +28,35 @@ mod traffic;
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::Docker;
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
-use bollard::models::{
-    ContainerCreateBody, ContainerStateStatusEnum, HostConfig, HostConfigLogConfig, Mount,
-    MountType, VolumeCreateRequest,
-};
-use bollard::query_parameters::{
-    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder,
-};
+use bollard::models::ContainerStateStatusEnum;
 use futures_util::StreamExt;
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{
     ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
-    Platform, Ports, Skew, WireOrder, WireStatus,
+    Platform, Ports, Service, Skew, WireOrder, WireStatus,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::clocks::Clocks;
-use self::engine::{Engine, ignore_already_in_state};
+use self::engine::Engine;
 use self::image::{Images, PROGRAM};
 use self::network::Access;
 use self::signals::PausedBy;
-use super::kafka;
-use super::plan::{self, API_VERSIONS, Disks, KILL_TIMEOUT, Node, Program};
+use super::layout::Layout;
+use super::plan::{self, API_VERSIONS, Disks, KILL_TIMEOUT, Node};
+use super::proxies::ClientProxies;
 use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namespaces};
-use super::{disks, lock, refused};
+use super::{disks, lock, refused, startup};
 use crate::artifacts::{Artifacts, Executable};
-use harness_kafka::wire::KafkaProxies;
 
 pub use compose::ComposeDriver;
 pub use heal::heal;
@@ -79,7 +74,7 @@ pub(super) const RUNTIME: Definition = Definition {
         })
     }),
     doctor: Some(("--runtime docker", || Box::pin(probe_engine()))),
-    up: |spec, artifacts| Box::pin(up(spec, artifacts)),
+    up: |layout, artifacts| Box::pin(start(layout, artifacts)),
     sweep: |dead, kept, healed| match namespaces::inside() {
         true => Box::pin(async { Ok(()) }),
         false => Box::pin(heal(dead, kept, healed)),
@@ -87,7 +82,6 @@ pub(super) const RUNTIME: Definition = Definition {
     ..Definition::new("docker", "Containers of a Docker engine", Platform::Docker)
 };
 
-const DATA: &str = "/data";
 /// The user that sets firewall rules, with all other capabilities dropped.
 const ROOT: &str = "0:0";
 const POLL: Duration = Duration::from_millis(10);
@@ -108,7 +102,7 @@ pub async fn broker_image(artifacts: &Artifacts) -> Result<String, RuntimeError>
 /// A cluster in containers.
 pub struct Containers {
     docker: Docker,
-    spec: ClusterSpec,
+    layout: Layout,
     images: Images,
     /// `harness-<run>`: the network's name, and the prefix of all other names.
     name: String,
@@ -119,11 +113,13 @@ pub struct Containers {
     signalled: Mutex<BTreeSet<NodeId>>,
     nodes: Vec<Node>,
     /// Between clients and brokers, in runs with request faults.
-    kafka_proxies: KafkaProxies,
+    kafka_proxies: ClientProxies,
     /// Replace the volumes in runs with disk faults.
     disks: Disks,
     /// Present in runs with clock faults.
     clocks: Option<Clocks>,
+    /// The proxies, disks and clocks are no longer used; see [`Runtime::detach`].
+    detached: AtomicBool,
     agent: Executable,
 }
 
@@ -132,6 +128,11 @@ pub async fn up(
     spec: &ClusterSpec,
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
+    start(Layout::new(spec, None)?, artifacts).await
+}
+
+async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>, RuntimeError> {
+    let spec = layout.spec.clone();
     let Engine {
         docker, is_podman, ..
     } = Engine::find()
@@ -141,12 +142,9 @@ pub async fn up(
         true => Access::Relayed,
         false => Access::Published,
     };
-    let images = match spec.program {
-        Program::Broker | Program::Echo => image::prepare(&docker, artifacts).await?,
-        Program::Kafka => {
-            let name = spec.image.as_deref().unwrap_or(kafka::IMAGE);
-            image::beside(&docker, artifacts, name).await?
-        }
+    let images = match layout.target {
+        Some(_) => image::of_agent(&docker, artifacts).await?,
+        None => image::prepare(&docker, artifacts).await?,
     };
     let name = format!("harness-{}", spec.run_id);
     let labels = engine::labels(&spec.run_id, &spec.journal);
@@ -154,7 +152,7 @@ pub async fn up(
         let subnet = network::create(&docker, &name, labels.clone()).await?;
         let mut cluster = Containers {
             docker: docker.clone(),
-            spec: spec.clone(),
+            layout,
             images,
             name,
             labels,
@@ -165,9 +163,10 @@ pub async fn up(
             },
             signalled: Mutex::default(),
             nodes: Vec::new(),
-            kafka_proxies: KafkaProxies::of(None),
+            kafka_proxies: ClientProxies::default(),
             disks: Disks::default(),
             clocks: None,
+            detached: AtomicBool::new(false),
             agent: artifacts.agent.clone(),
         };
         cluster.begin(indirect).await?;
@@ -186,137 +185,51 @@ pub async fn up(
 
 impl Containers {
     async fn begin(&mut self, indirect: Access) -> Result<(), RuntimeError> {
-        data::make_logs(&self.spec.dir)?;
+        data::make_logs(&self.layout.spec.dir)?;
         // Brokers advertise published ports, which are known only once the sidecars run.
         self.nodes = self.sidecars().await?;
         if self.access == Access::Direct && !network::is_reached(self.nodes[0].ip).await {
             // A firewall drops direct traffic, so go through the engine's proxy.
             self.access = indirect;
-            heal::remove_containers(&self.docker, &self.spec.run_id).await?;
+            heal::remove_containers(&self.docker, &self.layout.spec.run_id).await?;
             self.nodes = self.sidecars().await?;
         }
-        self.kafka_proxies = plan::open_kafka_proxies(&self.spec, &mut self.nodes)?;
-        self.disks.mount(&self.spec, &self.agent).await?;
-        if self.spec.clocks {
-            let location = data::make(&self.spec.dir)?;
-            let clocks = Clocks::new(&location, plan::ids(self.spec.nodes));
+        let layout = &self.layout;
+        if self.access != Access::Direct && layout.advertises_own_address() {
+            return Err(RuntimeError::failed(
+                "starting brokers that advertise their containers' addresses",
+                "this engine's containers can be reached only at published ports; give the target \
+                 file separate client and replication ports and advertise `{{ advertised }}`, or \
+                 use --runtime namespaces",
+            ));
+        }
+        self.kafka_proxies = ClientProxies::open(layout, &mut self.nodes).await?;
+        let all = Vec::from_iter(layout.ids());
+        self.disks
+            .mount(&layout.spec, all.clone(), &self.agent)
+            .await?;
+        if layout.spec.clocks {
+            let location = data::make(&layout.spec.dir)?;
+            let clocks = Clocks::new(&location, layout.brokers().into_iter());
             self.clocks = Some(clocks.map_err(RuntimeError::at("making clocks"))?);
         }
-        let this = &*self;
-        let brokers = this.nodes.iter().map(|node| this.create_broker(node));
-        try_join_all(brokers).await?;
-        try_join_all(this.nodes.iter().map(|node| this.start(node.id))).await?;
-        Ok(())
+        // None is cancelled, or the engine could create its container after the cleanup.
+        let created = join_all(all.into_iter().map(|node| self.create(node))).await;
+        created.into_iter().collect::<Result<(), _>>()?;
+        startup::start_all(self).await
+    }
+
+    /// A node's host name, which also ends its containers' names.
+    fn host(&self, node: NodeId) -> String {
+        self.layout.instance_name(node).unwrap_or(node.to_string())
     }
 
     fn sidecar(&self, node: NodeId) -> String {
-        format!("{}-{node}{}", self.name, network::SIDECAR_SUFFIX)
+        format!("{}{}", self.broker(node), network::SIDECAR_SUFFIX)
     }
 
     fn broker(&self, node: NodeId) -> String {
-        format!("{}-{node}", self.name)
-    }
-
-    async fn create_broker(&self, node: &Node) -> Result<(), ClusterError> {
-        let id = node.id;
-        let name = self.broker(id);
-        let mut mounts = vec![self.data_of(id, &name).await?];
-        mounts.extend(self.clocks.as_ref().map(|clocks| clocks.mount(id)));
-        let mut security = vec!["no-new-privileges".to_owned()];
-        if mounts
-            .iter()
-            .any(|mount| mount.typ == Some(MountType::BIND))
-        {
-            // SELinux keeps containers out of the user's files, and FUSE takes no label.
-            security.push("label=disable".to_owned());
-        }
-        let log = HostConfigLogConfig {
-            typ: Some("json-file".to_owned()),
-            config: Some(HashMap::from([("max-size".to_owned(), "20m".to_owned())])),
-        };
-        let more = &self.spec.broker_args;
-        // In a third-party image, root can write to /data without any capability.
-        let (image, entrypoint, user) = match self.spec.program {
-            Program::Kafka => {
-                let words = ["/bin/sh", "-c", kafka::START, "start"].map(str::to_owned);
-                let root = Some(ROOT.to_owned());
-                (&self.images.broker, Some(words.to_vec()), root)
-            }
-            Program::Broker => (&self.images.broker, None, None),
-            Program::Echo => (&self.images.agent, Some(self.agent.words(PROGRAM)), None),
-        };
-        let body = ContainerCreateBody {
-            image: Some(image.clone()),
-            entrypoint,
-            user,
-            env: self.clocks.as_ref().map(|_| clocks::environment()),
-            cmd: Some(self.spec.program.arguments(&self.nodes, node, DATA, more)),
-            labels: Some(self.labels.clone()),
-            host_config: Some(HostConfig {
-                network_mode: Some(format!("container:{}", self.sidecar(id))),
-                cap_drop: Some(vec!["ALL".to_owned()]),
-                security_opt: Some(security),
-                mounts: Some(mounts),
-                log_config: Some(log),
-                ..HostConfig::default()
-            }),
-            ..ContainerCreateBody::default()
-        };
-        let options = CreateContainerOptionsBuilder::default().name(&name).build();
-        let created = self.docker.create_container(Some(options), body).await;
-        created.map_err(engine::on(id, "creating the broker"))?;
-        if self.disks.0.contains_key(&id) {
-            self.check_disk_is_seen(id).await?;
-        }
-        if let Some(dir) = &self.spec.private {
-            let copied = private::copy_in(&self.docker, &name, dir).await;
-            copied.map_err(|why| refused("copying keys into the container", id, why))?;
-        }
-        if self.clocks.is_some() {
-            let possible = clocks::possible(&self.docker, &name, &self.images.broker).await;
-            possible.map_err(|why| clocks::refused(id, why))?;
-        }
-        Ok(())
-    }
-
-    /// The mount for the broker's data directory: a volume, or a FUSE disk that is already mounted
-    /// on the host.
-    async fn data_of(&self, id: NodeId, name: &str) -> Result<Mount, ClusterError> {
-        let mount = |typ, source| Mount {
-            target: Some(DATA.to_owned()),
-            source: Some(source),
-            typ: Some(typ),
-            ..Mount::default()
-        };
-        if let Some(disk) = self.disks.0.get(&id) {
-            return Ok(mount(MountType::BIND, disk.at().display().to_string()));
-        }
-        let volume = VolumeCreateRequest {
-            name: Some(name.to_owned()),
-            labels: Some(self.labels.clone()),
-            ..VolumeCreateRequest::default()
-        };
-        let made = self.docker.create_volume(volume).await;
-        made.map_err(engine::on(id, "creating a volume"))?;
-        Ok(mount(MountType::VOLUME, name.to_owned()))
-    }
-
-    /// An engine in its own mount namespace may see the directory under the FUSE mount.
-    async fn check_disk_is_seen(&self, node: NodeId) -> Result<(), ClusterError> {
-        let (name, path) = (self.broker(node), format!("{DATA}/{}", disks::COVERED));
-        let options = ContainerArchiveInfoOptionsBuilder::new()
-            .path(&path)
-            .build();
-        let covered = self.docker.get_container_archive_info(&name, Some(options));
-        if covered.await.is_err() {
-            return Ok(());
-        }
-        Err(refused(
-            "mounting a disk that faults can be done to",
-            node,
-            "the engine does not see what is mounted after its start: share mounts (sudo \
-                  mount --make-rshared /) and restart it, or give --runtime namespaces",
-        ))
+        format!("{}-{}", self.name, self.host(node))
     }
 
     fn known(&self, node: NodeId) -> Result<&Node, ClusterError> {
@@ -352,23 +265,16 @@ impl Containers {
         }
         Ok(printed)
     }
-
-    /// The host directory of a node's volume, if the engine is local and this user can read it.
-    /// That avoids a copy through the engine.
-    async fn volume_here(&self, node: NodeId) -> Option<PathBuf> {
-        if let Some(disk) = self.disks.0.get(&node) {
-            return Some(disk.at().to_owned());
-        }
-        let volume = self.docker.inspect_volume(&self.broker(node)).await.ok()?;
-        let path = PathBuf::from(volume.mountpoint);
-        std::fs::read_dir(&path).is_ok().then_some(path)
-    }
 }
 
 #[async_trait]
 impl Cluster for Containers {
     fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.iter().map(|node| node.id).collect()
+        self.layout.brokers()
+    }
+
+    fn services(&self) -> Vec<Service> {
+        self.layout.services()
     }
 
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
@@ -376,19 +282,19 @@ impl Cluster for Containers {
     }
 
     fn ports(&self) -> Ports {
-        Ports::REFERENCE
+        self.layout.ports()
     }
 
     fn healing_limit(&self) -> Duration {
-        self.spec.program.comes_up_within()
+        self.layout.start_timeout()
     }
 
     fn outlives_full_disk(&self) -> bool {
-        self.spec.program != Program::Kafka
+        self.layout.target.is_none()
     }
 
     fn question(&self) -> (Listener, String) {
-        self.spec.program.liveness_request()
+        self.layout.spec.program.liveness_request()
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
@@ -418,7 +324,7 @@ impl Cluster for Containers {
     ) -> Result<Option<Duration>, ClusterError> {
         let node = self.known(node)?;
         let to = match listener {
-            Listener::Client => self.kafka_proxies.behind(node.id).unwrap_or(node.client),
+            Listener::Client => self.kafka_proxies.bypass(node),
             Listener::Admin => node.admin,
             other => SocketAddr::from((node.ip, self.ports().of(other))),
         };
@@ -450,6 +356,7 @@ impl Cluster for Containers {
             }
             sleep(POLL).await;
         }
+        self.layout.note_end(node);
         Ok(())
     }
 
@@ -457,6 +364,7 @@ impl Cluster for Containers {
         self.known(node)?;
         let seconds = i32::try_from(grace.as_secs().max(1)).unwrap_or(i32::MAX);
         let stopped = signals::stop(&self.docker, &self.broker(node), seconds).await;
+        self.layout.note_end(node);
         stopped.map_err(engine::on(node, "stopping the broker"))
     }
 
@@ -466,12 +374,9 @@ impl Cluster for Containers {
         }
         lock(&self.signalled).remove(&node);
         self.disks.power_on(self, node).await?;
-        let name = self.broker(node);
-        logs::follow(&self.docker, &name, &self.log_file(node)?)
-            .await
-            .map_err(|why| refused("following the broker's log", node, why))?;
-        let started = self.docker.start_container(&name, None).await;
-        ignore_already_in_state(started).map_err(engine::on(node, "starting the broker"))
+        self.layout.restart_delay(node).await;
+        self.init(node).await?;
+        self.start_logged(node, &self.broker(node)).await
     }
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -494,11 +399,19 @@ impl Cluster for Containers {
     }
 
     async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
-        self.kafka_proxies.obey(node, order)
+        self.kafka_proxies.obey(node, order).await
     }
 
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
         self.disks.apply(self, node, order).await
+    }
+
+    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
+        match self.state(node).await? {
+            NodeState::Stopped { .. } if self.has_disk(node) => self.layout.empty_host_dirs(node),
+            NodeState::Stopped { .. } => self.replace_volumes(node).await,
+            _ => Err(refused("replacing the disk", node, "its broker is running")),
+        }
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
@@ -515,8 +428,8 @@ impl Cluster for Containers {
     }
 
     async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
-        let ids = self.nodes.iter().map(|node| node.id.0 as i32);
-        let connector = self.spec.connector.as_deref();
+        let ids = self.nodes().into_iter().map(|node| node.0 as i32);
+        let connector = self.layout.spec.connector.as_deref();
         clocks::read_secured(self.direct_address(node)?, connector, ids.collect(), node).await
     }
 

@@ -3,14 +3,17 @@
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures_util::StreamExt;
+use futures_util::future::try_join_all;
 use nemesis::{Cluster, ClusterError, NodeId, NodeState};
 
-use super::{Containers, DATA, engine, heal};
-use crate::runtime::{Healed, Runtime, RuntimeError, RuntimeKind, data, refused};
+use super::containers::DATA;
+use super::{Containers, engine, heal};
+use crate::runtime::{Healed, Runtime, RuntimeError, RuntimeKind, data, refused, startup};
 
 #[async_trait]
 impl Runtime for Containers {
@@ -19,16 +22,33 @@ impl Runtime for Containers {
     }
 
     fn run_id(&self) -> &str {
-        &self.spec.run_id
+        &self.layout.spec.run_id
     }
 
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        self.known(node).map(|node| node.client)
+        match self.is_detached() {
+            true => self.direct_address(node),
+            false => self.known(node).map(|node| node.client),
+        }
     }
 
     fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        let behind = self.kafka_proxies.behind(node);
-        behind.map_or_else(|| self.client_address(node), Ok)
+        Ok(self.kafka_proxies.bypass(self.known(node)?))
+    }
+
+    fn bootstrap(&self) -> String {
+        if !self.is_detached() {
+            return self.kafka_proxies.bootstrap(&self.layout, &self.nodes);
+        }
+        let addresses = self
+            .nodes()
+            .into_iter()
+            .flat_map(|it| self.direct_address(it));
+        Vec::from_iter(addresses.map(|at| at.to_string())).join(",")
+    }
+
+    fn restarts(&self) -> bool {
+        self.layout.keeps_data()
     }
 
     fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
@@ -36,7 +56,7 @@ impl Runtime for Containers {
     }
 
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        Ok(data::log_file(&self.spec.dir, self.known(node)?.id))
+        Ok(self.layout.log_file(self.known(node)?.id))
     }
 
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
@@ -70,22 +90,38 @@ impl Runtime for Containers {
         self.volume_here(node).await.filter(|_| stopped)
     }
 
+    async fn detach(&self) -> Result<(), RuntimeError> {
+        let (spec, all) = (&self.layout.spec, Vec::from_iter(self.layout.ids()));
+        let advertises_proxies = spec.wire && !self.layout.advertises_own_address();
+        self.detached.store(true, Ordering::Relaxed);
+        if !spec.disks && !spec.clocks && !advertises_proxies {
+            return Ok(());
+        }
+        try_join_all(all.iter().copied().map(|node| self.kill(node))).await?;
+        for node in all {
+            self.recreate_detached(node).await?;
+        }
+        self.disks.unmount().await?;
+        data::remove(&spec.dir, &mut Healed::default())?;
+        startup::start_all(self).await
+    }
+
     fn keep(&self) -> Result<(), RuntimeError> {
-        if !self.disks.0.is_empty() || self.clocks.is_some() {
+        if (!self.disks.0.is_empty() || self.clocks.is_some()) && !self.is_detached() {
             return Err(RuntimeError::failed(
                 "keeping the cluster",
                 "its disks or clocks, to which faults are done, end with the harness",
             ));
         }
-        let mark = heal::kept_mark(&self.spec.journal);
+        let mark = heal::kept_mark(&self.layout.spec.journal);
         let marking = format!("writing {}", mark.display());
-        std::fs::write(&mark, &self.spec.run_id).map_err(RuntimeError::at(marking))
+        std::fs::write(&mark, &self.layout.spec.run_id).map_err(RuntimeError::at(marking))
     }
 
     async fn down(&self) -> Result<(), RuntimeError> {
-        heal::remove_run(&self.docker, &self.spec.run_id).await?;
+        heal::remove_run(&self.docker, &self.layout.spec.run_id).await?;
         self.disks.unmount().await?;
-        data::remove(&self.spec.dir, &mut Healed::default())
+        data::remove(&self.layout.spec.dir, &mut Healed::default())
     }
 }
 

@@ -1,6 +1,6 @@
 //! The sidecar containers that own the nodes' addresses, and the relay for clients.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};
 
 use bollard::errors::Error;
@@ -10,13 +10,12 @@ use bollard::models::{
 };
 use bollard::query_parameters::CreateContainerOptionsBuilder;
 use futures_util::future::try_join_all;
-use nemesis::{NodeId, Ports};
 
 use super::image::PROGRAM;
 use super::network::{self, Access};
 use super::{Containers, ROOT, engine};
 use crate::runtime::RuntimeError;
-use crate::runtime::plan::{self, Node};
+use crate::runtime::plan::Node;
 
 /// The relay's first port.
 const RELAYED_FROM: u16 = 10_000;
@@ -24,21 +23,21 @@ const RELAYED_FROM: u16 = 10_000;
 impl Containers {
     /// Starts a sidecar for each node, and the relay if one is needed.
     pub(super) async fn sidecars(&self) -> Result<Vec<Node>, RuntimeError> {
-        let each = plan::ids(self.spec.nodes).map(|id| self.start_sidecar(id));
+        let each = self.layout.nodes_in(self.subnet).into_iter();
+        let each = each.map(|node| self.start_sidecar(node));
         let mut nodes = try_join_all(each).await?;
         if self.access == Access::Relayed {
-            self.start_relay(&mut nodes).await?;
+            let brokers = self.layout.spec.nodes as usize;
+            self.start_relay(&mut nodes[..brokers]).await?;
         }
         Ok(nodes)
     }
 
-    async fn start_sidecar(&self, id: NodeId) -> Result<Node, RuntimeError> {
-        let mut node = Node::direct(id, plan::address_in(self.subnet, id.0));
-        let ports = match self.access {
-            Access::Published => vec![Ports::REFERENCE.client, Ports::REFERENCE.admin],
-            Access::Direct | Access::Relayed => Vec::new(),
-        };
-        let (host, command) = (id.to_string(), vec!["hold".to_owned()]);
+    async fn start_sidecar(&self, mut node: Node) -> Result<Node, RuntimeError> {
+        let is_published = self.access == Access::Published && self.layout.is_broker(node.id);
+        let mut ports = vec![node.client.port(), node.admin.port()];
+        ports.retain(|_| is_published);
+        let (host, command) = (self.host(node.id), vec!["hold".to_owned()]);
         if let [client, admin] = self.start_agent(&host, node.ip, command, &ports).await?[..] {
             (node.client, node.admin) = (client, admin);
         }
@@ -89,7 +88,7 @@ impl Containers {
             user: Some(ROOT.to_owned()),
             hostname: Some(host.to_owned()),
             labels: Some(self.labels.clone()),
-            exposed_ports: Some(keys.clone()),
+            exposed_ports: Some(Vec::from_iter(BTreeSet::from_iter(keys.clone()))),
             host_config: Some(HostConfig {
                 network_mode: Some(self.name.clone()),
                 cap_drop: Some(vec!["ALL".to_owned()]),

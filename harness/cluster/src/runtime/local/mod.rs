@@ -36,6 +36,7 @@ use self::caller::Callers;
 use self::links::{End, Links};
 use self::probe::Tickets;
 use self::proxy::LinkProxy;
+use super::layout::Layout;
 use super::plan::{self, Node, Program};
 use super::processes::{Network, ProcessCluster};
 use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, RuntimeKind, refused};
@@ -50,7 +51,7 @@ pub(super) const RUNTIME: Definition = Definition {
     doctor: Some(("--runtime local", || {
         Box::pin(async { allowed().map(|()| "works, less faithfully than packets".into()) })
     })),
-    up: |spec, artifacts| Box::pin(up(spec, artifacts)),
+    up: |layout, artifacts| Box::pin(start(layout, artifacts)),
     heal: |journal, healed| Box::pin(async move { end_processes(&journal.path, healed) }),
     ..Definition::new(
         "local",
@@ -115,7 +116,12 @@ pub async fn up(
     spec: &ClusterSpec,
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    let program = spec.program.executable(artifacts)?;
+    start(Layout::new(spec, None)?, artifacts).await
+}
+
+async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>, RuntimeError> {
+    let spec = &layout.spec;
+    let program = Some(spec.program.executable(artifacts)?);
     let (number, listeners) = network(spec.nodes).await?;
     let node = |id| Node {
         admin: at(address(number, 1, id), Listener::Admin).into(),
@@ -134,7 +140,7 @@ pub async fn up(
         tickets: Arc::default(),
         taken: Taken::default(),
     };
-    ProcessCluster::up(spec, program, &artifacts.agent, nodes, loopback).await
+    ProcessCluster::up(layout, program, &artifacts.agent, nodes, loopback).await
 }
 
 /// 127.N.SIDE.ID: proxies are on side 0, and brokers on side 1.

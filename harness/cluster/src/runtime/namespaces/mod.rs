@@ -28,7 +28,8 @@ use nemesis::{ClusterError, Listener, NodeId, Platform, Ports};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, timeout};
 
-use super::plan::{self, Node};
+use super::layout::Layout;
+use super::plan::Node;
 use super::processes::{Network, ProcessCluster};
 use super::{ClusterSpec, Definition, Runtime, RuntimeError, RuntimeKind, refused};
 use crate::artifacts::{Artifacts, Executable};
@@ -48,7 +49,7 @@ pub(super) const RUNTIME: Definition = Definition {
         false => enter(&artifacts.agent, &selected.why).map(|never| match never {}),
     },
     entered: || inside().then(why),
-    up: |spec, artifacts| Box::pin(up(spec, artifacts)),
+    up: |layout, artifacts| Box::pin(start(layout, artifacts)),
     ..Definition::new(
         "namespaces",
         "Processes in network namespaces: no Docker, no root",
@@ -105,6 +106,7 @@ pub type Namespaces = ProcessCluster<Bridge>;
 #[doc(hidden)]
 pub struct Bridge {
     pods: BTreeMap<NodeId, Pod>,
+    ports: Ports,
     agent: Executable,
     spawner: Spawner,
 }
@@ -120,21 +122,28 @@ pub async fn up(
     spec: &ClusterSpec,
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
+    start(Layout::new(spec, None)?, artifacts).await
+}
+
+async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>, RuntimeError> {
     if !inside() {
         return Err(RuntimeError::failed(
             "starting brokers in network namespaces",
             "this process has not entered namespaces of its own",
         ));
     }
-    let node = |id: NodeId| Node::direct(id, plan::address_in(NETWORK, id.0));
-    let program = spec.program.executable(artifacts)?;
+    let program = match layout.target {
+        Some(_) => None,
+        None => Some(layout.spec.program.executable(artifacts)?),
+    };
     let bridge = Bridge {
         pods: BTreeMap::new(),
+        ports: layout.ports(),
         agent: artifacts.agent.clone(),
         spawner: Spawner::start(),
     };
-    let nodes = plan::ids(spec.nodes).map(node).collect();
-    ProcessCluster::up(spec, program, &artifacts.agent, nodes, bridge).await
+    let nodes = layout.nodes_in(NETWORK);
+    ProcessCluster::up(layout, program, &artifacts.agent, nodes, bridge).await
 }
 
 impl Bridge {
@@ -235,7 +244,7 @@ impl Network for Bridge {
 
     async fn reach(&self, node: &Node, to: Listener, limit: Duration) -> Option<Duration> {
         let begin = Instant::now();
-        let connecting = tokio::net::TcpStream::connect((node.ip, Ports::REFERENCE.of(to)));
+        let connecting = tokio::net::TcpStream::connect((node.ip, self.ports.of(to)));
         matches!(timeout(limit, connecting).await, Ok(Ok(_))).then(|| begin.elapsed())
     }
 }

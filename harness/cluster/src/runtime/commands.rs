@@ -1,0 +1,68 @@
+//! The commands of a target file's nodes, where they run as processes of this machine.
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use harness_kafka::secure::concealed;
+use nemesis::ClusterError;
+
+use super::layout::{Dirs, Layout};
+use super::plan::Node;
+use super::{data, refused};
+use crate::target_file::Launch;
+
+/// Creates a node's directories and configuration files. Returns its command, and that of `init`.
+pub fn prepare(
+    layout: &Layout,
+    nodes: &[Node],
+    node: &Node,
+) -> Result<(Command, Option<Command>), ClusterError> {
+    let id = node.id;
+    let failed = |error: io::Error| refused("writing the configuration", id, error);
+    let data = layout.host_dirs(id).map_err(failed)?;
+    data.iter()
+        .try_for_each(fs::create_dir_all)
+        .map_err(failed)?;
+    // Beside the data, so that it is removed with it: it may hold secrets.
+    let config = data::of_node(&layout.spec.dir, id).with_extension("config");
+    let config = std::path::absolute(config).map_err(failed)?;
+    let mut private = DirBuilder::new();
+    private.recursive(true).mode(0o700);
+    private.create(&config).map_err(failed)?;
+    let dirs = Dirs {
+        data: &Vec::from_iter(data.iter().map(|dir| dir.display().to_string())),
+        config: &config.display().to_string(),
+        in_container: false,
+    };
+    let (Some(launch), Some(file)) = (layout.launch(nodes, node, &dirs)?, layout.file()) else {
+        return Err(ClusterError::NoSuchNode(id));
+    };
+    for (path, text) in &launch.files {
+        let parent = Path::new(path).parent().unwrap_or(&config);
+        private.create(parent).map_err(failed)?;
+        fs::write(path, text).map_err(failed)?;
+    }
+    let line = [&launch.entrypoint[..], &launch.command].concat();
+    let main = command(&launch, &line, &file.dir);
+    let main = main.ok_or_else(|| refused("starting", id, "its `command` is empty"))?;
+    Ok((main, command(&launch, &launch.init, &file.dir)))
+}
+
+/// A command that runs in the target file's directory.
+fn command(launch: &Launch, line: &[String], dir: &Path) -> Option<Command> {
+    let (program, arguments) = line.split_first()?;
+    let mut command = match program.contains('/') {
+        true => Command::new(dir.join(program)),
+        false => Command::new(program),
+    };
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with(concealed::VARIABLES) {
+            command.env_remove(name);
+        }
+    }
+    command.args(arguments).envs(&launch.env).current_dir(dir);
+    Some(command)
+}

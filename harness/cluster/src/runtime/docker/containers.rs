@@ -1,0 +1,303 @@
+//! Creates the container of a broker or a service, with its volumes or its fault-injecting disk.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
+use bollard::errors::Error;
+use bollard::models::{
+    ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, VolumeCreateRequest,
+};
+use bollard::query_parameters::{
+    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder,
+    DownloadFromContainerOptionsBuilder, RemoveVolumeOptions,
+};
+use futures_util::StreamExt as _;
+use nemesis::{ClusterError, NodeId};
+use tokio::time::{Instant, sleep};
+
+use super::engine::{self, ignore_already_in_state};
+use super::image::PROGRAM;
+use super::{Containers, POLL, ROOT, clocks, heal, logs, private};
+use crate::runtime::layout::Dirs;
+use crate::runtime::plan::{Node, Program};
+use crate::runtime::{KAFKA_IMAGE, data, disks, refused};
+use crate::target_file::{CONTAINER_CONFIG, Launch};
+
+/// The data directory of the harness's own programs.
+pub const DATA: &str = "/data";
+
+impl Containers {
+    pub(super) fn is_detached(&self) -> bool {
+        self.detached.load(Ordering::Relaxed)
+    }
+
+    /// Whether a node's data is on a fault-injecting disk, and not in volumes.
+    pub(super) fn has_disk(&self, id: NodeId) -> bool {
+        self.disks.0.contains_key(&id) && !self.is_detached()
+    }
+
+    /// A node's data directories inside its container.
+    fn data_dirs(&self, id: NodeId) -> Vec<String> {
+        let process = self.layout.process(id);
+        process.map_or_else(|| vec![DATA.to_owned()], |process| process.data.clone())
+    }
+
+    fn volume(&self, id: NodeId, index: usize) -> String {
+        match index {
+            0 => self.broker(id),
+            _ => format!("{}-{index}", self.broker(id)),
+        }
+    }
+
+    fn launch(&self, id: NodeId) -> Result<Launch, ClusterError> {
+        let mut node: Node = *self.known(id)?;
+        if self.is_detached() {
+            node.client = self.kafka_proxies.bypass(&node);
+        }
+        let dirs = Dirs {
+            data: &self.data_dirs(id),
+            config: CONTAINER_CONFIG,
+            in_container: true,
+        };
+        if let Some(launch) = self.layout.launch(&self.nodes, &node, &dirs)? {
+            return Ok(launch);
+        }
+        let (program, more) = (self.layout.spec.program, &self.layout.spec.broker_args);
+        let (image, entrypoint) = match program {
+            Program::Echo => (&self.images.agent, self.agent.words(PROGRAM)),
+            _ => (&self.images.broker, Vec::new()),
+        };
+        Ok(Launch {
+            image: Some(image.clone()),
+            entrypoint,
+            command: program.arguments(&self.nodes, &node, DATA, more),
+            ..Launch::default()
+        })
+    }
+
+    /// Creates a node's container, but does not start it.
+    pub(super) async fn create(&self, id: NodeId) -> Result<(), ClusterError> {
+        let (name, launch) = (self.broker(id), self.launch(id)?);
+        self.create_as(id, &name, &launch).await?;
+        if let (true, [dir]) = (self.has_disk(id), &self.data_dirs(id)[..]) {
+            self.check_disk_is_seen(id, dir).await?;
+        }
+        if self.clocks.is_some() && self.layout.is_broker(id) {
+            let image = launch.image.unwrap_or_default();
+            let possible = clocks::possible(&self.docker, &name, &image).await;
+            possible.map_err(|why| clocks::refused(id, why))?;
+        }
+        Ok(())
+    }
+
+    async fn create_as(&self, id: NodeId, name: &str, launch: &Launch) -> Result<(), ClusterError> {
+        let mut mounts = self.data_mounts(id).await?;
+        let mut env = Vec::from_iter(launch.env.iter().map(|(k, v)| format!("{k}={v}")));
+        let is_skewed = self.layout.is_broker(id) && !self.is_detached();
+        if let Some(clocks) = self.clocks.as_ref().filter(|_| is_skewed) {
+            mounts.push(clocks.mount(id));
+            env.extend(clocks::environment());
+        }
+        let mut security = vec!["no-new-privileges".to_owned()];
+        if mounts.iter().any(|it| it.typ == Some(MountType::BIND)) {
+            // SELinux keeps containers out of the user's files, and FUSE takes no label.
+            security.push("label=disable".to_owned());
+        }
+        let log = HostConfigLogConfig {
+            typ: Some("json-file".to_owned()),
+            config: Some(HashMap::from([("max-size".to_owned(), "20m".to_owned())])),
+        };
+        let process = self.layout.process(id);
+        let given = |words: &Vec<String>| (!words.is_empty()).then(|| words.clone());
+        let body = ContainerCreateBody {
+            image: launch.image.clone(),
+            entrypoint: given(&launch.entrypoint),
+            cmd: given(&launch.command),
+            // In any image, root can write to a new volume.
+            user: process.map(|it| it.user.as_deref().unwrap_or(ROOT).to_owned()),
+            env: given(&env),
+            labels: Some(self.labels.clone()),
+            host_config: Some(HostConfig {
+                network_mode: Some(format!("container:{}", self.sidecar(id))),
+                // The entrypoints of other images change owners and users.
+                cap_drop: process.is_none().then(|| vec!["ALL".to_owned()]),
+                security_opt: Some(security),
+                mounts: Some(mounts),
+                log_config: Some(log),
+                ..HostConfig::default()
+            }),
+            ..ContainerCreateBody::default()
+        };
+        let options = CreateContainerOptionsBuilder::default().name(name).build();
+        let created = self.docker.create_container(Some(options), body).await;
+        created.map_err(|error| creation_failed(id, launch, &error))?;
+        let keys = self.layout.spec.private.as_deref();
+        let copied = private::copy_in(&self.docker, name, keys, &launch.files).await;
+        copied.map_err(|why| refused("copying files into the container", id, why))
+    }
+
+    /// The mounts of a node's data directories: volumes, or a FUSE disk on the host.
+    async fn data_mounts(&self, id: NodeId) -> Result<Vec<Mount>, ClusterError> {
+        let io = |error| refused("creating a data directory", id, error);
+        let on_host = self.layout.host_dirs(id).map_err(io)?;
+        let mut mounts = Vec::new();
+        for (index, (target, on_host)) in self.data_dirs(id).into_iter().zip(on_host).enumerate() {
+            let (typ, source) = if self.has_disk(id) {
+                std::fs::create_dir_all(&on_host).map_err(io)?;
+                (MountType::BIND, on_host.display().to_string())
+            } else {
+                let volume = VolumeCreateRequest {
+                    name: Some(self.volume(id, index)),
+                    labels: Some(self.labels.clone()),
+                    ..VolumeCreateRequest::default()
+                };
+                let made = self.docker.create_volume(volume).await;
+                made.map_err(engine::on(id, "creating a volume"))?;
+                (MountType::VOLUME, self.volume(id, index))
+            };
+            mounts.push(Mount {
+                target: Some(target),
+                source: Some(source),
+                typ: Some(typ),
+                ..Mount::default()
+            });
+        }
+        Ok(mounts)
+    }
+
+    /// An engine in its own mount namespace may see the directory under the FUSE mount.
+    async fn check_disk_is_seen(&self, node: NodeId, dir: &str) -> Result<(), ClusterError> {
+        let (name, path) = (self.broker(node), format!("{dir}/{}", disks::COVERED));
+        let options = ContainerArchiveInfoOptionsBuilder::new().path(&path);
+        let covered = (self.docker).get_container_archive_info(&name, Some(options.build()));
+        if covered.await.is_err() {
+            return Ok(());
+        }
+        Err(refused(
+            "mounting a fault-injecting disk",
+            node,
+            "the engine does not see what is mounted after its start: share mounts (sudo \
+             mount --make-rshared /) and restart it, or give --runtime namespaces",
+        ))
+    }
+
+    /// Starts one of a node's containers, whose output goes to the node's log.
+    pub(super) async fn start_logged(&self, id: NodeId, name: &str) -> Result<(), ClusterError> {
+        let followed = logs::follow(&self.docker, name, &self.layout.log_file(id)).await;
+        followed.map_err(|why| refused("following the container's log", id, why))?;
+        let started = self.docker.start_container(name, None).await;
+        ignore_already_in_state(started).map_err(engine::on(id, "starting the container"))
+    }
+
+    /// Runs the target file's `init` in a container of its own, if the node's data is new.
+    pub(super) async fn init(&self, id: NodeId) -> Result<(), ClusterError> {
+        if self.layout.target.is_none() || !self.layout.needs_init(id) {
+            return Ok(());
+        }
+        // A replaced disk lacks the subdirectories that are mounted.
+        self.data_mounts(id).await?;
+        let mut launch = self.launch(id)?;
+        if !launch.init.is_empty() {
+            (launch.entrypoint, launch.command) = (launch.init.clone(), Vec::new());
+            let name = format!("{}-init", self.broker(id));
+            // An earlier attempt may have been cancelled.
+            self.remove(id, &name).await?;
+            self.create_as(id, &name, &launch).await?;
+            self.start_logged(id, &name).await?;
+            let code = self.exit_code(id, &name).await?;
+            self.remove(id, &name).await?;
+            if code != Some(0) {
+                return Err(self.layout.init_failed(id, code));
+            }
+        }
+        self.layout.finish_init(id)
+    }
+
+    /// Waits for a container to exit; `None` if it does not within the start timeout.
+    async fn exit_code(&self, id: NodeId, name: &str) -> Result<Option<i64>, ClusterError> {
+        let deadline = Instant::now() + self.layout.start_timeout();
+        while Instant::now() < deadline {
+            let state = engine::state(&self.docker, name).await;
+            let state = state.map_err(engine::on(id, "waiting for `init`"))?;
+            if state.running != Some(true) {
+                return Ok(state.exit_code);
+            }
+            sleep(POLL * 10).await;
+        }
+        Ok(None)
+    }
+
+    async fn remove(&self, id: NodeId, name: &str) -> Result<(), ClusterError> {
+        let removed = heal::remove_container(&self.docker, name).await;
+        removed.map_err(engine::on(id, "removing a container"))
+    }
+
+    /// Gives a stopped node new volumes. Returns the size of an archive of the old ones.
+    pub(super) async fn replace_volumes(&self, id: NodeId) -> Result<u64, ClusterError> {
+        let (name, dirs, mut bytes) = (self.broker(id), self.data_dirs(id), 0);
+        for dir in &dirs {
+            let options = DownloadFromContainerOptionsBuilder::default().path(dir);
+            let mut pieces = (self.docker).download_from_container(&name, Some(options.build()));
+            while let Some(piece) = pieces.next().await {
+                bytes += piece.map_err(engine::on(id, "measuring a volume"))?.len() as u64;
+            }
+            // The archive of an empty directory has a header, and two blocks at its end.
+            bytes = bytes.saturating_sub(3 * 512);
+        }
+        self.remove(id, &name).await?;
+        for index in 0..dirs.len() {
+            let volume = self.volume(id, index);
+            let removed = self
+                .docker
+                .remove_volume(&volume, None::<RemoveVolumeOptions>);
+            removed.await.map_err(engine::on(id, "removing a volume"))?;
+        }
+        self.layout.forget_init(id);
+        self.create(id).await.map(|()| bytes)
+    }
+
+    /// Creates a stopped node's container again after `detached` has been set, and moves its data
+    /// from its fault-injecting disk to volumes.
+    pub(super) async fn recreate_detached(&self, id: NodeId) -> Result<(), ClusterError> {
+        let (name, what) = (self.broker(id), "copying the disk to a volume");
+        self.remove(id, &name).await?;
+        self.create(id).await?;
+        if !self.disks.0.contains_key(&id) {
+            return Ok(());
+        }
+        let scratch = data::of_node(&self.layout.spec.dir, id).with_extension("tar");
+        let on_host = self.layout.host_dirs(id);
+        let on_host = on_host.map_err(|error| refused(what, id, error))?;
+        for (from, to) in on_host.iter().zip(self.data_dirs(id)) {
+            let copied = private::copy_data(&self.docker, &name, (from, &to), &scratch).await;
+            copied.map_err(|why| refused(what, id, why))?;
+        }
+        Ok(())
+    }
+
+    /// The host directory of a node's data, if the engine is local and this user can read it. That
+    /// avoids a copy through the engine.
+    pub(super) async fn volume_here(&self, id: NodeId) -> Option<PathBuf> {
+        if let Some(disk) = self.disks.0.get(&id).filter(|_| self.has_disk(id)) {
+            return Some(disk.at().to_owned());
+        }
+        let volume = self.docker.inspect_volume(&self.volume(id, 0)).await.ok()?;
+        let path = PathBuf::from(volume.mountpoint);
+        std::fs::read_dir(&path).is_ok().then_some(path)
+    }
+}
+
+fn creation_failed(id: NodeId, launch: &Launch, error: &Error) -> ClusterError {
+    let image = launch.image.as_deref().unwrap_or_default();
+    let (kafka, _) = KAFKA_IMAGE.split_once(':').unwrap_or_default();
+    let hint = match image.split_once(':') {
+        _ if !engine::is_missing(error) => String::new(),
+        Some((name, version)) if name == kafka => {
+            format!("; `targets/kafka/build-image.sh {version}` builds it")
+        }
+        _ => format!("; build it, or fetch it with `docker pull {image}`"),
+    };
+    let what = format!("creating a container of the image {image}");
+    refused(what, id, engine::message(error) + &hint)
+}

@@ -1,0 +1,86 @@
+//! The Kafka proxies between the clients and a cluster that the harness starts.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use harness_kafka::wire::{Addresses, KafkaProxies};
+use nemesis::{ClusterError, NodeId, WireCommand, WireStatus};
+
+use super::RuntimeError;
+use super::layout::Layout;
+use super::plan::Node;
+
+pub enum ClientProxies {
+    /// Each broker advertises its proxy. A run that needs no proxy has none.
+    Advertised(KafkaProxies),
+    /// Brokers advertise their own addresses, which the proxies replace in responses.
+    Rewriting {
+        addresses: Arc<Addresses>,
+        bootstrap: String,
+    },
+}
+
+impl Default for ClientProxies {
+    fn default() -> Self {
+        Self::Advertised(KafkaProxies::of(None))
+    }
+}
+
+impl ClientProxies {
+    /// Opens the proxies that the run needs. An advertised one becomes its node's client address.
+    pub async fn open(layout: &Layout, nodes: &mut [Node]) -> Result<Self, RuntimeError> {
+        let (spec, what) = (&layout.spec, "opening a Kafka proxy for clients");
+        if !spec.wire {
+            return Ok(Self::default());
+        }
+        if !layout.advertises_own_address() {
+            let mut proxies = KafkaProxies::of(spec.odd.clone()).secured(spec.connector.clone());
+            for node in nodes.iter_mut().filter(|node| layout.is_broker(node.id)) {
+                let opened = proxies.open(node.id, node.client);
+                node.client = opened.map_err(RuntimeError::at(what))?;
+            }
+            return Ok(Self::Advertised(proxies));
+        }
+        if spec.odd.is_some() {
+            let why = "--odd needs brokers that advertise `{{ advertised }}`, and that have \
+                       separate client and replication ports";
+            return Err(RuntimeError::failed(what, why));
+        }
+        let own = Self::default().bootstrap(layout, nodes);
+        let addresses = Addresses::secured(spec.connector.clone());
+        let bootstrap = addresses.begin(&own).await;
+        Ok(Self::Rewriting {
+            bootstrap: bootstrap.map_err(RuntimeError::at(what))?,
+            addresses,
+        })
+    }
+
+    /// The clients' `bootstrap.servers`.
+    pub fn bootstrap(&self, layout: &Layout, nodes: &[Node]) -> String {
+        if let Self::Rewriting { bootstrap, .. } = self {
+            return bootstrap.clone();
+        }
+        let brokers = nodes.iter().filter(|node| layout.is_broker(node.id));
+        Vec::from_iter(brokers.map(|node| node.client.to_string())).join(",")
+    }
+
+    /// A node's client listener, without a proxy.
+    pub fn bypass(&self, node: &Node) -> SocketAddr {
+        match self {
+            Self::Advertised(proxies) => proxies.behind(node.id).unwrap_or(node.client),
+            Self::Rewriting { .. } => node.client,
+        }
+    }
+
+    /// See [`nemesis::Cluster::wire`].
+    pub async fn obey(
+        &self,
+        node: NodeId,
+        command: &WireCommand,
+    ) -> Result<Vec<WireStatus>, ClusterError> {
+        match self {
+            Self::Advertised(proxies) => proxies.obey(node, command),
+            Self::Rewriting { addresses, .. } => addresses.obey(node, command).await,
+        }
+    }
+}

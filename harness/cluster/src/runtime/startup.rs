@@ -1,0 +1,122 @@
+//! Starts the nodes of a new cluster in order, and reports at once those that do not start.
+
+use std::convert::Infallible;
+use std::net::SocketAddrV4;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use nemesis::agent::{AgentCommand, Probe};
+use nemesis::{ClusterError, NodeId, NodeState};
+use tokio::time::{Instant, sleep};
+
+use super::{Runtime, RuntimeError, data};
+
+const POLL: Duration = Duration::from_millis(200);
+/// A process that neither listens nor logs for this long is probably not going to.
+const QUIET: Duration = Duration::from_secs(5);
+
+/// Starts one service after another, each once the one before accepts connections, and then the
+/// brokers.
+pub(super) async fn start_all(cluster: &dyn Runtime) -> Result<(), RuntimeError> {
+    let services = cluster.services();
+    let groups = Vec::from_iter(services.chunk_by(|a, b| a.name == b.name));
+    for instances in groups {
+        // The instances of a quorum may listen only once they have found each other.
+        let nodes = Vec::from_iter(instances.iter().map(|it| it.node));
+        try_join_all(nodes.iter().copied().map(|it| cluster.start(it))).await?;
+        if let Some(port) = instances[0].port {
+            try_join_all(
+                nodes
+                    .into_iter()
+                    .map(|it| until_listening(cluster, it, port)),
+            )
+            .await?;
+        }
+    }
+    try_join_all(cluster.nodes().into_iter().map(|it| cluster.start(it))).await?;
+    Ok(())
+}
+
+/// Watches a cluster that has just been started, and returns why it will not come up: a process has
+/// exited, or a broker has not opened its port in time. Otherwise it never returns.
+pub async fn startup_failure(cluster: &dyn Runtime) -> RuntimeError {
+    let ports = async {
+        // Probes cost CPU time, and a fast broker is up before they would be of use.
+        sleep(QUIET / 2).await;
+        let port = cluster.ports().client;
+        let nodes = cluster.nodes().into_iter();
+        try_join_all(nodes.map(|node| until_listening(cluster, node, port))).await
+    };
+    let Err(error) = tokio::try_join!(ports, until_an_exit(cluster));
+    error
+}
+
+async fn until_an_exit(cluster: &dyn Runtime) -> Result<Infallible, RuntimeError> {
+    let services = cluster.services().into_iter().map(|it| it.node);
+    let all = Vec::from_iter(services.chain(cluster.nodes()));
+    loop {
+        for node in &all {
+            check_running(cluster, *node).await?;
+        }
+        sleep(POLL).await;
+    }
+}
+
+async fn until_listening(cluster: &dyn Runtime, id: NodeId, port: u16) -> Result<(), RuntimeError> {
+    let (began, limit) = (Instant::now(), cluster.healing_limit());
+    let log = cluster.log_file(id)?;
+    let (mut logged, mut quiet_since, mut warned) = (0, began, false);
+    while !accepts(cluster, id, port).await? {
+        check_running(cluster, id).await?;
+        let size = log.metadata().map_or(0, |it| it.len());
+        if size != logged {
+            (logged, quiet_since) = (size, Instant::now());
+        }
+        let what = || format!("{} has not opened port {port}", name(cluster, id));
+        let (seconds, tail) = (limit.as_secs(), || data::log_tail(&log));
+        if began.elapsed() > limit {
+            let hint = "check the port, and that it listens on 0.0.0.0 or on `{{ ip }}`";
+            let what = format!("{} within {seconds} s", what());
+            return Err(RuntimeError::failed(what, format!("{hint}; {}", tail())));
+        }
+        if !warned && quiet_since.elapsed() > QUIET {
+            notice!("{} yet; waiting up to {seconds} s; {}", what(), tail());
+            warned = true;
+        }
+        sleep(POLL + began.elapsed() / 10).await;
+    }
+    Ok(())
+}
+
+/// Probes from the node's own network namespace, because a service publishes no port.
+async fn accepts(cluster: &dyn Runtime, id: NodeId, port: u16) -> Result<bool, ClusterError> {
+    let probe = AgentCommand::Probe(Probe {
+        to: vec![SocketAddrV4::new(cluster.address(id)?, port)],
+        timeout_ms: 1000,
+        say: None,
+    });
+    let probes = cluster.agent(id, &probe).await?.probes;
+    Ok(probes.iter().any(|probe| probe.connect_us.is_some()))
+}
+
+async fn check_running(cluster: &dyn Runtime, id: NodeId) -> Result<(), RuntimeError> {
+    let NodeState::Stopped { code } = cluster.state(id).await? else {
+        return Ok(());
+    };
+    // A container's last lines arrive after its exit.
+    sleep(POLL).await;
+    let how = match code {
+        Some(0) => " with code 0 (it must stay in the foreground)".to_owned(),
+        Some(code) => format!(" with code {code}"),
+        None => String::new(),
+    };
+    let what = format!("{} exited{how} while starting", name(cluster, id));
+    Err(RuntimeError::failed(what, cluster.log_tail_of(id)))
+}
+
+fn name(cluster: &dyn Runtime, id: NodeId) -> String {
+    match cluster.services().into_iter().find(|it| it.node == id) {
+        Some(service) => format!("the service {}", service.name),
+        None => format!("broker {}", id.0),
+    }
+}

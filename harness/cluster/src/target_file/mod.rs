@@ -1,0 +1,18 @@
+//! Target files (`--target FILE`), which describe how to start a broker that the harness has never
+//! seen, and its supporting services. `docs/target-files.md` is the reference.
+//!
+//! * [`parse`]: from TOML to a [`TargetFile`]
+//! * [`template`]: the strings of a file, which are Jinja templates
+//! * [`render`]: the variables of one node, and what it runs
+
+mod model;
+mod parse;
+mod render;
+mod template;
+#[cfg(test)]
+mod tests;
+
+pub use model::TargetFile;
+pub(crate) use model::{CONTAINER_CONFIG, Process};
+pub use render::TargetCluster;
+pub(crate) use render::{Instance, Launch, Site};

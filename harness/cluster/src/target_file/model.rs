@@ -1,0 +1,162 @@
+//! The contents of a target file, and the faults that follow from them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use harness_base::source::{SourceError, Text};
+use nemesis::cluster::ProcessCommand;
+use nemesis::{FaultKind, Ports};
+
+use super::template::Template;
+use crate::target::DurabilityName;
+
+/// The directory of a container's configuration files.
+pub const CONTAINER_CONFIG: &str = "/etc/harness";
+
+/// A parsed target file.
+#[derive(Clone, Debug)]
+pub struct TargetFile {
+    /// The file's name in error messages.
+    pub(super) shown: String,
+    pub(super) text: String,
+    /// The absolute directory of the file.
+    pub(crate) dir: PathBuf,
+    pub(super) name: String,
+    pub(crate) broker: Process,
+    pub(crate) services: Vec<Process>,
+    pub(crate) ports: Ports,
+    pub(crate) first_id: u32,
+    pub(super) brokers: Option<u32>,
+    pub(super) durability: Option<DurabilityName>,
+    pub(super) keeps_data: bool,
+    pub(crate) start_timeout: Duration,
+    pub(crate) restart_delay: Duration,
+}
+
+/// How to run the broker, or one supporting service.
+#[derive(Clone, Debug, Default)]
+pub struct Process {
+    /// `broker`, or the service's name.
+    pub name: String,
+    /// Where its description begins in the file.
+    pub(super) at: Range<usize>,
+    /// The number of a service's instances.
+    pub count: u32,
+    /// The port on which a service accepts connections once it has started.
+    pub port: Option<u16>,
+    pub(super) image: Option<Template>,
+    pub(super) entrypoint: Vec<Template>,
+    pub(super) command: Vec<Template>,
+    pub(super) init: Vec<Template>,
+    pub(super) env: BTreeMap<String, Template>,
+    pub(super) files: BTreeMap<String, Template>,
+    /// The data directories inside a container.
+    pub data: Vec<String>,
+    pub user: Option<String>,
+}
+
+impl Process {
+    pub(super) fn templates(&self) -> impl Iterator<Item = &Template> {
+        let words = [&self.entrypoint, &self.command, &self.init];
+        let texts = self.env.values().chain(self.files.values());
+        words.into_iter().flatten().chain(texts).chain(&self.image)
+    }
+}
+
+impl TargetFile {
+    /// The name in histories and reports.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The default number of brokers, if the file has one.
+    #[must_use]
+    pub fn brokers(&self) -> Option<u32> {
+        self.brokers
+    }
+
+    /// The broker's default durability, if the file states it.
+    #[must_use]
+    pub fn durability(&self) -> Option<DurabilityName> {
+        self.durability
+    }
+
+    /// Whether the cluster's records survive a restart of its brokers.
+    #[must_use]
+    pub fn keeps_data(&self) -> bool {
+        self.keeps_data
+    }
+
+    /// Whether the file names an image for the broker.
+    #[must_use]
+    pub fn has_image(&self) -> bool {
+        self.broker.image.is_some()
+    }
+
+    /// The time allowed for a process to respond after its start.
+    #[must_use]
+    pub fn start_timeout(&self) -> Duration {
+        self.start_timeout
+    }
+
+    /// The broker's ports. A role without a port of its own has that of another.
+    #[must_use]
+    pub fn ports(&self) -> Ports {
+        self.ports
+    }
+
+    /// The name of each instance of a supporting service, in the order in which they start.
+    #[must_use]
+    pub fn service_instances(&self) -> Vec<String> {
+        let instances = |it: &Process| vec![it.name.clone(); it.count as usize];
+        self.services.iter().flat_map(instances).collect()
+    }
+
+    /// Whether any template reads this variable.
+    #[must_use]
+    pub fn uses(&self, variable: &str) -> bool {
+        let mut templates = self.processes().flat_map(Process::templates);
+        templates.any(|template| template.uses(variable))
+    }
+
+    /// Why this target cannot have a kind of fault that the runtime offers, if it cannot.
+    #[must_use]
+    pub fn why_not(&self, kind: FaultKind) -> Option<String> {
+        let restarts = ProcessCommand::needed(kind).contains(&ProcessCommand::Start);
+        let file = &self.shown;
+        if !self.keeps_data && (restarts || kind.is_of_disks()) {
+            return Some(format!(
+                "{file} says that a restart loses the broker's data (`keeps-data = false`)"
+            ));
+        }
+        let has_data = self.processes().any(|process| !process.data.is_empty());
+        (kind.is_of_disks() && !has_data)
+            .then(|| format!("{file} has no data directory (`data = []`)"))
+    }
+
+    /// Whether brokers reach each other at the address that they advertise to clients. That
+    /// address must then be their own, and not that of a proxy or a published port.
+    pub(crate) fn advertises_own_address(&self, brokers: u32) -> bool {
+        let advertises = ["advertised", "advertised_host", "advertised_port"];
+        let is_shared = brokers > 1 && self.ports.replication == self.ports.client;
+        is_shared || !advertises.iter().any(|variable| self.uses(variable))
+    }
+
+    pub(super) fn processes(&self) -> impl Iterator<Item = &Process> {
+        std::iter::once(&self.broker).chain(&self.services)
+    }
+
+    pub(super) fn source(&self) -> Text<'_> {
+        Text {
+            name: &self.shown,
+            text: &self.text,
+        }
+    }
+
+    pub(super) fn error_at(&self, at: &Range<usize>, what: impl Into<String>) -> SourceError {
+        self.source().error_at(at.clone(), what)
+    }
+}

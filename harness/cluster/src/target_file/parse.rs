@@ -1,0 +1,339 @@
+//! Reads a target file. Every error has a line, and a misspelt name a suggestion.
+
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
+
+use clap::ValueEnum as _;
+use harness_base::source::{self, SourceError, Text};
+use nemesis::Ports;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use super::model::{Process, TargetFile};
+use super::template::Template;
+use crate::target::DurabilityName;
+
+type Value<'a> = Spanned<DeValue<'a>>;
+type Parsed<T> = Result<T, SourceError>;
+
+const KAFKA: &str = include_str!("../../../../targets/kafka/kraft.toml");
+
+const PROCESS_KEYS: [&str; 8] = [
+    "image",
+    "entrypoint",
+    "command",
+    "init",
+    "env",
+    "files",
+    "data",
+    "user",
+];
+const CLUSTER_KEYS: [&str; 9] = [
+    "name",
+    "ports",
+    "brokers",
+    "first-id",
+    "durability",
+    "keeps-data",
+    "start-timeout-seconds",
+    "restart-delay-seconds",
+    "service",
+];
+const SERVICE_KEYS: [&str; 3] = ["name", "count", "port"];
+const ROLES: [&str; 4] = ["client", "replication", "controller", "admin"];
+
+const PORTS: RangeInclusive<u32> = 1..=65_535;
+const DEFAULT_DATA: &str = "/data";
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl TargetFile {
+    /// Reads a file. An unreadable one is reported at its line 1.
+    pub fn read(path: &Path) -> Result<Self, SourceError> {
+        let text = source::read(path).map_err(|error| {
+            let name = &path.display().to_string();
+            Text { name, text: "" }.error_at(0..0, format!("cannot be read: {error}"))
+        })?;
+        Self::parse(path, &text)
+    }
+
+    /// The file of `--target kafka`, which is compiled into the harness.
+    pub fn kafka() -> Result<Self, SourceError> {
+        let mut file = Self::parse(Path::new("targets/kafka/kraft.toml"), KAFKA)?;
+        file.dir = PathBuf::from("/");
+        Ok(file)
+    }
+
+    pub(super) fn parse(path: &Path, text: &str) -> Parsed<Self> {
+        // A carriage return would become part of a configuration file or a script.
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let shown = path.display().to_string();
+        let file = Text {
+            name: &shown,
+            text: &text,
+        };
+        let document = file.parse()?;
+        let top = Table::new(file, &document, 0..0, &[&PROCESS_KEYS, &CLUSTER_KEYS])?;
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        let path = std::path::absolute(path).unwrap_or_default();
+        let durability = top.get("durability", |value| {
+            let name = top.string(value)?;
+            let known = ["fsync", "replicated"];
+            DurabilityName::from_str(name, false)
+                .map_err(|_| file.unknown(value.span(), "durability", name, known))
+        })?;
+        let name = top.get("name", |value| top.string(value))?;
+        Ok(Self {
+            dir: path.parent().unwrap_or(Path::new("/")).to_owned(),
+            name: name.unwrap_or(&stem).to_owned(),
+            broker: top.process("broker")?,
+            services: top.services()?,
+            ports: top.ports()?,
+            first_id: top.number("first-id", 0..=8000)?.unwrap_or(1),
+            brokers: top.number("brokers", 1..=9)?,
+            durability,
+            keeps_data: top.get("keeps-data", |it| top.switch(it))?.unwrap_or(true),
+            start_timeout: top
+                .seconds("start-timeout-seconds")?
+                .unwrap_or(START_TIMEOUT),
+            restart_delay: top.seconds("restart-delay-seconds")?.unwrap_or_default(),
+            shown: shown.clone(),
+            text: text.clone(),
+        })
+    }
+}
+
+/// A table whose keys are known to be valid.
+struct Table<'a> {
+    file: Text<'a>,
+    entries: &'a DeTable<'a>,
+    at: Range<usize>,
+}
+
+impl<'a> Table<'a> {
+    fn new(
+        file: Text<'a>,
+        entries: &'a DeTable<'a>,
+        at: Range<usize>,
+        known: &[&[&str]],
+    ) -> Parsed<Self> {
+        let known = known.concat();
+        let Some(key) = entries.keys().find(|it| !known.contains(&&**it.get_ref())) else {
+            return Ok(Self { file, entries, at });
+        };
+        let name: &str = key.get_ref();
+        if PROCESS_KEYS.contains(&name) || CLUSTER_KEYS.contains(&name) {
+            let why = format!("`{name}` is inside a table here; move it above the first [table]");
+            return Err(file.error_at(key.span(), why));
+        }
+        Err(file.unknown(key.span(), "key", name, known))
+    }
+
+    fn get<T>(
+        &self,
+        key: &str,
+        read: impl FnOnce(&'a Value<'a>) -> Parsed<T>,
+    ) -> Parsed<Option<T>> {
+        self.entries.get(key).map(read).transpose()
+    }
+
+    fn expected(&self, value: &Value<'_>, what: &str) -> SourceError {
+        let found = source::type_name(value);
+        let why = format!("expected {what}, but this is {found}");
+        self.file.error_at(value.span(), why)
+    }
+
+    fn string(&self, value: &'a Value<'a>) -> Parsed<&'a str> {
+        let text = value.get_ref().as_str();
+        text.ok_or_else(|| self.expected(value, "a string in quotes"))
+    }
+
+    fn switch(&self, value: &Value<'_>) -> Parsed<bool> {
+        let switch = value.get_ref().as_bool();
+        switch.ok_or_else(|| self.expected(value, "true or false"))
+    }
+
+    fn list(&self, value: &'a Value<'a>, example: &str) -> Parsed<&'a [Value<'a>]> {
+        let list = value.get_ref().as_array().map(|list| &list[..]);
+        list.ok_or_else(|| self.expected(value, &format!("a list such as {example}")))
+    }
+
+    fn table(&self, value: &'a Value<'a>, example: &str) -> Parsed<&'a DeTable<'a>> {
+        let table = value.get_ref().as_table();
+        table.ok_or_else(|| self.expected(value, &format!("a table such as {example}")))
+    }
+
+    fn number(&self, key: &str, range: RangeInclusive<u32>) -> Parsed<Option<u32>> {
+        self.get(key, |value| {
+            let number = source::word(value).and_then(|word| word.parse().ok());
+            let (min, max) = (range.start(), range.end());
+            let why = format!("`{key}` must be a whole number from {min} to {max}");
+            let number = number.filter(|number| range.contains(number));
+            number.ok_or_else(|| self.file.error_at(value.span(), why))
+        })
+    }
+
+    fn port(&self, key: &str) -> Parsed<Option<u16>> {
+        Ok(self.number(key, PORTS)?.map(|port| port as u16))
+    }
+
+    fn seconds(&self, key: &str) -> Parsed<Option<Duration>> {
+        self.get(key, |value| {
+            let seconds = source::word(value).and_then(|word| word.parse().ok());
+            let seconds = seconds.filter(|seconds| (0.0..=3600.0).contains(seconds));
+            let why = format!("`{key}` must be a number from 0 to 3600");
+            let seconds = seconds.ok_or_else(|| self.file.error_at(value.span(), why))?;
+            Ok(Duration::from_secs_f64(seconds))
+        })
+    }
+
+    /// Numbers and switches are accepted too, as in `["--port", 9092]`.
+    fn template(&self, value: &Value<'_>) -> Parsed<Template> {
+        let text = source::word(value).ok_or_else(|| self.expected(value, "a string"))?;
+        Template::new(&self.file, &text, value.span())
+    }
+
+    fn words(&self, key: &str) -> Parsed<Vec<Template>> {
+        let words = self.get(key, |value| {
+            let list = self.list(value, r#"["my-broker", "--id={{ id }}"]"#)?;
+            list.iter().map(|word| self.template(word)).collect()
+        })?;
+        Ok(words.unwrap_or_default())
+    }
+
+    /// A table of templates. `check` explains what is wrong with a name.
+    fn texts(
+        &self,
+        key: &str,
+        check: fn(&str) -> Option<&'static str>,
+    ) -> Parsed<BTreeMap<String, Template>> {
+        let example = format!("[{key}] with lines of `\"NAME\" = \"TEXT\"`");
+        let entries = self.get(key, |value| self.table(value, &example))?;
+        let entry = |(name, value): (&Spanned<std::borrow::Cow<'_, str>>, &Value<'_>)| {
+            let text: &str = name.get_ref();
+            let why = match value.get_ref() {
+                _ if PROCESS_KEYS.contains(&text) || CLUSTER_KEYS.contains(&text) => {
+                    Some("this key is inside a table here; move it above the table's header")
+                }
+                DeValue::Table(_) => Some("a name with a dot needs quotes: \"a.b\" = ..."),
+                _ => check(text),
+            };
+            match why {
+                Some(why) => Err(self.file.error_at(name.span(), why)),
+                None => Ok((text.to_owned(), self.template(value)?)),
+            }
+        };
+        entries.into_iter().flatten().map(entry).collect()
+    }
+
+    fn data(&self) -> Parsed<Vec<String>> {
+        let Some(value) = self.entries.get("data") else {
+            return Ok(vec![DEFAULT_DATA.to_owned()]);
+        };
+        let list = match value.get_ref() {
+            DeValue::String(_) => std::slice::from_ref(value),
+            _ => self.list(value, r#"["/var/lib/my-broker"]"#)?,
+        };
+        let mut dirs: Vec<String> = Vec::new();
+        for value in list {
+            let dir = self.string(value)?.trim_end_matches('/');
+            let overlaps = |other: &String| {
+                Path::new(dir).starts_with(other) || Path::new(other).starts_with(dir)
+            };
+            let why = if !dir.starts_with('/') || !is_plain_path(dir) || dir.contains("{{") {
+                "a data directory is an absolute path inside the container, such as \"/data\"; \
+                 `{{ data }}` gives the actual path in any runtime"
+            } else if dirs.iter().any(overlaps) {
+                "this data directory overlaps another one; list only the outer one"
+            } else {
+                dirs.push(dir.to_owned());
+                continue;
+            };
+            return Err(self.file.error_at(value.span(), why));
+        }
+        Ok(dirs)
+    }
+
+    fn process(&self, name: &str) -> Parsed<Process> {
+        let process = Process {
+            name: name.to_owned(),
+            at: self.at.clone(),
+            count: self.number("count", 1..=9)?.unwrap_or(1),
+            port: self.port("port")?,
+            image: self.get("image", |value| self.template(value))?,
+            entrypoint: self.words("entrypoint")?,
+            command: self.words("command")?,
+            init: self.words("init")?,
+            env: self.texts("env", |name| {
+                let is_valid = !name.is_empty() && !name.contains(['=', '\0']);
+                (!is_valid).then_some("the name of a variable cannot be empty or contain `=`")
+            })?,
+            files: self.texts("files", |name| {
+                let why = "a file has a name such as \"broker.conf\", or an absolute path in the \
+                           container, without `..`";
+                (!is_plain_path(name)).then_some(why)
+            })?,
+            data: self.data()?,
+            user: self.get("user", |it| self.string(it))?.map(str::to_owned),
+        };
+        if process.image.is_none() && process.entrypoint.is_empty() && process.command.is_empty() {
+            let why = format!("the {name} has neither an `image` nor a `command`; add one");
+            return Err(self.file.error_at(self.at.clone(), why));
+        }
+        Ok(process)
+    }
+
+    fn ports(&self) -> Parsed<Ports> {
+        let missing = |at| {
+            let why = "the broker's port for Kafka clients is missing: add `ports.client = 9092`";
+            self.file.error_at(at, why)
+        };
+        let value = self.entries.get("ports").ok_or_else(|| missing(0..0))?;
+        let entries = self.table(value, "{ client = 9092, replication = 9093 }")?;
+        let roles = Table::new(self.file, entries, value.span(), &[&ROLES])?;
+        let client = roles.port("client")?.ok_or_else(|| missing(value.span()))?;
+        let replication = roles.port("replication")?.unwrap_or(client);
+        Ok(Ports {
+            client,
+            replication,
+            controller: roles.port("controller")?.unwrap_or(replication),
+            admin: roles.port("admin")?.unwrap_or(client),
+        })
+    }
+
+    fn services(&self) -> Parsed<Vec<Process>> {
+        let list = self.get("service", |value| self.list(value, "[[service]]"))?;
+        let mut services: Vec<Process> = Vec::new();
+        for value in list.into_iter().flatten() {
+            let entries = self.table(value, "[[service]]")?;
+            let known: [&[&str]; 2] = [&PROCESS_KEYS, &SERVICE_KEYS];
+            let table = Table::new(self.file, entries, value.span(), &known)?;
+            let name = table.entries.get("name").ok_or_else(|| {
+                let why = "a service needs a `name`, such as \"zookeeper\"";
+                self.file.error_at(value.span(), why)
+            })?;
+            let (at, name) = (name.span(), table.string(name)?);
+            let is_word = name.starts_with(|c: char| c.is_ascii_lowercase())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+            if !is_word {
+                let why = "a service's name is used in templates: begin with a small letter, and \
+                           use only letters, digits and `_`";
+                return Err(self.file.error_at(at, why));
+            }
+            if name == "broker" || services.iter().any(|other| other.name == name) {
+                let why =
+                    format!("`{name}` is taken; `count` starts several instances of a service");
+                return Err(self.file.error_at(at, why));
+            }
+            services.push(table.process(name)?);
+        }
+        Ok(services)
+    }
+}
+
+/// Whether a path names something, and does not leave its root.
+fn is_plain_path(path: &str) -> bool {
+    let mut parts = Path::new(path).components();
+    Path::new(path).file_name().is_some() && parts.all(|part| part != Component::ParentDir)
+}

@@ -1,0 +1,256 @@
+//! Renders a target file for one node of a cluster.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+
+use harness_base::source::SourceError;
+use harness_kafka::secure::concealed;
+use harness_security::secrets;
+use minijinja::Value;
+use serde::Serialize;
+use serde_json::json;
+
+use super::model::{CONTAINER_CONFIG, Process, TargetFile};
+use super::template::{NEXT_ARGUMENT, Template};
+use crate::target::{DurabilityName, Setting};
+
+const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "zsh", "ksh"];
+
+/// A target file, and the flags of a run that its templates can read.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TargetCluster {
+    pub file: Arc<TargetFile>,
+    pub durability: DurabilityName,
+    pub min_insync_replicas: u32,
+    /// The template variable `secure`: the key files and the user of `--secure`.
+    pub secure: Option<BTreeMap<String, String>>,
+}
+
+/// A broker, or an instance of a service, as templates see it.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Instance {
+    /// A broker's id. For a service it is the same as `index`.
+    pub id: u32,
+    /// Its number among the brokers, or among the instances of its service, from 1.
+    pub index: u32,
+    pub ip: Ipv4Addr,
+}
+
+/// One node, and its cluster.
+pub struct Site<'a> {
+    pub process: &'a Process,
+    pub instance: Instance,
+    /// All instances, by the name of their process.
+    pub instances: &'a BTreeMap<String, Vec<Instance>>,
+    /// The address that a broker must advertise to clients.
+    pub advertised: SocketAddr,
+    pub data: &'a [String],
+    pub config: &'a str,
+    pub in_container: bool,
+    /// `--image` and `--broker-config`.
+    pub image: Option<&'a str>,
+    pub settings: &'a [Setting],
+}
+
+/// What one node runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Launch {
+    pub image: Option<String>,
+    pub entrypoint: Vec<String>,
+    pub command: Vec<String>,
+    /// A whole command line, which runs before a start on empty data directories.
+    pub init: Vec<String>,
+    pub env: BTreeMap<String, String>,
+    /// The texts of configuration files, by absolute path.
+    pub files: BTreeMap<String, String>,
+}
+
+impl TargetCluster {
+    /// A cluster with the file's defaults.
+    #[must_use]
+    pub fn new(file: TargetFile) -> Self {
+        Self {
+            durability: file.durability.unwrap_or(DurabilityName::Replicated),
+            min_insync_replicas: 1,
+            secure: None,
+            file: Arc::new(file),
+        }
+    }
+
+    /// Renders every node with placeholder addresses, to find mistakes before anything starts.
+    pub fn check(
+        &self,
+        brokers: u32,
+        in_container: bool,
+        image: Option<&str>,
+        settings: &[Setting],
+    ) -> Result<(), SourceError> {
+        let (file, ip) = (&self.file, Ipv4Addr::new(192, 0, 2, 1));
+        let instances = |process: &Process| {
+            let (count, first) = match process.name == file.broker.name {
+                true => (brokers, file.first_id),
+                false => (process.count, 1),
+            };
+            let all = (first..).zip(1..=count);
+            let all = all.map(|(id, index)| Instance { id, index, ip });
+            (process.name.clone(), all.collect())
+        };
+        let instances = &file
+            .processes()
+            .map(instances)
+            .collect::<BTreeMap<_, Vec<_>>>();
+        for process in file.processes() {
+            for &instance in &instances[&process.name] {
+                self.render(&Site {
+                    process,
+                    instance,
+                    instances,
+                    advertised: (ip, file.ports.client).into(),
+                    data: &process.data,
+                    config: CONTAINER_CONFIG,
+                    in_container,
+                    image,
+                    settings,
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn render(&self, site: &Site<'_>) -> Result<Launch, SourceError> {
+        let (file, process, variables) = (&self.file, site.process, self.variables(site));
+        let text = |template: &Template| {
+            let text = template.render(&file.source(), &variables, false)?;
+            let why = "`arguments` is only for `command`, `entrypoint` and `init`; use `commas` \
+                       or `lines`";
+            match text.contains(NEXT_ARGUMENT) {
+                true => Err(file.error_at(&template.at, why)),
+                false => Ok(text),
+            }
+        };
+        let mut launch = Launch::default();
+        let mut line = Vec::new();
+        self.extend(&mut line, &process.entrypoint, site, &variables)?;
+        let entrypoint = line.len();
+        self.extend(&mut line, &process.command, site, &variables)?;
+        launch.command = line.split_off(entrypoint);
+        launch.entrypoint = line;
+        self.extend(&mut launch.init, &process.init, site, &variables)?;
+        for (name, template) in &process.env {
+            launch.env.insert(name.clone(), text(template)?);
+        }
+        for (name, template) in &process.files {
+            if name.starts_with('/') && !site.in_container {
+                let why = format!(
+                    "{name} is an absolute path, which needs a container; give only a name, and \
+                     refer to the file as {{{{ config }}}}/NAME"
+                );
+                return Err(file.error_at(&template.at, why));
+            }
+            let path = Path::new(site.config).join(name).display().to_string();
+            launch.files.insert(path, text(template)?);
+        }
+        let name = &process.name;
+        if !site.in_container {
+            if launch.entrypoint.is_empty() && launch.command.is_empty() {
+                let why = format!("the {name} has no `command`, so it needs --runtime docker");
+                return Err(file.error_at(&process.at, why));
+            }
+            return Ok(launch);
+        }
+        // A service without an image of its own runs in the broker's.
+        let own = process.image.as_ref().filter(|_| *name != file.broker.name);
+        launch.image = match (own, site.image) {
+            (None, Some(image)) => Some(image.to_owned()),
+            _ => own.or(file.broker.image.as_ref()).map(text).transpose()?,
+        };
+        let why = format!("the {name} has no `image`; add one, or use --runtime namespaces");
+        match launch.image {
+            Some(_) => Ok(launch),
+            None => Err(file.error_at(&process.at, why)),
+        }
+    }
+
+    /// Appends arguments to a command line. A template that renders to nothing adds none.
+    fn extend(
+        &self,
+        line: &mut Vec<String>,
+        templates: &[Template],
+        site: &Site<'_>,
+        variables: &Value,
+    ) -> Result<(), SourceError> {
+        for template in templates {
+            let text = template.render(&self.file.source(), variables, expects_script(line))?;
+            let is_exposed = |(key, value): &&Setting| {
+                let is_there = template.uses("settings") && text.contains(value.as_str());
+                is_there && secrets::remember_setting(key, value)
+            };
+            if let Some((key, _)) = site.settings.iter().find(is_exposed) {
+                let why = format!(
+                    "--broker-config {key} is a secret, and every user can read a command line; \
+                     pass `settings` in a file"
+                );
+                return Err(self.file.error_at(&template.at, why));
+            }
+            if !text.is_empty() || template.is_empty() {
+                line.extend(text.split(NEXT_ARGUMENT).map(str::to_owned));
+            }
+        }
+        Ok(())
+    }
+
+    fn variables(&self, site: &Site<'_>) -> Value {
+        let (file, Instance { id, index, ip }) = (&self.file, site.instance);
+        let mut services = site.instances.clone();
+        let brokers = services.remove(&file.broker.name).unwrap_or_default();
+        let mut peers = site.instances[&site.process.name].clone();
+        peers.retain(|peer| peer.index != index);
+        let replicas = brokers.len().min(3) as u32;
+        let settings = site.settings.iter();
+        let settings = settings.map(|(key, value)| json!({"key": key, "value": value}));
+        let text = |text: std::ffi::OsString| text.into_string().ok();
+        let env = std::env::vars_os().filter_map(|(k, v)| Some((text(k)?, text(v)?)));
+        let env = env.filter(|(name, _)| !name.starts_with(concealed::VARIABLES));
+        let mut all = json!({
+            "id": id,
+            "index": index,
+            "ip": ip,
+            "advertised": site.advertised,
+            "advertised_host": site.advertised.ip(),
+            "advertised_port": site.advertised.port(),
+            "ports": file.ports,
+            "data_dirs": site.data,
+            "config": site.config,
+            "here": file.dir.display().to_string(),
+            "brokers": brokers,
+            "peers": peers,
+            "services": services,
+            "replicas": replicas,
+            "min_insync_replicas": self.min_insync_replicas.min(replicas),
+            "durability": self.durability.name(),
+            "settings": Vec::from_iter(settings),
+            "secure": self.secure,
+            "in_container": site.in_container,
+            "env": BTreeMap::from_iter(env),
+        });
+        if let Some(data) = site.data.first() {
+            all["data"] = json!(data);
+        }
+        Value::from_serialize(all)
+    }
+}
+
+/// Whether the next argument of this command line is the script of `sh -c`.
+fn expects_script(line: &[String]) -> bool {
+    let Some((last, before)) = line.split_last() else {
+        return false;
+    };
+    let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or_default());
+    let flags = last.strip_prefix('-').filter(|it| !it.starts_with('-'));
+    // A line that begins with `-c` follows an image's entrypoint, which may be a shell.
+    flags.is_some_and(|flags| flags.contains('c'))
+        && (before.iter().any(is_shell) || before.is_empty())
+}

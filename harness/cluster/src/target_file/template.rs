@@ -1,0 +1,224 @@
+//! The strings of a target file, which are Jinja templates.
+//!
+//! Values stay text: a result is never rendered again or split at spaces, and a value that a shell
+//! would interpret is refused in the script of `sh -c`.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use harness_base::source::{SourceError, Text};
+use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior, Value};
+
+/// Separates the results of the `arguments` filter. No argument, path or variable can contain it.
+pub const NEXT_ARGUMENT: char = '\0';
+
+/// The variables that every template can read.
+pub const VARIABLES: [&str; 21] = [
+    "id",
+    "index",
+    "ip",
+    "advertised",
+    "advertised_host",
+    "advertised_port",
+    "ports",
+    "data",
+    "data_dirs",
+    "config",
+    "here",
+    "brokers",
+    "peers",
+    "services",
+    "replicas",
+    "min_insync_replicas",
+    "durability",
+    "settings",
+    "secure",
+    "in_container",
+    "env",
+];
+/// The filters that format each item of a list, and what they put between items.
+const LIST_FILTERS: [(&str, char); 3] = [
+    ("commas", ','),
+    ("lines", '\n'),
+    ("arguments", NEXT_ARGUMENT),
+];
+
+#[derive(Clone, Debug)]
+pub struct Template {
+    source: String,
+    /// The string's place in the file, with its quotes.
+    pub at: Range<usize>,
+    variables: BTreeSet<String>,
+}
+
+impl Template {
+    /// Checks the syntax and the names of variables.
+    pub fn new(file: &Text<'_>, source: &str, at: Range<usize>) -> Result<Self, SourceError> {
+        let mut template = Self {
+            source: source.to_owned(),
+            at,
+            variables: BTreeSet::new(),
+        };
+        if source.contains(NEXT_ARGUMENT) {
+            return Err(file.error_at(template.at, "a string cannot contain a NUL character"));
+        }
+        let jinja = environment(false);
+        let compiled = jinja.template_from_str(source);
+        let compiled = compiled.map_err(|error| template.error(file, &error))?;
+        template.variables = compiled.undeclared_variables(false).into_iter().collect();
+        let is_known = |name: &str| {
+            VARIABLES.contains(&name) || jinja.globals().any(|(global, _)| global == name)
+        };
+        if let Some(name) = template.variables.iter().find(|name| !is_known(name)) {
+            return Err(file.unknown(template.locate(file, name), "variable", name, VARIABLES));
+        }
+        // The syntax of Compose and of shells, which would silently stay as it is.
+        let braced = VARIABLES.iter().map(|name| format!("{{{name}}}"));
+        let mut braced = braced.filter(|word| !source.contains("{{") && source.contains(word));
+        match braced.find(|word| !source.contains(&format!("${word}"))) {
+            Some(word) => Err(file.error_at(
+                template.locate(file, &word),
+                format!("a variable has two braces on each side: `{{{word}}}`"),
+            )),
+            None => Ok(template),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.source.is_empty()
+    }
+
+    pub fn uses(&self, variable: &str) -> bool {
+        self.variables.contains(variable)
+    }
+
+    /// With `is_script`, the result is going to be run by a shell.
+    pub fn render(
+        &self,
+        file: &Text<'_>,
+        variables: &Value,
+        is_script: bool,
+    ) -> Result<String, SourceError> {
+        let rendered = environment(is_script).render_str(&self.source, variables);
+        rendered.map_err(|error| match error.kind() {
+            ErrorKind::UndefinedError => self.undefined(file, variables, &error),
+            _ => self.error(file, &error),
+        })
+    }
+
+    /// Names the member that is missing, such as `ports.clent`.
+    fn undefined(&self, file: &Text<'_>, variables: &Value, error: &Error) -> SourceError {
+        let jinja = environment(false);
+        let paths = jinja.template_from_str(&self.source);
+        let paths = paths.map(|it| BTreeSet::from_iter(it.undeclared_variables(true)));
+        let line = self.line_of(error);
+        for path in paths.iter().flatten().filter(|path| line.contains(*path)) {
+            let mut words = path.split('.');
+            let (Some(parent), Some(name)) = (words.next(), words.next()) else {
+                continue;
+            };
+            let value = variables.get_attr(parent).unwrap_or_default();
+            if value.get_attr(name).is_ok_and(|it| !it.is_undefined()) {
+                continue;
+            }
+            let at = self.locate(file, path);
+            let known = value.try_iter().into_iter().flatten();
+            let known = Vec::from_iter(known.filter_map(|key| key.as_str().map(str::to_owned)));
+            return match parent {
+                "env" => file.error_at(at, format!("the environment variable {name} is not set")),
+                _ if known.is_empty() => file.error_at(at, format!("`{parent}` has no `{name}`")),
+                _ => {
+                    let kind = format!("member of `{parent}`");
+                    file.unknown(at, &kind, name, known.iter().map(String::as_str))
+                }
+            };
+        }
+        self.error(file, error)
+    }
+
+    fn error(&self, file: &Text<'_>, error: &Error) -> SourceError {
+        let mut what = match error.detail() {
+            Some(detail) if error.kind() == ErrorKind::InvalidOperation => detail.to_owned(),
+            Some(detail) => format!("{}: {detail}", error.kind()),
+            None => error.kind().to_string(),
+        };
+        match error.kind() {
+            ErrorKind::UnknownFilter => {
+                what += "; lists are formatted by `commas`, `lines` and `arguments`";
+            }
+            ErrorKind::SyntaxError => what += "; a variable is written `{{ id }}`",
+            _ => {}
+        }
+        file.error_at(self.locate(file, self.line_of(error).trim()), what)
+    }
+
+    fn line_of(&self, error: &Error) -> &str {
+        let number = error.line().unwrap_or(1).saturating_sub(1);
+        self.source.lines().nth(number).unwrap_or_default()
+    }
+
+    /// The place of some of this template's text. Escapes can hide it; then it is the whole string.
+    fn locate(&self, file: &Text<'_>, part: &str) -> Range<usize> {
+        let written = file.text.get(self.at.clone()).unwrap_or_default();
+        let is_word = |c: char| c.is_alphanumeric() || c == '_';
+        let mut found = written.match_indices(part).map(|(at, _)| at).filter(|at| {
+            !written[..*at].ends_with(is_word) && !written[at + part.len()..].starts_with(is_word)
+        });
+        // Prefer a place inside a tag to the same word in plain text.
+        let in_tag = |at: &usize| written[..*at].rfind('{') > written[..*at].rfind('}');
+        match found.clone().find(in_tag).or(found.next()) {
+            Some(at) if !part.is_empty() => self.at.start + at..self.at.start + at + part.len(),
+            _ => self.at.clone(),
+        }
+    }
+}
+
+fn environment(is_script: bool) -> Environment<'static> {
+    let mut jinja = Environment::new();
+    // `{% if env.DEBUG %}` is allowed, but printing an undefined value is an error.
+    jinja.set_undefined_behavior(UndefinedBehavior::SemiStrict);
+    jinja.set_keep_trailing_newline(true);
+    jinja.set_trim_blocks(true);
+    for (name, separator) in LIST_FILTERS {
+        jinja.add_filter(name, move |list: Value, pattern: &str| {
+            if list.is_undefined() {
+                return Err(Error::from(ErrorKind::UndefinedError));
+            }
+            let items = list.try_iter()?.map(|item| fill(pattern, &item));
+            let items: Vec<String> = items.collect::<Result<_, _>>()?;
+            Ok(items.join(&separator.to_string()))
+        });
+    }
+    jinja.set_formatter(move |out, state, value| {
+        let is_plain = |c: char| c.is_alphanumeric() || "_.,:/@=+%-".contains(c);
+        if is_script && !value.to_string().chars().all(is_plain) {
+            let why = "the shell would interpret a value in this script; pass the value in `env` \
+                       or as a further argument, and quote it in the script";
+            return Err(Error::new(ErrorKind::InvalidOperation, why));
+        }
+        minijinja::escape_formatter(out, state, value)
+    });
+    jinja
+}
+
+/// Replaces each `{member}` in `pattern` with that member of `item`. Other braces stay.
+fn fill(pattern: &str, item: &Value) -> Result<String, Error> {
+    let mut pieces = pattern.split('{');
+    let mut filled = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let is_name = |name: &str| !name.is_empty() && name.chars().all(char::is_alphabetic);
+        let Some((name, rest)) = piece.split_once('}').filter(|(name, _)| is_name(name)) else {
+            filled += &format!("{{{piece}");
+            continue;
+        };
+        let value = item.get_attr(name)?;
+        if value.is_undefined() {
+            let known = item.try_iter()?.map(|key| format!("{{{key}}}"));
+            let known = Vec::from_iter(known).join(", ");
+            let why = format!("the items of this list have no {{{name}}}, but {known}");
+            return Err(Error::new(ErrorKind::InvalidOperation, why));
+        }
+        filled += &format!("{value}{rest}");
+    }
+    Ok(filled)
+}
