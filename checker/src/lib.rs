@@ -61,8 +61,8 @@ pub mod history {
     pub use checker_history::{
         Acks, Audit, AuditRecord, Detail, Drain, FaultStage, FaultStage as Step, Function,
         GroupOffsets, History, KeyId, Keys, Moment, NemesisStep, Op, OpId, Outcome, Phase, Process,
-        ProcessId, Record, Run, RunKind, Sample, TopicState, Totals, Value, Values, edn, events,
-        observation, read,
+        ProcessId, Record, Run, RunKind, Sample, TopicState, Totals, Value, Values, deletion, edn,
+        events, observation, read,
     };
 }
 

@@ -188,7 +188,11 @@ fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, 
     let who = match operations.op(index) {
         Some(op) => {
             let process = operations.history.process(op.process).to_string();
-            format!("{process}, {}, {}", function(op), outcome(op))
+            format!(
+                "{process}, {}, {}",
+                function(operations.history, op),
+                outcome(op)
+            )
         }
         None => String::new(),
     };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use checker_base::text::moment;
+use checker_history::deletion::DELETE_RECORDS;
 use checker_history::{History, Op, OpId, Outcome};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
@@ -74,7 +75,7 @@ impl<'h> Operations<'h> {
         format!(
             "operation {index} ({}, {}, {}{at})",
             self.history.process(op.process),
-            function(op),
+            function(self.history, op),
             outcome(op)
         )
     }
@@ -89,7 +90,7 @@ pub fn recorded(history: &History, mut ids: Vec<OpId>) -> Vec<Operation> {
         index: op.index,
         process: part.process(op.process).to_string(),
         outcome: outcome(op),
-        f: function(op),
+        f: function(&part, op),
         invoked: op.invoked.time,
         completed: op.completed.time,
         value,
@@ -109,9 +110,10 @@ pub fn outcome(op: &Op) -> &'static str {
     }
 }
 
-pub fn function(op: &Op) -> &'static str {
+pub fn function(history: &History, op: &Op) -> &'static str {
     match op.function {
-        // Observations are the only such operations that the history keeps.
+        // Deletions and observations are the only such operations that the history keeps.
+        _ if history.function_name(op) == DELETE_RECORDS => DELETE_RECORDS,
         checker_history::Function::Other => checker_history::observation::OBSERVATION,
         function => function.name(),
     }

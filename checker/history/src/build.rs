@@ -163,20 +163,20 @@ impl Builder {
         if let Some(detail) = &mut detail {
             renumbering.detail(detail);
         }
-        if head.kind == EventType::Invoke {
-            if head.function == Function::Nemesis {
-                self.nemesis_invoked(at, payload);
-            } else if head.function != Function::Other {
-                let detail = detail.or_else(|| self.detail_of(error));
-                self.add_pending((process, head.function), index, at, detail, slice);
-            }
-            return;
-        }
         if head.function == Function::Other {
             if detail.as_ref().is_none_or(|of| of.function_name.is_none()) {
                 return;
             }
             self.history.has_observations = true;
+        }
+        if head.kind == EventType::Invoke {
+            if head.function == Function::Nemesis {
+                self.nemesis_invoked(at, payload);
+            } else {
+                let detail = detail.or_else(|| self.detail_of(error));
+                self.add_pending((process, head.function), index, at, detail, slice);
+            }
+            return;
         }
         let mut pending = self.take_pending((process, head.function), slice);
         let invoked_with = pending.as_mut().and_then(|pending| pending.detail.take());

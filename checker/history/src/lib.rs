@@ -10,6 +10,7 @@ pub mod arena;
 pub mod batch;
 pub mod build;
 pub mod compression;
+pub mod deletion;
 pub mod edn;
 pub mod events;
 mod key;
@@ -347,7 +348,7 @@ impl History {
     }
 
     /// Whether the run is known to delete records: its retention is shorter than what it wrote, or
-    /// a client requested a deletion. Topic configs override broker configs.
+    /// a client requested a deletion of unknown extent. Topic configs override broker configs.
     #[must_use]
     pub fn expires_records(&self) -> bool {
         let of = |field: &str| self.config.get(field).and_then(Json::as_object);
@@ -364,7 +365,9 @@ impl History {
         let brokers = brokers.filter(|(name, _)| !overridden(name));
         let mut all = topics.into_iter().flatten().chain(brokers);
         all.any(|(name, value)| self.expires_by(name, value))
-            || self.unknown_functions.contains_key("delete-records")
+            || self
+                .unknown_functions
+                .contains_key(deletion::DELETE_RECORDS)
     }
 
     /// Whether a setting makes records expire before the run ends.

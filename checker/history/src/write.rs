@@ -86,8 +86,8 @@ impl History {
             | Function::Audit
             | Function::ListOffsets
             | Function::Crash
-            | Function::Nemesis
-            | Function::Other => Json::Null,
+            | Function::Nemesis => Json::Null,
+            Function::Other => self.stored_value(op),
         };
         event.insert("value".to_owned(), value);
         if let Some(detail) = self.detail(op) {
@@ -131,11 +131,14 @@ impl History {
             | Function::ListOffsets
             | Function::Crash
             | Function::Nemesis => tables.values.get(&id).cloned().unwrap_or(Json::Null),
-            Function::Other => {
-                let value = self.detail(op).and_then(|of| of.other.get("value"));
-                value.cloned().unwrap_or(Json::Null)
-            }
+            Function::Other => self.stored_value(op),
         }
+    }
+
+    /// The value of an observation or a deletion.
+    fn stored_value(&self, op: &Op) -> Json {
+        let value = self.detail(op).and_then(|of| of.other.get("value"));
+        value.cloned().unwrap_or(Json::Null)
     }
 
     /// An operation's extra fields, as JSON.

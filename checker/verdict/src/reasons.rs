@@ -70,7 +70,12 @@ pub(super) fn deleted(facts: &Facts, evidence: &Evidence) -> Option<String> {
     let passed = below_log_start(facts, evidence, |_, _, message| message.acknowledged());
     (passed > 0 && !facts.history.drains.is_empty()).then(|| {
         let deleted = plural(passed, "message", "messages");
-        format!("retention deleted {deleted} during the run, which later passes did not read")
+        let by = match facts.history.deletions().next() {
+            Some(_) if facts.history.expires_records() => "retention and DeleteRecords",
+            Some(_) => "DeleteRecords",
+            None => "retention",
+        };
+        format!("{by} deleted {deleted} during the run, which later passes did not read")
     })
 }
 
@@ -79,7 +84,11 @@ pub(super) fn unknown_retention(facts: &Facts, evidence: &Evidence) -> Option<St
     if !retention::is_unknown(facts.history) {
         return None;
     }
-    let passed = below_log_start(facts, evidence, |_, _, message| message.acknowledged());
+    let passed = below_log_start(facts, evidence, |key, _, message| {
+        let offset = key.log.offsets.at(key.last(message));
+        let responses = evidence.watermarks.of(key.key);
+        message.acknowledged() && !responses.was_requested(offset, u32::MAX)
+    });
     (passed > 0).then(|| {
         format!(
             "the log start offset moved past {}, and the cluster does not report its retention; \

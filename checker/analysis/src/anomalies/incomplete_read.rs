@@ -70,6 +70,7 @@ fn find(
                 .deleted_below(full_read.completed)
                 .min(responses.log_start);
             let deleted = deleted.filter(|_| responses.deletes);
+            let deleted = deleted.max(responses.requested_below(full_read.completed));
             let from = full_read.drain.to.max(deleted.unwrap_or(0));
             let unreached = (0..).zip(&key.messages).filter_map(|(number, message)| {
                 let offset = proven_at(facts, key, (number, message))?;

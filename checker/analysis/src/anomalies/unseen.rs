@@ -102,10 +102,13 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
     let deletes = facts.history.deletes_records();
     let mut unseen: BTreeMap<KeyId, Vec<Value>> = BTreeMap::new();
     for key in &facts.keys {
-        let log_start = watermarks.of(key.key).log_start.filter(|_| deletes);
-        let deleted = |message: &Message| {
-            let last = key.last(message);
-            last != NONE && log_start.is_some_and(|start| key.log.offsets.at(last) < start)
+        let responses = watermarks.of(key.key);
+        let requested = responses.requested_below(u32::MAX);
+        let log_start = responses.log_start.filter(|_| deletes).max(requested);
+        let deleted = |message: &Message| match key.last(message) {
+            // Without an offset, it may have been among the records to be deleted.
+            NONE => requested > Some(0),
+            last => log_start.is_some_and(|start| key.log.offsets.at(last) < start),
         };
         let start = key
             .messages

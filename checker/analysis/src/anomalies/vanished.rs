@@ -2,10 +2,10 @@
 //!
 //! The message was acknowledged, or returned by an ok poll, before the full read was invoked. Its
 //! offset is in the range of the full read and, if records may be deleted, at or above the log
-//! start offset at that time. The full read did not return it. `lost-write` and `unseen` ignore
-//! every message that was ever read, so a loss after everything was read once (a restart, a
-//! truncation) shows only here. There is one finding per message, for the first full read that
-//! missed it.
+//! start offset at that time. No client had requested its deletion. The full read did not return
+//! it. `lost-write` and `unseen` ignore every message that was ever read, so a loss after
+//! everything was read once (a restart, a truncation) shows only here. There is one finding per
+//! message, for the first full read that missed it.
 //!
 //! The replicas' logs can prove the loss too: see [`super::vanished::on_no_replica`].
 //!
@@ -116,6 +116,7 @@ pub(super) fn in_range(full_read: &FullRead, offset: i64, responses: &KeyRespons
     let deleted = || {
         let start = responses.deleted_below(full_read.completed);
         responses.deletes && start.is_some_and(|start| offset < start)
+            || responses.was_requested(offset, full_read.completed)
     };
     (full_read.drain.from..full_read.drain.to).contains(&offset) && !deleted()
 }
@@ -140,6 +141,7 @@ pub(super) fn covers_whole_log(
     // A log starts at 0 if nothing was deleted.
     requested_since
         && responses.log_start.is_none_or(|start| start == 0)
+        && !responses.was_requested(0, full_read.completed)
         && full_read.drain.from == 0
         && responses
             .highest_watermark

@@ -6,8 +6,9 @@
 //! can still be fetched. It is lost only if consumers request it and do not receive it, which
 //! [`super::vanished`] and related anomalies cover. Retention excuses a message that was old
 //! enough, or a log that may have been full ([`crate::evidence::retention`]). Without
-//! `topic-config` retention is unknown, and a higher log start offset proves nothing. There is one
-//! finding per key, for the first message below that offset.
+//! `topic-config` retention is unknown, and a higher log start offset proves nothing. A request to
+//! delete records excuses those below its offset, from its invocation on. There is one finding per
+//! key, for the first message without an excuse.
 
 use checker_base::text::duration;
 use checker_history::{OpId, Outcome, Sample};
@@ -26,7 +27,7 @@ use crate::lookup::logs::samples;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
-use crate::wording::{field, message};
+use crate::wording::{field, has, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "wrong-log-start",
@@ -96,7 +97,8 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             let response = responses.begins_above(offset, known_since(facts, message))?;
             let (sent, now) = times(message, response);
             let expired = retention.is_some_and(|limits| limits.may_have_expired(sent, now));
-            (!expired && !losses.holds(key.key, number)).then_some((offset, message, response))
+            let excused = expired || responses.was_requested(offset, response.completed);
+            (!excused && !losses.holds(key.key, number)).then_some((offset, message, response))
         });
         let Some((offset, message, response)) = skipped.min_by_key(|&(offset, ..)| offset) else {
             continue;
@@ -106,6 +108,9 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             if let Some(limit) = retention.and_then(|limits| limits.time) {
                 let (sent, now) = times(message, response);
                 details = details.json("age", now - sent).json("retention", limit);
+            }
+            if let Some(before) = responses.requested_below(response.completed) {
+                details = details.json("requested", before);
             }
             details
                 .key(key.key)
@@ -148,6 +153,9 @@ fn describe(witness: &Json) -> String {
     let time = |name: &str| witness.get(name)?.as_i64().map(duration);
     let although = match time("age").zip(time("retention")) {
         Some((age, limit)) => format!("the record was {age} old and retention.ms is {limit}"),
+        None if has(witness, "requested") => {
+            format!("only offsets below {} were to be deleted", is("requested"))
+        }
         None => "nothing was to be deleted".to_owned(),
     };
     format!(
@@ -212,6 +220,68 @@ mod tests {
             1 ok poll x:1@0,2@1"#,
         );
         assert!(forbidden(&history).contains(&"wrong-log-start"));
+    }
+
+    /// Messages at offsets 0 to 2, then `deletion`, and a log that starts at `start`.
+    fn after_deletion(deletion: &str, start: usize, from: usize) -> Findings<'static> {
+        let read = ["1@0", "2@1", "3@2"][start..].join(",");
+        own(&format!(
+            r#"{{"process":"sampler","type":"ok","f":"config","value":{{"topic-config":{{}}}}}}
+            0 ok send x=1@0 x=2@1 x=3@2
+            {deletion}
+            sample x start={start} hw=3 epoch=1 asked=1
+            2> drain
+            2 ok poll x:{read}
+            2< ok drain x={from}..3"#
+        ))
+    }
+
+    fn deletion(types: &[&str], key: &str, before: i64) -> String {
+        let value = json!({"key": key, "before": before});
+        let event = |it| json!({"process": 7, "type": it, "f": "delete-records", "value": value});
+        Vec::from_iter(types.iter().map(|it| event(it).to_string())).join("\n")
+    }
+
+    #[test]
+    fn a_request_excuses_exactly_the_records_below_its_offset() {
+        for types in [&["invoke", "ok"][..], &["invoke", "info"], &["invoke"]] {
+            let deletion = deletion(types, "x", 1);
+            // It need not take effect, or last.
+            for start in [0, 1] {
+                let findings = after_deletion(&deletion, start, 0);
+                assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+            }
+            let lost = after_deletion(&deletion, 2, 0);
+            assert_eq!(names(&lost), ["vanished"]);
+            assert_eq!(lost.total(Kind::Vanished), 1);
+            let skipped = after_deletion(&deletion, 2, 2);
+            let found = &skipped.get(Kind::WrongLogStart).expect("found").listed[0].details;
+            assert_eq!(
+                (&found["offset"], &found["requested"]),
+                (&json!(1), &json!(1))
+            );
+        }
+    }
+
+    #[test]
+    fn a_request_that_failed_or_was_for_another_key_excuses_nothing() {
+        let failed = deletion(&["invoke", "fail"], "x", 1);
+        for deletion in [failed, deletion(&["invoke", "ok"], "y", 1)] {
+            assert_eq!(names(&after_deletion(&deletion, 1, 0)), ["vanished"]);
+        }
+    }
+
+    #[test]
+    fn a_request_does_not_excuse_an_earlier_log_start_offset() {
+        let request = deletion(&["invoke", "ok"], "x", 1);
+        let late = format!("sample x start=1 hw=3 epoch=1 asked=1\n{request}");
+        assert_eq!(names(&after_deletion(&late, 1, 0)), ["wrong-log-start"]);
+    }
+
+    #[test]
+    fn a_request_without_an_offset_excuses_any_log_start_offset() {
+        let vague = r#"{"process":7,"type":"ok","f":"delete-records","value":"x"}"#;
+        assert!(names(&after_deletion(vague, 2, 0)).is_empty());
     }
 
     #[test]

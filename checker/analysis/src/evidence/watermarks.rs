@@ -6,7 +6,7 @@
 
 use std::cell::LazyCell;
 
-use checker_history::{History, KeyId, OpId, Sample};
+use checker_history::{History, KeyId, OpId, Outcome, Sample};
 
 use super::terms::{self, LeadershipLosses};
 
@@ -45,6 +45,9 @@ pub struct KeyResponses {
     pub deletes: bool,
     /// Records are known to be deleted, by the run's settings or by a client.
     expires: bool,
+    /// For each request to delete records that did not fail, in order: its invocation, and the
+    /// highest offset requested so far.
+    deletions: Vec<(u32, i64)>,
     /// The last restart of all brokers.
     pub restarted: Option<u32>,
     /// The run was cut off, so a new leader may have had no time to respond.
@@ -93,6 +96,12 @@ impl Watermarks {
             key.highest_epoch = key.highest_epoch.max(sample.epoch);
             key.highest_watermark = key.highest_watermark.max(sample.high_watermark);
         }
+        for deletion in history.deletions() {
+            if deletion.op.outcome != Outcome::Fail {
+                let request = (deletion.op.invoked.seq, deletion.before);
+                keys[deletion.key.at()].deletions.push(request);
+            }
+        }
         let expires = history.expires_records();
         let (deletes, cut_off) = (history.deletes_records(), history.cut_off());
         let restarts = history.restarts();
@@ -113,6 +122,7 @@ impl Watermarks {
             key.restarted = restarted;
             key.compare_epochs();
             key.note_starts();
+            key.order_deletions();
         }
         Watermarks { keys }
     }
@@ -139,7 +149,8 @@ impl KeyResponses {
     /// start offset in any earlier response. If retention may delete records, a deletion may be
     /// more recent, so the bound is the last leader's next response. Without one, in a run known to
     /// delete records, anything may be gone. If the run's settings delete nothing, a later rise of
-    /// the log start offset excuses nothing: it may be the loss itself.
+    /// the log start offset excuses nothing: it may be the loss itself. What clients requested to
+    /// delete may be gone in any case.
     #[must_use]
     pub fn deleted_below(&self, moment: u32) -> Option<i64> {
         let after = self.last_leader.partition_point(|&(at, _)| at <= moment);
@@ -154,7 +165,31 @@ impl KeyResponses {
             }
             false => self.answers.partition_point(responded_before),
         };
-        self.start_until[..until].last().copied().flatten()
+        let reported = self.start_until[..until].last().copied().flatten();
+        reported.max(self.requested_below(moment))
+    }
+
+    /// The highest offset below which a client had requested deletion by the event `moment`. A
+    /// request takes effect at any time after its invocation, unless it failed.
+    #[must_use]
+    pub fn requested_below(&self, moment: u32) -> Option<i64> {
+        let invoked = self.deletions.partition_point(|&(at, _)| at < moment);
+        self.deletions[..invoked].last().map(|&(_, before)| before)
+    }
+
+    /// Whether a client had requested the deletion of `offset` by the event `moment`.
+    #[must_use]
+    pub fn was_requested(&self, offset: i64, moment: u32) -> bool {
+        self.requested_below(moment) > Some(offset)
+    }
+
+    fn order_deletions(&mut self) {
+        self.deletions.sort_unstable();
+        let mut highest = 0;
+        for (_, before) in &mut self.deletions {
+            highest = highest.max(*before);
+            *before = highest;
+        }
     }
 
     /// A response, requested after `moment`, whose log start offset is above `offset`: the first

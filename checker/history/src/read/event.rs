@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 use super::scan::{Scan, Scanner, Within};
 use super::{control, micro_op};
 use crate::batch::{Batch, EventType, Head, NO_ERROR, Payload};
+use crate::deletion;
 use crate::observation::{OBSERVATION, RECOVERED};
 use crate::{Detail, Function, Process, TopicState};
 
@@ -395,9 +396,12 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
         let is_observation = process == Process::Sampler
             && kind != EventType::Invoke
             && [OBSERVATION, RECOVERED].contains(&&*name);
-        match fields.value_at.filter(|_| is_observation) {
-            Some(at) => {
-                let value = scanner.moved_to(at).json().within("value")?;
+        let is_deletion = name == deletion::DELETE_RECORDS;
+        let at = fields.value_at.filter(|_| is_observation || is_deletion);
+        let value = at.map(|at| scanner.moved_to(at).json().within("value"));
+        let is_kept = |value: &Json| is_observation || deletion::request(value).is_some();
+        match value.transpose()?.filter(is_kept) {
+            Some(value) => {
                 let detail = fields.detail();
                 detail.other.insert("value".to_owned(), value);
                 detail.function_name = Some(name.into_owned());

@@ -125,7 +125,8 @@ fn is_missing(
         let mut there = records.take_while(|record| record.offset == offset);
         there.any(|record| record.value == message.value)
     };
-    if audits.is_empty() || (run.deletes && deleted) || audits.iter().any(holds) {
+    let deleted = run.deletes && deleted || responses.was_requested(offset, u32::MAX);
+    if audits.is_empty() || deleted || audits.iter().any(holds) {
         return false;
     }
     let committed = |audit: &&Audit| audit.high_watermark.is_some_and(|hw| offset < hw);
