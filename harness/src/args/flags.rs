@@ -11,6 +11,7 @@ use super::settings::Given;
 const FLAGS: &[Flag] = &[
     workloads::NEW_PRODUCER_EVERY,
     super::requests::REQUESTS,
+    workloads::DELETE_RECORDS,
     workloads::CHANGE_TOPICS,
     workloads::SLOW_CONSUMERS,
 ];

@@ -29,6 +29,10 @@ impl RunArgs {
             "batch" | "producers" | "trickles" | "rate" | "slow-consumers" if large_batch => {
                 "--workload large-batch sends one batch of --messages, and reads it at once"
             }
+            "delete-records" if large_batch => "--workload large-batch reads every record back",
+            "delete-records" if self.is_given("topic") => {
+                "the records of an existing topic (--topic) are left alone"
+            }
             "new-producer-every" if large_batch => {
                 "--workload large-batch starts a new producer for each batch anyway"
             }

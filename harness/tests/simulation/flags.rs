@@ -67,6 +67,32 @@ fn a_producer_is_replaced_after_the_given_number_of_batches() {
     assert!(batches.len() >= 5, "{batches:?}");
 }
 
+/// A simulation with faults: its exit code, its output and its history.
+fn with_faults(flags: &str) -> (Option<i32>, String, String) {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let small = "--runtime sim --time 12 --messages 300 --size 100";
+    let (code, said) = harness(dir.path(), &format!("{small} {flags}"));
+    let history = std::fs::read_to_string(dir.path().join("results/latest/history.jsonl"));
+    (code, said, history.expect("it is stored"))
+}
+
+#[test]
+fn records_that_were_deleted_on_request_are_not_lost_and_all_others_would_be() {
+    let (code, said, history) = with_faults("--delete-records --nemesis kill --seed 1");
+    assert!(
+        code == Some(0) && said.contains("DeleteRecords deleted"),
+        "{said}"
+    );
+    let lines = history
+        .lines()
+        .filter(|it| !it.contains(r#""f":"delete-records""#));
+    let dir = tempfile::tempdir().expect("temp dir");
+    let unrequested = Vec::from_iter(lines).join("\n");
+    std::fs::write(dir.path().join("history.jsonl"), unrequested).expect("written");
+    let (code, said) = harness(dir.path(), "check history.jsonl");
+    assert!(code == Some(1) && said.contains("vanished"), "{said}");
+}
+
 #[test]
 fn runs_with_different_timeouts_are_different_setups() {
     let [short, long] = ["--delivery-timeout 5", "--delivery-timeout 300"].map(simulated);

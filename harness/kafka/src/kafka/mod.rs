@@ -14,6 +14,7 @@ mod errors;
 mod group;
 mod membership;
 mod offsets;
+mod partitions;
 mod pool;
 mod quorum;
 mod record;

@@ -206,6 +206,8 @@ fn note(event: &Event, received: &mut Received) {
     tracing::debug!("librdkafka: {code:?}: {}", event.reason());
     // This interface does not report the offset of a partition's end.
     if code != Code::PartitionEOF {
-        received.problems.push(ReadProblem::of(None, code));
+        received
+            .problems
+            .push(ReadProblem::of(event.partition(), code));
     }
 }

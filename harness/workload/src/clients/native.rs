@@ -15,10 +15,11 @@ use rdkafka::TopicPartitionList;
 use rdkafka::bindings::{
     RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE, rd_kafka_destroy_flags, rd_kafka_event_destroy,
     rd_kafka_event_error_string, rd_kafka_event_log, rd_kafka_event_message_array,
-    rd_kafka_event_message_count, rd_kafka_event_t, rd_kafka_event_topic_partition_list,
-    rd_kafka_event_type, rd_kafka_message_status, rd_kafka_message_t, rd_kafka_msg_status_t,
-    rd_kafka_queue_destroy, rd_kafka_queue_get_consumer, rd_kafka_queue_get_main,
-    rd_kafka_queue_new, rd_kafka_queue_poll, rd_kafka_queue_t, rd_kafka_set_log_queue, rd_kafka_t,
+    rd_kafka_event_message_count, rd_kafka_event_t, rd_kafka_event_topic_partition,
+    rd_kafka_event_topic_partition_list, rd_kafka_event_type, rd_kafka_message_status,
+    rd_kafka_message_t, rd_kafka_msg_status_t, rd_kafka_queue_destroy, rd_kafka_queue_get_consumer,
+    rd_kafka_queue_get_main, rd_kafka_queue_new, rd_kafka_queue_poll, rd_kafka_queue_t,
+    rd_kafka_set_log_queue, rd_kafka_t, rd_kafka_topic_partition_destroy,
     rd_kafka_topic_partition_list_t,
 };
 use rdkafka::client::{Client, ClientContext};
@@ -155,6 +156,20 @@ impl Event {
     pub fn error(&self) -> Code {
         // SAFETY: as above.
         code_of(unsafe { rd_kafka_event_error(self.native) })
+    }
+
+    /// The partition that the event concerns, if any.
+    pub fn partition(&self) -> Option<i32> {
+        // SAFETY: the event is alive, and the result is null or a copy that we own.
+        unsafe {
+            let copy = rd_kafka_event_topic_partition(self.native);
+            if copy.is_null() {
+                return None;
+            }
+            let partition = (*copy).partition;
+            rd_kafka_topic_partition_destroy(copy);
+            Some(partition)
+        }
     }
 
     /// The error's description.

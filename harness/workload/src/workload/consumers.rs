@@ -63,7 +63,7 @@ pub async fn run(clients: &Clients, partitions: &[i32], pause: Duration) {
 /// One process, until it crashes or is stopped.
 async fn run_one(clients: &Clients, partitions: &[i32], pause: Duration) {
     let process = clients.new_process();
-    let from: Vec<(i32, i64)> = partitions.iter().map(|p| (*p, 0)).collect();
+    let from = Vec::from_iter(partitions.iter().map(|p| (*p, clients.first_kept(*p))));
     let Some(mut reader) = assign(clients, process, &from) else {
         return;
     };

@@ -73,6 +73,8 @@ pub struct Clients {
     seen_to: Arc<Vec<AtomicI64>>,
     /// By partition, the highest acknowledged offset plus one.
     acknowledged_to: Arc<Vec<AtomicI64>>,
+    /// By partition, the offset below which records may have been deleted on request.
+    deleted_to: Arc<Vec<AtomicI64>>,
     control: Arc<Control>,
 }
 
@@ -130,6 +132,7 @@ impl Clients {
             next_process: Arc::new(AtomicU64::new(0)),
             seen_to: from_zero(partitions),
             acknowledged_to: from_zero(partitions),
+            deleted_to: from_zero(partitions),
             control: Arc::new(Control::default()),
         }
     }
@@ -142,6 +145,7 @@ impl Clients {
             stats: Arc::new(Stats::default()),
             seen_to: from_zero(self.partitions),
             acknowledged_to: from_zero(self.partitions),
+            deleted_to: from_zero(self.partitions),
             control: Arc::new(Control::default()),
             ..self.clone()
         }
@@ -295,6 +299,18 @@ impl Clients {
     pub fn seen_to(&self) -> Vec<i64> {
         let each = self.seen_to.iter();
         each.map(|to| to.load(Ordering::Relaxed)).collect()
+    }
+
+    /// Notes that the records of `partition` below `before` may have been deleted.
+    pub(crate) fn note_deleted(&self, partition: i32, before: i64) {
+        advance(&self.deleted_to, partition, before - 1);
+    }
+
+    /// The first offset of `partition` that no client has deleted.
+    pub(super) fn first_kept(&self, partition: i32) -> i64 {
+        let at = usize::try_from(partition).ok();
+        let deleted_to = at.and_then(|at| self.deleted_to.get(at));
+        deleted_to.map_or(0, |to| to.load(Ordering::Relaxed))
     }
 
     /// Notes that `offset` of `partition` was read; counts it if it is new.

@@ -2,7 +2,8 @@
 //! member commits its position after each poll that returned records.
 //!
 //! Offset 0 is committed before any member joins, so that no member ever has to reset its offset:
-//! an offset out of range crashes it, like a consumer without a group.
+//! an offset out of range crashes it, like a consumer without a group. If a client has deleted
+//! records there, the member first commits the offset behind them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,7 +21,7 @@ pub use super::committed::group_of;
 use super::consumers::{POLL, polled, record_start};
 use super::{Clients, threads};
 use crate::clients::own::SESSION;
-use crate::clients::{AssignmentChange, Member, code_name, code_text, expect_ready};
+use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::Membership;
 
@@ -146,8 +147,8 @@ fn in_group(clients: &Clients, membership: Option<&Membership>, mut event: Event
     event
 }
 
-/// One poll as one recorded operation. Returns the next offset of each partition that had records,
-/// and whether there was a fatal error.
+/// One poll as one recorded operation. Returns the offsets to commit, and whether there was a fatal
+/// error.
 async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<(i32, i64)>, bool) {
     clients.record(process, Kind::Invoke, "poll", Value::Polling);
     let (received, moved) = reader.poll(POLL).await;
@@ -160,6 +161,14 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
     let ends = received.problems.iter().any(|problem| problem.ends);
     if ends || !next.is_empty() {
         clients.stats.served.fetch_add(1, Ordering::Relaxed);
+    }
+    let out_of_range = |it: &&ReadProblem| it.code == "_AUTO_OFFSET_RESET";
+    let overtaken = received.problems.iter().filter(out_of_range);
+    for partition in overtaken.filter_map(|problem| problem.partition) {
+        let kept = clients.first_kept(partition);
+        if kept > next.get(&partition).copied().unwrap_or(0) {
+            next.insert(partition, kept);
+        }
     }
     let mut event = in_group(clients, reader.membership(), event);
     if !moved.is_empty() {

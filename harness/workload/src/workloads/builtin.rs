@@ -6,6 +6,7 @@ use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::deletions::{DELETE_RECORDS, Deletions};
 use super::{Activity, Context, Stage, WorkloadSpec};
 use crate::workload::{committed, topics};
 
@@ -28,6 +29,9 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
         is_on: spec.flags.is_on(&CHANGE_TOPICS),
         ..TopicChanges::default()
     }));
+    if spec.flags.is_on(&DELETE_RECORDS) {
+        all.push(Box::<Deletions>::default());
+    }
     all.extend(spec.workload.definition().activity.map(|new| new()));
     all
 }

@@ -6,6 +6,7 @@
 mod activity;
 mod builtin;
 mod context;
+mod deletions;
 mod spec;
 
 use clap::ValueEnum;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use activity::{Activity, Stage};
 pub use builtin::{CHANGE_TOPICS, activities};
 pub use context::{Context, Workers};
+pub use deletions::DELETE_RECORDS;
 pub use spec::{NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, WorkloadSpec};
 
 /// Everything that the harness knows about a workload.
