@@ -39,7 +39,7 @@ impl Need {
             Need::FailedSends => "no send failed for certain",
             Need::FullRead => "the logs were not read again from start to end",
             Need::SeveralReplicas => "each partition has one replica",
-            Need::ReplicaLogs => "the replicas' logs were not read from disk",
+            Need::ReplicaLogs => "the replicas' logs were not read",
             Need::ListOffsets => "no ListOffsets response was recorded",
             Need::KnownLeader => "no ListOffsets response can be attributed to the current leader",
             Need::LeaderEpochs => "the brokers report no leader epochs",

@@ -165,7 +165,7 @@ pub const WORDS: [(&str, &str); 9] = [
     ),
     (
         "audit",
-        "A look into the log files of one broker, record by record, while it is stopped.",
+        "One replica's log, record by record: read from its disk, or from its broker as leader.",
     ),
     (
         "gap",

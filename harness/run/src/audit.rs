@@ -50,20 +50,24 @@ pub async fn read_disk(
     .await
 }
 
+fn event(kind: Kind, value: Value) -> Event {
+    Event::new(Process::Sampler, kind, "audit", value)
+}
+
 /// Records one `audit` operation, and returns its error.
 pub fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Result<()> {
-    let event = |kind, value| Event::new(Process::Sampler, kind, "audit", value);
+    let recorded = read.map(|logs| record_logs(recorder, logs));
+    recorded.inspect_err(|error| {
+        let why = json!({"code": "AUDIT", "message": format!("{error:#}")});
+        recorder.record(event(Kind::Invoke, Value::Json(Json::Null)));
+        recorder.record(event(Kind::Fail, Value::Json(Json::Null)).with_error(Some(why)));
+    })
+}
+
+/// Records a successful `audit` operation with this value.
+pub fn record_logs(recorder: &Recorder, logs: String) {
     recorder.record(event(Kind::Invoke, Value::Json(Json::Null)));
-    let (done, failed) = match read {
-        Ok(text) => (event(Kind::Ok, Value::Text(text)), Ok(())),
-        Err(error) => {
-            let why = json!({"code": "AUDIT", "message": format!("{error:#}")});
-            let event = event(Kind::Fail, Value::Json(Json::Null));
-            (event.with_error(Some(why)), Err(error))
-        }
-    };
-    recorder.record(done);
-    failed
+    recorder.record(event(Kind::Ok, Value::Text(logs)));
 }
 
 /// Encodes the results of `scan` as the value of one `audit` operation.

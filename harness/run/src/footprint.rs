@@ -76,6 +76,7 @@ pub fn describe(config: &Config) -> String {
             steps.push("KILL ALL BROKERS at once, and start them again".to_owned());
         }
     }
+    steps.extend(crate::replicas::Method::of(config).footprint(config));
     steps.push(match config.keep {
         true => "leave its topics and groups there (--keep)".to_owned(),
         false => "remove its topics and groups".to_owned(),

@@ -5,6 +5,7 @@
 //! * `backend`: what differs between the two; `real` and `simulated` implement it
 //! * `source`, `testbed`: which cluster is under test, and the connections to it
 //! * `recovery`, `audit`: whether the cluster has recovered, and what its disks hold
+//! * `replicas`: what each replica holds, where disks cannot be read
 //! * `settings`, `setup`: the history's `config` event, and which runs are comparable
 
 #[macro_use]
@@ -22,6 +23,7 @@ mod outcome;
 mod phases;
 mod real;
 mod recovery;
+mod replicas;
 pub mod roles;
 mod settings;
 mod setup;
@@ -37,6 +39,7 @@ pub use config::{ClientConfig, ClusterConfig, Config, MIN_ISR, TopicConfig};
 pub use driver::OpenDriver;
 pub use event::{Event, Observer};
 pub use outcome::{MemoryHistory, Outcome, Summary};
+pub use replicas::COMPARE_REPLICAS;
 pub use setup::setup;
 pub use shutdown::{Shutdown, ShutdownSignal};
 pub use simulated::IS_DETERMINISTIC;

@@ -12,6 +12,7 @@ const FLAGS: &[Flag] = &[
     workloads::NEW_PRODUCER_EVERY,
     super::requests::REQUESTS,
     workloads::DELETE_RECORDS,
+    harness_run::COMPARE_REPLICAS,
     workloads::CHANGE_TOPICS,
     workloads::SLOW_CONSUMERS,
 ];

@@ -33,6 +33,9 @@ impl RunArgs {
             "delete-records" if self.is_given("topic") => {
                 "the records of an existing topic (--topic) are left alone"
             }
+            "compare-replicas" if self.is_given("topic") => {
+                "the leaders of an existing topic (--topic) are left alone"
+            }
             "new-producer-every" if large_batch => {
                 "--workload large-batch starts a new producer for each batch anyway"
             }

@@ -127,6 +127,13 @@ fn processes_of_an_external_cluster_are_killed_and_paused_and_nothing_is_left() 
     // Two full reads, with every broker killed and restarted between them.
     let run = stored(&cluster.path("results"), "run.json");
     assert!(run["notes"]["restart-seconds"].is_f64(), "{run}");
+    // Its disks are out of reach, so each of the three replicas of a partition was read as leader.
+    let replicas = run["config"]["partitions"].as_u64().map(|count| count * 3);
+    assert_eq!(
+        run["notes"]["audit"]["replicas"].as_u64(),
+        replicas,
+        "{run}"
+    );
     assert_eq!(run["config"]["runtime"], "external");
     let command = run["command"].as_str().expect("a command");
     assert!(command.contains("--driver"), "{command}");

@@ -94,6 +94,35 @@ fn records_that_were_deleted_on_request_are_not_lost_and_all_others_would_be() {
 }
 
 #[test]
+fn every_replica_is_read_as_leader() {
+    for how in ["elect", "restart"] {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (code, said) = harness(dir.path(), &format!("{SHORT} --compare-replicas {how}"));
+        assert!(code == Some(0) && !said.contains("not compared"), "{said}");
+        let history = std::fs::read_to_string(dir.path().join("results/latest/history.jsonl"));
+        let mut replicas = std::collections::BTreeSet::new();
+        for line in history.expect("it is stored").lines() {
+            let event: Json = serde_json::from_str(line).expect("JSON");
+            let logs = event["value"].as_object().filter(|_| event["f"] == "audit");
+            for (key, log) in logs.into_iter().flatten() {
+                let records = log["records"].as_array().map(Vec::len);
+                assert_eq!(json!(records), log["high-watermark"], "{how}");
+                replicas.insert((key.clone(), log["broker"].as_i64()));
+            }
+        }
+        assert_eq!(replicas.len(), 9, "{how}: {replicas:?}");
+    }
+}
+
+#[test]
+fn a_follower_that_did_not_truncate_is_found_out_as_leader() {
+    let bug = "--seeded-bug no-truncate --nemesis partition --members 0 --seed 1";
+    let (code, said, _) = with_faults(&format!("{bug} --compare-replicas elect"));
+    let differ = said.contains("committed offsets differ between two brokers");
+    assert!(code == Some(1) && differ, "{said}");
+}
+
+#[test]
 fn runs_with_different_timeouts_are_different_setups() {
     let [short, long] = ["--delivery-timeout 5", "--delivery-timeout 300"].map(simulated);
     assert!(short["sort"].is_object() && short["sort"] != long["sort"]);

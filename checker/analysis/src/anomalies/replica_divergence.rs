@@ -177,13 +177,17 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
+    let mut known = witness["epochs"].as_array().into_iter().flatten();
+    let epochs = match known.any(|epoch| epoch.as_i64() >= Some(0)) {
+        true => format!(", of epochs {}", is("epochs")),
+        false => String::new(),
+    };
     format!(
         "at offset {} of {key}, below their watermarks, brokers {} hold different records: \
-         {}, of epochs {} ({}).",
+         {}{epochs} ({}).",
         is("offset"),
         is("brokers"),
         is("values"),
-        is("epochs"),
         operations_of(witness)
     )
 }

@@ -91,11 +91,7 @@ fn evidence(guarantee: Guarantee, a: &Amounts) -> (String, bool) {
             (text, a.acknowledged + a.delivered > 0)
         }
         Guarantee::Replication => {
-            let text = plural(
-                a.audits,
-                "replica read from disk",
-                "replicas read from disk",
-            );
+            let text = plural(a.audits, "replica read", "replicas read");
             (text, a.audits > 1)
         }
         Guarantee::Order => {

@@ -46,7 +46,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn is_healthy(&self) -> bool {
+    pub(super) fn is_healthy(&self) -> bool {
         !self.is_interrupted() && !self.unavailable && !self.nothing_to_read
     }
 
@@ -161,12 +161,7 @@ impl Run<'_> {
 
     /// Requests the ids under which the topics are on disk; `None` if there is to be no audit.
     pub(super) async fn topics_to_audit(&mut self) -> Option<Topics> {
-        if self.is_interrupted() || self.backend.cluster().is_none() {
-            return None;
-        }
-        if !self.backend.can_audit() {
-            let why = "the logs are not the reference broker's, or out of reach";
-            self.summary.note("audit", json!({"skipped": why}));
+        if self.is_interrupted() || self.backend.cluster().is_none() || !self.audits_disks() {
             return None;
         }
         let (mut topics, brokers) = (Topics::new(), &self.testbed.direct);

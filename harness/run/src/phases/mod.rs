@@ -7,6 +7,7 @@ mod failures;
 mod faults;
 mod final_reads;
 mod main_phase;
+mod replicas;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -152,7 +153,7 @@ impl Run<'_> {
         }
         match result? {
             Some(topics) => self.audit(&topics).await,
-            None => Ok(()),
+            None => self.compare_replicas().await,
         }
     }
 
