@@ -52,6 +52,19 @@ fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
     assert!(histories[0] != histories[1], "two seeds are one");
 }
 
+/// The Raft leader must send a voter with a new disk the entries that it had already accepted.
+#[test]
+fn brokers_catch_up_after_losing_their_disks() {
+    let args = arguments("--nemesis new-disk --time 20 --messages 200");
+    let outcome = run(&args, 1);
+    let (verdict, faults) = (outcome.verdict, outcome.summary.executed.expect("faults"));
+    assert_eq!(verdict.verdict, Conclusion::Valid, "{}", verdict.sentence);
+    assert_eq!(faults.len(), 2);
+    for fault in faults {
+        assert_eq!(fault.measured["verified"]["in-sync"], true, "{fault:?}");
+    }
+}
+
 /// Asserts that one of a few short seeds shows the anomaly with the bug, and none without it.
 fn is_caught(bug: &str, flags: &str, anomaly: &str) {
     let found = |more: &str, seed| {

@@ -4,6 +4,8 @@
 //! An effect that cannot be verified is an error: the fault is healed and the run ends as an
 //! infrastructure failure. A fault whose target role is vacant is reported as `skipped`.
 
+#[cfg(test)]
+mod foreign_test;
 mod halt;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -144,3 +144,66 @@ impl Action {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schedule::{Schedule, ScheduleSpec};
+
+    fn with_zookeeper(brokers: u32) -> Layout {
+        let mut layout = Layout::new(brokers);
+        layout.services = vec!["zookeeper".to_owned(); 3];
+        layout
+    }
+
+    #[test]
+    fn drawn_faults_fit_the_cluster_and_some_aim_at_services() {
+        for layout in [with_zookeeper(1), with_zookeeper(3)] {
+            let mut on_services = Vec::new();
+            for kind in FaultKind::every() {
+                let spec = ScheduleSpec {
+                    kinds: vec![kind],
+                    nodes: layout.brokers,
+                    partitions: 2,
+                    main_ms: 300_000,
+                    clients: false,
+                    overlap: false,
+                    random: false,
+                    coordinators: layout.service_targets(),
+                };
+                let drawn = Schedule::generate(1, &spec);
+                assert_eq!(drawn.is_err(), layout.rules_out(kind).is_some(), "{kind}");
+                for fault in drawn.iter().flat_map(|schedule| &schedule.faults) {
+                    assert_eq!(layout.check(&fault.action, 2), Ok(()), "{fault:?}");
+                    if let Some(Target::Service { .. }) = fault.action.target() {
+                        on_services.push(kind.name());
+                    }
+                }
+            }
+            for name in ["kill", "stop", "pause", "partition", "loss", "disk-full"] {
+                assert!(on_services.contains(&name), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn kinds_that_make_no_sense_are_ruled_out() {
+        let mut layout = Layout::new(3);
+        let ruled_out = |layout: &Layout| {
+            Vec::from_iter(FaultKind::every().filter(|kind| layout.rules_out(*kind).is_some()))
+        };
+        assert_eq!(ruled_out(&layout), []);
+        layout.replication_factor = Some(1);
+        layout.ports = Some(Ports {
+            controller: Ports::REFERENCE.replication,
+            ..Ports::REFERENCE
+        });
+        let expected = [FaultKind::PortPartition, FaultKind::NewDisk];
+        assert_eq!(ruled_out(&layout), expected);
+        let names = ruled_out(&with_zookeeper(1))
+            .into_iter()
+            .map(FaultKind::name);
+        let expected = ["delay-watermark", "port-partition", "chase", "new-disk"];
+        assert_eq!(Vec::from_iter(names), expected);
+    }
+}

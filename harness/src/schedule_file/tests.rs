@@ -183,3 +183,38 @@ fn faults_are_counted_in_order_of_time_and_need_their_runtime() {
     let mistake = file.check(&local).expect_err("plain processes have none");
     assert!(mistake.what.contains("--runtime"), "{mistake}");
 }
+
+#[test]
+fn a_service_must_exist_and_suit_the_fault() {
+    let mut layout = Layout::new(3);
+    layout.services = vec!["zookeeper".to_owned(); 2];
+    let fault = |kind: &str, fields: &str| {
+        let target = format!("target = {{ role = 'service', {fields} }}");
+        format!("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = '{kind}'\n{target}\n")
+    };
+    let checked = |kind: &str, fields: &str| {
+        let file = parse(&fault(kind, fields)).expect("read");
+        let checked = file.check_in(&LIMITS, &layout);
+        checked.map_err(|error| (error.line, error.what))
+    };
+    assert_eq!(checked("kill", "name = 'zookeeper', instance = 2"), Ok(()));
+    for (kind, fields, text) in [
+        ("kill", "name = 'zk'", "this cluster has zookeeper"),
+        ("kill", "name = 'zookeeper', instance = 3", "1 to 2"),
+        ("new-disk", "name = 'zookeeper'", "needs a broker"),
+    ] {
+        assert_error(checked(kind, fields).expect_err(text), 5, text);
+    }
+    assert_error(message(&fault("kill", "name = 'zookeeper'")), 5, "has none");
+}
+
+#[test]
+fn two_new_disks_inside_one_fault_are_refused() {
+    let fault = |at_ms: u32, for_ms: u32, kind: &str| {
+        let target = "target = { role = 'controller' }";
+        format!("[[fault]]\nat-ms = {at_ms}\nfor-ms = {for_ms}\nkind = '{kind}'\n{target}\n")
+    };
+    let two = fault(10, 5, "new-disk") + &fault(20, 5, "new-disk");
+    assert_eq!(parse(&two).expect("read").check(&LIMITS), Ok(()));
+    assert_error(message(&(two + &fault(1, 50, "pause"))), 5, "every copy");
+}

@@ -162,12 +162,13 @@ pub async fn table_of(
     );
     let mut rows = Vec::new();
     for (name, action) in actions {
-        if action.kind().is_of_disks() {
+        let is_of_disks = action.kind().is_of_disks() || action.kind() == FaultKind::NewDisk;
+        if is_of_disks {
             something_to_lose(stage).await;
         }
         let executed = &executed(stage, name, &action, HELD_MS).await;
         check(name, executed);
-        if action.kind().is_of_disks() {
+        if is_of_disks {
             check_disk(stage, name, executed).await;
         }
         writeln!(table, "{}", row(name, executed)).unwrap();
@@ -287,6 +288,10 @@ async fn check_disk(stage: &Stage, name: &str, executed: &ExecutedFault) {
                 effect("sync-us").as_u64().unwrap() >= u64::from(*sync_ms) * 1_000,
                 "{name}"
             );
+        }
+        Action::NewDisk { .. } => {
+            assert!(effect("destroyed-bytes").as_u64().unwrap() > 0);
+            found(stage, NodeId(2), |synced, loose| synced + loose == 0).await;
         }
         Action::ReadError { .. } => assert!(effect("failed-reads").as_u64().unwrap() > 0),
         Action::BitFlip { .. } => assert!(effect("flipped").as_str().unwrap().contains(".log")),

@@ -16,8 +16,8 @@ use harness_kafka::kafka::{Brokers, CreateTopic};
 use nemesis::agent::disk::DiskSpec;
 use nemesis::journal::Owner;
 use nemesis::{
-    Action, ClientControl, Impairment, Journal, Leadership, Listener, NodeId, NodeState, Roles,
-    Shape, Skew, Target,
+    Action, ClientControl, Impairment, Journal, Leadership, Listener, NodeId, NodeState,
+    ReplicaSet, Roles, Shape, Skew, Target,
 };
 use tokio::time::Instant;
 
@@ -373,6 +373,11 @@ impl Roles for Succession {
         Some([1, 2, 3].map(NodeId).to_vec())
     }
 
+    async fn replica_sets(&self) -> Option<Vec<ReplicaSet>> {
+        let (name, all) = (self.partition_name(0), self.in_sync(0).await?);
+        Some(vec![ReplicaSet::new(name, all.clone(), all)])
+    }
+
     async fn controller(&self) -> Option<NodeId> {
         self.first().await
     }
@@ -409,6 +414,7 @@ pub fn every_disk_action() -> Vec<(&'static str, Action)> {
         ("read error", Action::ReadError { target: leader() }),
         ("bit flip", Action::BitFlip { target: leader() }),
         ("truncation", Action::Truncation { target: leader() }),
+        ("new disk", Action::NewDisk { target: leader() }),
     ]
 }
 

@@ -164,6 +164,8 @@ fn what_cannot_be_applied_is_refused_before_anything_runs() {
         ("--client-config-file elsewhere.properties", "--bootstrap"),
         ("--client-config-file lingering.properties", "linger.ms"),
         ("--schedule half-open.toml", "two brokers"),
+        ("--nemesis new-disk --replication-factor 1", "only copy"),
+        ("--nemesis new-disk,partition --overlap", "catch up"),
     ] {
         let (code, said) = harness(dir.path(), &format!("{flags} --dry-run"));
         assert!(code == Some(64) && said.contains(reason), "{flags}: {said}");

@@ -21,7 +21,7 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
     if state != NodeState::Running {
         let why = match state {
             NodeState::Stopped { code: Some(code) } => {
-                format!("{node} exited again, with code {code}; see its log")
+                format!("{node} exited again, with exit code {code}; see its log")
             }
             NodeState::Stopped { code: None } => format!("{node} is still down"),
             _ => format!("{node} accepts connections and does not respond"),
