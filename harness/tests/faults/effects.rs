@@ -27,8 +27,8 @@ const REACH: Duration = Duration::from_secs(10);
 pub const EFFECTIVE: &str = "the fault bites";
 
 /// Prints [`EFFECTIVE`], if the fault is held until the process is killed.
-struct Announce {
-    is_held: bool,
+pub struct Announce {
+    pub is_held: bool,
 }
 
 impl Observer for Announce {
@@ -40,7 +40,7 @@ impl Observer for Announce {
 }
 
 /// A schedule of one fault that starts at once.
-fn schedule(action: &Action, for_ms: u64) -> Schedule {
+pub fn schedule(action: &Action, for_ms: u64) -> Schedule {
     Schedule {
         seed: 0,
         spec: ScheduleSpec {

@@ -13,6 +13,7 @@
 mod clients;
 mod clocks;
 mod effects;
+mod foreign;
 mod killed;
 mod rows;
 #[path = "../skipped/mod.rs"]
@@ -51,6 +52,8 @@ tests! {
     the_data_of_a_stopped_broker_is_copied_from_a_plain_process: on(Local, effects::data_and_logs);
     killed_in_each_fault_between_plain_processes_leaves_nothing: killed::in_local();
     killed_with_a_frozen_client_leaves_no_client: killed::with_clients();
+    faults_fit_one_port_and_a_service_in_namespaces:
+        on(Namespaces, foreign::one_port_and_a_service);
     disks_fail_and_heal_in_docker: on(Docker, effects::every_disk_fault);
     disks_fail_and_heal_in_namespaces: on(Namespaces, effects::every_disk_fault);
     a_second_cluster_lives_beside_the_first_in_docker: on(Docker, effects::two_clusters);
