@@ -86,6 +86,7 @@ java_8=harness-jre:bookworm-8-faketime
 if before 2.4; then scala=2.11; else scala=2.13; fi
 if before 3.1; then java=$java_8; else java=$java_17; fi
 if before 4.0; then logging=log4j; else logging=log4j2; fi
+if before 0.11; then profiles=$logging,newer-zookeeper; else profiles=$logging; fi
 
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
@@ -94,7 +95,7 @@ mkdir -p "$libs"
 
 echo "== the jars of Apache Kafka $version"
 # Some releases bring Log4j 1 and a binding for it, which would compete with the pom's.
-mvn -q -B -f "$here/pom.xml" -P "$logging" "-Dkafka.version=$version" "-Dscala.version=$scala" \
+mvn -q -B -f "$here/pom.xml" -P "$profiles" "-Dkafka.version=$version" "-Dscala.version=$scala" \
   dependency:copy-dependencies -DincludeScope=runtime -DexcludeArtifactIds=log4j,slf4j-log4j12 \
   "-DoutputDirectory=$libs" ||
   fail "Maven could not fetch org.apache.kafka:kafka_$scala:$version; is $version a release?"

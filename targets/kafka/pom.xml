@@ -20,8 +20,8 @@
       <version>${kafka.version}</version>
     </dependency>
   </dependencies>
-  <!-- Kafka's releases carry a logging backend, but its pom does not name one. -->
   <profiles>
+    <!-- Kafka's releases carry a logging backend, but its pom does not name one. -->
     <profile>
       <id>log4j2</id>
       <activation>
@@ -57,6 +57,17 @@
           <groupId>org.slf4j</groupId>
           <artifactId>slf4j-reload4j</artifactId>
           <version>${slf4j.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- ZooKeeper 3.4.9 spins for ever if a connection arrives while it starts. -->
+    <profile>
+      <id>newer-zookeeper</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.zookeeper</groupId>
+          <artifactId>zookeeper</artifactId>
+          <version>3.4.13</version>
         </dependency>
       </dependencies>
     </profile>
