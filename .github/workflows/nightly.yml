@@ -255,6 +255,26 @@ jobs:
           name: kafka
           path: results/2*/
           retention-days: 30
+  kafka-bugs:
+    # Published bugs of Apache Kafka must be found, and the releases that fix them must be valid.
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Build the first image, and allow disks
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -q -y --no-install-recommends maven mmdebstrap debian-archive-keyring fuse3
+          echo user_allow_other | sudo tee -a /etc/fuse.conf
+          sudo targets/kafka/build-image.sh
+      - run: ci/nightly kafka
+      - uses: actions/upload-artifact@v7
+        if: failure()
+        with:
+          name: kafka-bugs
+          path: results/k*/2*/
+          retention-days: 30
   canary:
     # A night in which a seeded bug is not caught is a night in which green means nothing.
     runs-on: ubuntu-latest
