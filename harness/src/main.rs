@@ -14,7 +14,10 @@ fn main() -> ExitCode {
     let arguments = std::env::args_os().skip(1);
     match role {
         Some(Role::Broker) => return broker::process::main(arguments),
-        Some(Role::Agent) => return nemesis::agent::process::main(arguments),
+        Some(Role::Agent) => {
+            nemesis::agent::intercept::provide(harness_kafka::wire::peers::start_in_agent);
+            return nemesis::agent::process::main(arguments);
+        }
         None => {}
     }
     // A panic has already been printed, and the next start cleans up what it left behind.

@@ -7,6 +7,8 @@ mod agreement;
 mod ci;
 #[path = "simulation/flags.rs"]
 mod flags;
+#[path = "simulation/requests.rs"]
+mod requests;
 
 use checker::verdict::Conclusion;
 use clap::Parser as _;

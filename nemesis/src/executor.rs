@@ -8,6 +8,8 @@
 mod foreign_test;
 mod halt;
 
+mod hold;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -409,13 +411,14 @@ impl FaultTask {
             .lease(&self.lease(effect.as_ref()))
             .map_err(unwritten)?;
         self.report(StepKind::Asked, targets, about, None);
-        let applied = self.apply(context, effect.as_ref()).await;
+        let (applied, until) = match effect.waits_for_traffic() {
+            true => self.apply_and_wait(context, effect.as_ref()).await,
+            false => (self.apply(context, effect.as_ref()).await, self.end_time()),
+        };
         if let Ok(measured) = &applied {
             self.report(StepKind::Effective, targets, about, Some(measured));
-            let until = Instant::now() + Duration::from_millis(self.fault.for_ms);
             self.mark(Progress::Active);
-            self.halt.sleep_until(until).await;
-            self.until(&self.nested).await;
+            self.hold(until).await;
         }
         if let Err(Failure::NoTarget(why)) = &applied {
             let about = Map::from_iter([("why".to_owned(), json!(context.with_names(why)))]);

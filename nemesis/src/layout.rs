@@ -123,6 +123,7 @@ impl Action {
         let kind = self.kind();
         let needs_broker = match kind.definition().category {
             Category::OneProcess | Category::Disk => false,
+            Category::Wire => !self.is_between_brokers(),
             Category::Network => matches!(
                 kind,
                 FaultKind::DelayWatermark | FaultKind::ClientPartition | FaultKind::PortPartition

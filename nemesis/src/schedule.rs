@@ -144,10 +144,16 @@ impl Schedule {
         kinds.any(FaultKind::is_of_clients)
     }
 
-    /// Whether one of its faults needs the Kafka proxy.
+    /// Whether one of its faults needs the Kafka proxy between clients and brokers.
     pub fn needs_wire(&self) -> bool {
-        let mut kinds = self.faults.iter().map(|fault| fault.action.kind());
-        kinds.any(FaultKind::is_of_the_wire)
+        let mut actions = self.faults.iter().map(|fault| &fault.action);
+        actions.any(|action| action.kind().is_of_the_wire() && !action.is_between_brokers())
+    }
+
+    /// Whether one of its faults needs the Kafka proxy between brokers.
+    pub fn needs_peer_proxy(&self) -> bool {
+        let mut actions = self.faults.iter().map(|fault| &fault.action);
+        actions.any(crate::Action::is_between_brokers)
     }
 
     /// Whether one of its faults needs clocks that can be skewed.

@@ -241,7 +241,7 @@ pub struct WireStatus {
     pub tag: String,
     /// The number of matching requests or responses.
     pub seen: u64,
-    /// The number affected, counted on completion rather than on selection.
+    /// The number affected, counted when one is withheld or changed rather than selected.
     pub hit: u64,
     /// The client that is cut off, for a `one-client` fault.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -263,3 +263,7 @@ pub use InjectedError as Lie;
 #[doc(hidden)]
 #[deprecated = "renamed to `WireCommand`"]
 pub use WireCommand as WireOrder;
+
+#[cfg(test)]
+#[path = "wire/wire_test.rs"]
+mod tests;

@@ -182,7 +182,13 @@ impl<'a> RealCluster<'a> {
             }
             ClusterSource::Driver(open) => {
                 let (journal, driver) = (open_journal()?, open.driver.clone());
-                let kinds = schedule.faults.iter().map(|it| it.action.kind()).collect();
+                let mut kinds = Vec::from_iter(schedule.faults.iter().map(|it| it.action.kind()));
+                // A fault between brokers begins with a reset, and needs the same agents.
+                kinds.extend(
+                    schedule
+                        .needs_peer_proxy()
+                        .then_some(nemesis::FaultKind::Reset),
+                );
                 let run = DriverRun::new(run_id, folder.path(), journal.path(), kinds);
                 let testbed = Testbed::driven(driver, &run, &journal, config).await;
                 (testbed, Some(journal))

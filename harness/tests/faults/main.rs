@@ -44,6 +44,9 @@ tests! {
     faults_take_effect_and_heal_between_plain_processes: on(Local, effects::every_fault);
     request_faults_take_effect_and_heal_between_plain_processes:
         on(Local, wire::every_fault_of_the_wire);
+    requests_between_plain_processes_fail_and_heal: on(Local, wire::between_brokers);
+    requests_between_namespaces_fail_and_heal: on(Namespaces, wire::between_brokers);
+    requests_between_containers_fail_and_heal: on(Docker, wire::between_brokers);
     clients_crash_and_return_as_zombies_beside_plain_processes:
         on(Local, clients::every_fault_of_clients);
     clients_crash_and_return_as_zombies_beside_containers:

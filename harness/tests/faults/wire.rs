@@ -6,14 +6,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use harness_cluster::runtime::RuntimeKind;
+use nemesis::agent::intercept::{Intercept, SEEN};
+use nemesis::agent::{AgentCommand, Cut, Probe};
 use nemesis::wire::{Lie, Request};
-use nemesis::{Action, Target, WireFault};
+use nemesis::{Action, Listener, NodeId, Target, WireFault};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::clients::{makes_progress, settings};
-use crate::effects::executed;
+use crate::effects::{execute, executed};
 use crate::stage::Stage;
 
 const TOPIC: &str = "wire";
@@ -79,6 +81,79 @@ pub async fn every_fault_of_the_wire(kind: RuntimeKind) {
     eprintln!("{table}");
     traffic.stop.store(true, Ordering::Relaxed);
     stage.down().await;
+}
+
+pub async fn between_brokers(kind: RuntimeKind) {
+    let stage = Stage::of_brokers(kind).await;
+    let traffic = Traffic::begin(&stage).await;
+    let (request, percent, target) = (Request::ReplicaFetch, 30, None);
+    let (partition, lie) = (None, Lie::NotLeader);
+    for wire in [
+        WireFault::delay_request(request, percent, 100),
+        WireFault::ErrorCode {
+            request,
+            percent,
+            partition,
+            lie,
+        },
+    ] {
+        let action = Action::Wire { target: None, wire };
+        let executed = executed(&stage, &format!("{wire:?}"), &action, 2_000).await;
+        assert!(executed.measured["effective"]["hit"].as_u64() > Some(0));
+        makes_progress(&traffic.acknowledged, &traffic.read, 20).await;
+    }
+    let wire = WireFault::delay_request(Request::BrokerHeartbeat, percent, 100);
+    let execution = execute(&stage, &Action::Wire { target, wire }, HELD_MS).await;
+    let why = execution.faults[0].skipped.as_deref().unwrap();
+    assert!(why.contains("cannot be intercepted: port"), "{why}");
+    a_cut_of_the_port_holds_for_the_proxy(&stage).await;
+    traffic.stop.store(true, Ordering::Relaxed);
+    stage.down().await;
+}
+
+async fn a_cut_of_the_port_holds_for_the_proxy(stage: &Stage) {
+    let (cluster, here, peer) = (&stage.cluster, NodeId(1), NodeId(2));
+    let at = cluster.endpoint(here, Listener::Replication).unwrap();
+    let from = vec![cluster.address(peer).unwrap()];
+    let agent = async |node, command| {
+        let response = cluster.agent(node, &command).await.unwrap();
+        assert!(response.ok, "{response:?}");
+        response
+    };
+    let responds = async |timeout_ms| {
+        let (to, say) = (
+            vec![at],
+            Some("\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0".to_owned()),
+        );
+        let probe = AgentCommand::Probe(Probe {
+            to,
+            timeout_ms,
+            say,
+        });
+        agent(peer, probe).await.probes[0].answer_us.is_some()
+    };
+    let fault = serde_json::json!(WireFault::delay_request(Request::ReplicaFetch, 0, 0));
+    let intercept = Intercept::new("proxy".to_owned(), at, from.clone(), fault.to_string());
+    let rules = agent(here, AgentCommand::Intercept(intercept)).await.rules;
+    assert!(rules.iter().any(|rule| rule.what == SEEN), "{rules:?}");
+    assert!(responds(10_000).await);
+    let (tag, spare, only) = ("cut".to_owned(), Vec::new(), vec![at.port()]);
+    agent(
+        here,
+        AgentCommand::Cut(Cut {
+            tag,
+            from,
+            spare,
+            only,
+        }),
+    )
+    .await;
+    assert!(!responds(500).await);
+    assert_eq!(
+        agent(here, AgentCommand::Heal { tag: None }).await.rules,
+        []
+    );
+    assert!(responds(10_000).await);
 }
 
 /// Continuous traffic from the same clients as in a run.

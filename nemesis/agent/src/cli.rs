@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use super::disk::DiskSpec;
+use super::intercept::Intercept;
 use super::{AgentCommand, Cut, Delay, Flood, Impair, Manner, PortsOf, Press, Probe, Silence};
 
 /// Acts inside a node's network namespace: cuts, delays, probes. Prints one line of JSON.
@@ -57,6 +58,8 @@ pub enum Order {
     Echo(EchoArgs),
     /// Pass connections on to other addresses
     Relay(RelayArgs),
+    /// Inject a fault into the Kafka requests that other nodes send to a port of this node
+    Intercept(Intercept),
 }
 
 /// `relay`
@@ -409,6 +412,7 @@ impl Order {
                 mib: args.mib,
             }),
             Self::Strain => AgentCommand::Strain,
+            Self::Intercept(args) => AgentCommand::Intercept(args),
             other => return Err(other),
         })
     }
@@ -467,6 +471,11 @@ impl AgentCommand {
             Self::Strain => {
                 words.word("strain");
             }
+            Self::Intercept(it) => {
+                words.word("intercept").option("--tag", &it.tag);
+                words.option("--at", it.at).list("--peer", &it.peers);
+                words.option("--fault", &it.fault);
+            }
         }
         words.0
     }
@@ -486,6 +495,7 @@ impl AgentCommand {
             Self::Flood(_) => "flood",
             Self::Press(_) => "press",
             Self::Strain => "strain",
+            Self::Intercept(_) => "intercept",
         }
     }
 }

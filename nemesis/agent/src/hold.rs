@@ -2,7 +2,7 @@
 //!
 //! It is PID 1 of the holder container, so it reaps children. It runs the delayer, and responds to
 //! the other commands on an abstract Unix socket, which is visible only in that network namespace.
-//! It uses one thread, one `poll` and no locks.
+//! It uses one thread, one `poll` and no locks; [`super::intercept`] has threads of its own.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::AsFd;
@@ -108,6 +108,7 @@ pub fn run(on_ready: impl FnOnce()) -> io::Result<()> {
     wanted.thread_block()?;
     let signals = SignalFd::with_flags(&wanted, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
     let mut held = Held::default();
+    super::intercept::listen()?;
     on_ready();
     loop {
         let next = held.delayer.turn(Instant::now())?;

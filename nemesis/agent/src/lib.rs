@@ -12,6 +12,7 @@ pub mod echo;
 pub mod enter;
 pub mod hold;
 mod host;
+pub mod intercept;
 pub mod kernel;
 pub mod link;
 mod netlink;
@@ -61,6 +62,8 @@ pub enum AgentCommand {
     Press(Press),
     /// Measures CPU contention: [`AgentReply::strain`].
     Strain,
+    /// Injects a fault into the requests that other nodes send to a port.
+    Intercept(intercept::Intercept),
 }
 
 /// See [`AgentCommand::Cut`]: one-way, at the receiver.

@@ -42,6 +42,8 @@ pub enum Hook {
     Input,
     /// Packets from this node.
     Output,
+    /// Incoming packets, before they are matched to a socket.
+    Prerouting,
 }
 
 impl Hook {
@@ -49,14 +51,16 @@ impl Hook {
         match self {
             Self::Input => "in",
             Self::Output => "out",
+            Self::Prerouting => "pre",
         }
     }
 
-    /// `NF_INET_LOCAL_IN`, `NF_INET_LOCAL_OUT`
+    /// `NF_INET_LOCAL_IN`, `NF_INET_LOCAL_OUT`, `NF_INET_PRE_ROUTING`
     fn number(self) -> u32 {
         match self {
             Self::Input => 1,
             Self::Output => 3,
+            Self::Prerouting => 0,
         }
     }
 }
@@ -85,6 +89,8 @@ pub enum Verdict {
     Queue(u16),
     /// Responds with a TCP reset. Matches only TCP.
     Reset,
+    /// Gives a new connection to the transparent socket at this loopback port.
+    Proxy(u16),
 }
 
 /// A rule to install.
@@ -154,7 +160,7 @@ impl Rules {
             batch.add(DELRULE, 0, |m| delete(m, old));
         }
         batch.add(NEWTABLE, CREATE, |m| m.text(1, TABLE).be32(2, 0));
-        for hook in [Hook::Input, Hook::Output] {
+        for hook in [Hook::Input, Hook::Output, Hook::Prerouting] {
             if rules.iter().any(|rule| rule.hook == hook) {
                 batch.add(NEWCHAIN, CREATE, |m| chain(m, hook));
             }
@@ -294,6 +300,7 @@ fn encode(message: Message, rule: &Rule, form: QueueForm) -> Message {
                 (Verdict::Drop, _) => drop_packet(m),
                 // `NFT_REJECT_TCP_RST`
                 (Verdict::Reset, _) => expression(m, "reject", |m| m.be32(1, 1)),
+                (Verdict::Proxy(port), _) => tproxy(m, port),
                 (Verdict::Queue(number), QueueForm::Native) => {
                     expression(m, "queue", |m| m.be16(1, number).be16(2, 1).be16(3, 1))
                 }
@@ -352,6 +359,20 @@ fn drop_packet(message: Message) -> Message {
     expression(message, "immediate", |m| {
         m.be32(1, 0)
             .nest(2, |m| m.nest(2, |m| m.be32(1, libc::NF_DROP as u32)))
+    })
+}
+
+/// The expression takes its address and port from registers.
+fn tproxy(message: Message, port: u16) -> Message {
+    let load = |message, register, value: &[u8]| {
+        expression(message, "immediate", |m| {
+            m.be32(1, register).nest(2, |m| m.attr(1, value))
+        })
+    };
+    let message = load(message, 1, &Ipv4Addr::LOCALHOST.octets());
+    let message = load(message, 2, &port.to_be_bytes());
+    expression(message, "tproxy", |m| {
+        m.be32(1, FAMILY.into()).be32(2, 1).be32(3, 2)
     })
 }
 

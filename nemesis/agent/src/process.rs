@@ -92,6 +92,7 @@ fn run(order: Order) -> io::Result<()> {
         | Order::Strand(_)
         | Order::Flood(_)
         | Order::Press(_)
+        | Order::Intercept(_)
         | Order::Strain => Err(io::Error::other("not a command of the agent itself")),
     }
 }

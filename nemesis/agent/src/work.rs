@@ -10,7 +10,7 @@ use super::hold::{self, Request};
 use super::nft::{Hook, Rule, Rules, Test, Verdict};
 use super::{
     AgentCommand, AgentReply, Cut, Delay, Impair, PortsOf, Press, RuleStatus, Silence, Strain,
-    press, probe, strand,
+    intercept, press, probe, strand,
 };
 
 #[doc(hidden)]
@@ -39,6 +39,9 @@ pub fn execute(command: &AgentCommand) -> AgentReply {
         }),
         AgentCommand::Press(order) => press(order),
         AgentCommand::Strain => strain(),
+        AgentCommand::Intercept(command) => {
+            intercept::begin(command).and_then(|()| status(Some(&command.tag)))
+        }
     };
     done.unwrap_or_else(|error| AgentReply {
         error: Some(error.to_string()),
@@ -169,7 +172,7 @@ fn delay_rule(
 ) -> Rule {
     let peer = peer.map_or("anybody".to_owned(), |peer| peer.to_string());
     let way = match hook {
-        Hook::Input => format!("from {peer} to port {port}"),
+        Hook::Input | Hook::Prerouting => format!("from {peer} to port {port}"),
         Hook::Output => format!("from port {port} to {peer}"),
     };
     Rule {
@@ -278,6 +281,7 @@ fn heal(tag: Option<&str>) -> io::Result<AgentReply> {
         Some(tag) => rules.remove(tag)?,
         None => rules.remove_all()?,
     }
+    intercept::end(tag)?;
     if holder.is_ok() {
         hold::ask(&Request::Close { tag: owned })?;
     }
@@ -286,6 +290,7 @@ fn heal(tag: Option<&str>) -> io::Result<AgentReply> {
 
 fn status(tag: Option<&str>) -> io::Result<AgentReply> {
     let mut rules = Rules::open()?.status()?;
+    rules.extend(intercept::counters()?);
     rules.retain(|rule: &RuleStatus| tag.is_none_or(|tag| tag == rule.tag));
     let mut count = hold::ask(&Request::Count).unwrap_or_default();
     count

@@ -54,6 +54,12 @@ pub(crate) trait Effect: Send + Sync {
     /// Returns the nodes that it changes, for the journal.
     fn nodes(&self) -> Vec<NodeId>;
 
+    /// Whether it shows only in traffic that may be rare, or caused by a nested fault. It then lasts
+    /// for its full time before it is skipped, and [`Effect::verify_active`] must not wait.
+    fn waits_for_traffic(&self) -> bool {
+        false
+    }
+
     /// Applies the fault. It must be idempotent.
     async fn apply(&self, context: &Context) -> Result<(), Failure>;
 

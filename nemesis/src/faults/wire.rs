@@ -1,8 +1,10 @@
 //! Faults of requests and responses, which the Kafka proxy drops, delays, duplicates or replaces.
 //!
 //! The fault is active when the proxy has affected at least one message, and skipped if it has
-//! affected none in time. It is healed when the proxy no longer has the fault and the client port
-//! accepts connections.
+//! affected none: within a few seconds for Produce and Fetch, and otherwise by its end. It is
+//! healed when the proxy no longer has the fault and the client port accepts connections.
+
+mod peers;
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -13,6 +15,7 @@ use rand::Rng;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use self::peers::PeerEffect;
 use super::definition::{Behavior, Category, Definition, InAll, Need, Nesting, Runtimes};
 use super::register::Parameter;
 use super::{Action, FaultKind, Wire};
@@ -26,7 +29,7 @@ use crate::wire::{InjectedError, Request, WireCommand, WireFault, WireStatus};
 
 pub(super) const DROP_RESPONSE: Definition = Definition {
     name: "drop-response",
-    about: "a broker acts, its answer to a client is lost, and then the connection",
+    about: "a broker handles a request, but the response and the connection are lost",
     category: Category::Wire,
     needs: &[],
     nesting: Nesting::Outer,
@@ -42,28 +45,28 @@ pub(super) const DROP_RESPONSE: Definition = Definition {
 
 pub(super) const DELAY_RESPONSE: Definition = Definition {
     name: "delay-response",
-    about: "a broker acts, and its answer to a client comes later",
+    about: "a broker handles a request, and the response is delayed",
     draw: |draw| draw_action(draw, FaultKind::DelayResponse),
     ..DROP_RESPONSE
 };
 
 pub(super) const DUPLICATE_REQUEST: Definition = Definition {
     name: "duplicate-request",
-    about: "a produce request reaches a broker twice, with others between or at once",
+    about: "a request reaches a broker twice, with others between or at once",
     draw: |draw| draw_action(draw, FaultKind::DuplicateRequest),
     ..DROP_RESPONSE
 };
 
 pub(super) const DELAY_REQUEST: Definition = Definition {
     name: "delay-request",
-    about: "a produce request is cut off from its client, and reaches the broker later",
+    about: "a request is cut off from its sender, and reaches the broker later",
     draw: |draw| draw_action(draw, FaultKind::DelayRequest),
     ..DROP_RESPONSE
 };
 
 pub(super) const ERROR_CODE: Definition = Definition {
     name: "error-code",
-    about: "produce or fetch requests are answered with errors, instead of the broker or after it",
+    about: "requests get a retriable error, whether or not the broker handles them",
     draw: |draw| draw_action(draw, FaultKind::ErrorCode),
     ..DROP_RESPONSE
 };
@@ -179,7 +182,7 @@ impl WireFault {
                 linger_ms,
             } => {
                 let name = request.name();
-                format!("{percent} % of {name} answers lost, reset {linger_ms} ms later")
+                format!("{percent} % of {name} responses lost, reset {linger_ms} ms later")
             }
             Self::DelayResponse {
                 request,
@@ -187,7 +190,7 @@ impl WireFault {
                 delay_ms,
             } => {
                 let name = request.name();
-                format!("{percent} % of {name} answers {delay_ms} ms late")
+                format!("{percent} % of {name} responses {delay_ms} ms late")
             }
             Self::DuplicateRequest { percent, behind } => {
                 format!("{percent} % of produce requests twice, up to {behind} others between")
@@ -228,6 +231,18 @@ impl WireFault {
     }
 }
 
+impl Action {
+    /// Whether it affects requests that brokers send each other.
+    #[must_use]
+    pub fn is_between_brokers(&self) -> bool {
+        let Self::Wire { wire, .. } = self else {
+            return false;
+        };
+        wire.share()
+            .is_some_and(|(request, _)| request.is_between_brokers())
+    }
+}
+
 impl Parameter for WireFault {}
 
 #[async_trait]
@@ -239,7 +254,11 @@ impl Behavior for Wire {
     fn describe(&self) -> String {
         let target = self.target.as_ref();
         let brokers = target.map_or("every node".to_owned(), Target::to_string);
-        format!("clients of {brokers}: {}", self.wire.describe())
+        let senders = match self.wire.share() {
+            Some((request, _)) if request.is_between_brokers() => "peers",
+            _ => "clients",
+        };
+        format!("{senders} of {brokers}: {}", self.wire.describe())
     }
 
     fn invalid_field(&self) -> Option<(&'static str, &'static str)> {
@@ -273,6 +292,19 @@ impl Behavior for Wire {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         resolution.record("wire", self.wire);
+        let request = self.wire.share().map(|(request, _)| request);
+        if let Some(request) = request.filter(|request| request.is_between_brokers()) {
+            if self.target.is_none() {
+                resolution.targets = peers::receivers(resolution.context, request).await;
+            }
+            let nodes = resolution.targets.clone();
+            return Some(Box::new(PeerEffect::new(
+                resolution.tag,
+                nodes,
+                request,
+                self.wire,
+            )));
+        }
         if self.target.is_none() {
             resolution.targets = resolution.context.cluster.nodes();
         }
@@ -297,6 +329,13 @@ impl WireEffect {
             fault,
             details: Mutex::default(),
         }
+    }
+
+    /// Its type of request, unless clients send that all the time.
+    fn occasional_request(&self) -> Option<Request> {
+        let (request, _) = self.fault.share()?;
+        let is_constant = matches!(request, Request::Produce | Request::Fetch);
+        (!is_constant && self.fault != WireFault::StaleMetadata).then_some(request)
     }
 
     async fn command(
@@ -333,10 +372,24 @@ fn to_json(counts: &WireStatus) -> Value {
     details
 }
 
+/// The counters, or the reason to skip a fault that has affected no request.
+fn affected(counts: &WireStatus, request: Request) -> Measured {
+    let why = match (counts.seen, counts.hit) {
+        (0, _) => format!("no {request} request arrived"),
+        (seen, 0) => format!("none of {seen} {request} requests was affected"),
+        _ => return Ok(to_json(counts)),
+    };
+    Err(Failure::NoTarget(why))
+}
+
 #[async_trait]
 impl Effect for WireEffect {
     fn nodes(&self) -> Vec<NodeId> {
         self.nodes.clone()
+    }
+
+    fn waits_for_traffic(&self) -> bool {
+        self.occasional_request().is_some()
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
@@ -349,6 +402,9 @@ impl Effect for WireEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
+        if let Some(request) = self.occasional_request() {
+            return affected(&self.counts(context).await?, request);
+        }
         let began = Instant::now();
         loop {
             let counts = self.counts(context).await?;
@@ -357,7 +413,7 @@ impl Effect for WireEffect {
             }
             if began.elapsed() > TRAFFIC_TIMEOUT {
                 let (seen, seconds) = (counts.seen, TRAFFIC_TIMEOUT.as_secs());
-                let why = format!("of {seen} that came by in {seconds} s none was hit");
+                let why = format!("none of {seen} requests in {seconds} s was affected");
                 return Err(Failure::NoTarget(why));
             }
             sleep(POLL_INTERVAL).await;

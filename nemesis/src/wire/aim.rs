@@ -56,10 +56,11 @@ fn receiver(request: Request, drawn: Option<Target>) -> Option<Target> {
 
 fn aimed(drawn: WireFault, request: Request, rng: &mut impl Rng) -> WireFault {
     let (_, percent) = drawn.share().expect("it affects one type of request");
-    // The drawn percentages suit the many requests that carry records.
+    // The drawn percentages suit the many Produce and Fetch requests of clients.
     let percent = match request {
-        Request::Produce | Request::Fetch | Request::ReplicaFetch => percent,
-        Request::EndTxn
+        Request::Produce | Request::Fetch => percent,
+        Request::ReplicaFetch
+        | Request::EndTxn
         | Request::AddPartitionsToTxn
         | Request::OffsetCommit
         | Request::ListOffsets

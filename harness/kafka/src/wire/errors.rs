@@ -231,3 +231,7 @@ impl Shaped for kafka::DeleteRecordsRequest {
         ],
     };
 }
+
+#[cfg(test)]
+#[path = "errors_test.rs"]
+mod tests;

@@ -3,6 +3,7 @@
 //! stale metadata.
 //!
 //! * [`proxy`], [`pump`]: the listeners, and forwarding on one connection
+//! * [`peers`]: the same for requests between brokers
 //! * [`frame`], [`shapes`]: parsing untrusted input
 //! * [`response`], [`errors`]: synthetic responses; [`metadata_cache`]: stale metadata
 //! * [`upstream`]: TLS and SASL on behalf of clients; [`owner`]: which clients may use that
@@ -18,6 +19,7 @@ pub mod gross;
 mod metadata_cache;
 pub mod odd;
 mod owner;
+pub mod peers;
 mod proxy;
 mod pump;
 mod response;

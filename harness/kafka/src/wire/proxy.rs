@@ -9,6 +9,7 @@ use std::time::Duration;
 use broker::meta::image::Endpoint;
 use broker::net::{self, TcpListener, TcpStream};
 use broker::sim::net::SimListener;
+use broker::sim::process::{machine, on_machine};
 use broker::sim::world;
 use harness_security::Connector;
 use nemesis::wire::{WireOrder, WireStatus};
@@ -46,7 +47,15 @@ impl KafkaProxy {
         let address = listener.local_addr()?;
         let wire = context.wire.clone();
         let behind = Arc::new(Mutex::new(behind));
-        let serving = tokio::spawn(serve(listener, address, behind.clone(), context));
+        let current = behind.clone();
+        let destination = move |_: &TcpStream| {
+            let (host, port) = current
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .clone();
+            Some(Endpoint { host, port })
+        };
+        let serving = tokio::spawn(serve(listener, address, destination, context));
         Ok(Self {
             address,
             wire,
@@ -77,7 +86,7 @@ impl Drop for KafkaProxy {
 }
 
 /// Binds a loopback port, or a port on the simulated clients' host.
-fn listen() -> io::Result<TcpListener> {
+pub(super) fn listen() -> io::Result<TcpListener> {
     if let Some(world) = world::current() {
         return SimListener::bind(&world, 0).map(TcpListener::Simulated);
     }
@@ -96,10 +105,11 @@ pub(super) struct ProxyContext {
     pub connector: Option<Arc<Connector>>,
 }
 
-async fn serve(
+/// Forwards each connection to its `destination`, or closes it if it has none.
+pub(super) async fn serve(
     listener: TcpListener,
     here: SocketAddr,
-    behind: Arc<Mutex<(String, u16)>>,
+    destination: impl Fn(&TcpStream) -> Option<Endpoint>,
     context: ProxyContext,
 ) {
     let mut connections = JoinSet::new();
@@ -107,11 +117,13 @@ async fn serve(
         while connections.try_join_next().is_some() {}
         match listener.accept().await {
             Ok((client, from)) => {
-                let behind = behind.lock().unwrap_or_else(PoisonError::into_inner);
-                let (host, port) = behind.clone();
-                let behind = Endpoint { host, port };
+                let Some(behind) = destination(&client) else {
+                    continue;
+                };
                 let context = context.clone();
-                connections.spawn(async move { context.carry(client, (from, here), behind).await });
+                let carry = async move { context.carry(client, (from, here), behind).await };
+                // A new task does not inherit its simulated machine.
+                connections.spawn(on_machine(machine(), carry));
             }
             Err(error) => {
                 tracing::debug!("accepting a client: {error}");

@@ -431,8 +431,8 @@ impl<'a> Pump<'a> {
                 response
             }
             Then::Hold(tag, delay) => {
-                self.while_active(&tag, delay).await;
                 self.wire.hit(&tag);
+                self.while_active(&tag, delay).await;
                 response
             }
             Then::Replace(tag, error) => {
@@ -489,13 +489,14 @@ impl<'a> Pump<'a> {
         responses: &mut Responses,
         broker: &mut ToBroker,
     ) {
+        // Counted now, because the delay may last until the fault ends.
+        self.wire.hit(&late.tag);
         self.while_active(&late.tag, late.delay).await;
         let mut bytes = Vec::new();
         push(&mut bytes, &late.frame);
         if broker.send(&bytes).await.is_err() {
             return;
         }
-        self.wire.hit(&late.tag);
         // A broker may drop the requests of a closed connection, so read until it responds.
         let mut left = 1;
         while let Ok((expected, _)) = expected.try_recv() {

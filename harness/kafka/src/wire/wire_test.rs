@@ -346,3 +346,77 @@ async fn one_client_is_cut_off_and_all_others_are_not() {
     assert_eq!(response(&mut clients[1]).await.unwrap().0, 5);
     assert_eq!(response(&mut again).await.unwrap().0, 6);
 }
+
+fn end_txn(correlation: i32) -> Vec<u8> {
+    let body = kafka_protocol::messages::EndTxnRequest::default();
+    request(ApiKey::EndTxn, 1, correlation, &|frame| {
+        body.encode(frame, 1).unwrap()
+    })
+}
+
+#[tokio::test]
+async fn a_late_end_txn_arrives_after_later_requests() {
+    let (broker, proxy) = FakeBroker::start().await;
+    begin(
+        &proxy,
+        WireFault::delay_request(Request::EndTxn, 100, 600_000),
+    );
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
+    send(&mut client, &end_txn(1)).await;
+    assert!(response(&mut client).await.is_err());
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
+    send(&mut client, &produce(2)).await;
+    assert_eq!(response(&mut client).await.unwrap().0, 2);
+    assert_eq!(hits(&proxy), 1);
+    end(&proxy);
+    assert_eq!(broker.seen(2).await, [2, 1]);
+}
+
+#[tokio::test]
+async fn an_end_txn_times_out_after_the_broker_handled_it_or_is_refused_before() {
+    let (broker, proxy) = FakeBroker::start().await;
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
+    for (id, lie, code) in [
+        (1, InjectedError::NotLeader, 16),
+        (2, InjectedError::TimedOut, 15),
+    ] {
+        let (request, percent, partition) = (Request::EndTxn, 100, None);
+        begin(
+            &proxy,
+            WireFault::ErrorCode {
+                request,
+                percent,
+                partition,
+                lie,
+            },
+        );
+        send(&mut client, &end_txn(id)).await;
+        assert_eq!(
+            response(&mut client).await.unwrap(),
+            (id, vec![0, 0, 0, 0, 0, code])
+        );
+        end(&proxy);
+    }
+    assert_eq!(broker.seen(1).await, [2]);
+}
+
+#[tokio::test]
+async fn only_a_listener_that_speaks_kafkas_protocol_is_intercepted() {
+    let (_broker, proxy) = FakeBroker::start().await;
+    assert_eq!(peers::check_protocol(proxy.address).await, Ok(()));
+    let tls = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = tls.local_addr().unwrap();
+    let alert = async {
+        send(
+            &mut tls.accept().await.unwrap().0,
+            b"\x15\x03\x03\0\x02\x02\x50",
+        )
+        .await
+    };
+    let (checked, ()) = tokio::join!(peers::check_protocol(address), alert);
+    assert!(
+        checked
+            .unwrap_err()
+            .contains("does not speak Kafka's protocol")
+    );
+}

@@ -83,6 +83,9 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
             shutdown: ShutdownSignal::default(),
         };
         session.config_event.recorded();
+        if schedule.needs_peer_proxy() {
+            cluster.proxy_replication().await?;
+        }
         let simulation = Simulation::start(config, schedule, cluster, links)?;
         let began = Instant::now();
         let work = session.run(&simulation.testbed, &simulation, began);

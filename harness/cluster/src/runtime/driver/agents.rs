@@ -126,6 +126,7 @@ fn tag_of_rules(command: &AgentCommand) -> Option<&str> {
         AgentCommand::Delay(it) => &it.tag,
         AgentCommand::Impair(it) => &it.tag,
         AgentCommand::Reset(it) | AgentCommand::Strand(it) => &it.tag,
+        AgentCommand::Intercept(it) => &it.tag,
         _ => return None,
     })
 }

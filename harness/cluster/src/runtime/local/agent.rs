@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use nemesis::agent::intercept::Intercept;
 use nemesis::agent::press::{self, Pressed};
 use nemesis::agent::{AgentCommand, AgentReply, Impair, Press, Probe, Strain};
 use nemesis::{Listener, NodeId, Ports};
@@ -20,7 +21,8 @@ pub type Taken = Mutex<Vec<(NodeId, Pressed)>>;
 impl Loopback {
     pub(super) async fn execute(&self, node: NodeId, command: &AgentCommand) -> AgentReply {
         let done = self.dispatch(node, command).await;
-        let (rules, held) = self.links.status(node);
+        let (mut rules, held) = self.links.status(node);
+        rules.extend(self.peers.counters(node));
         match done {
             Ok(mut reply) => {
                 reply.ok = true;
@@ -73,8 +75,10 @@ impl Loopback {
             AgentCommand::Heal { tag } => {
                 self.links.heal(node, tag.as_deref());
                 self.release(node, tag.as_deref());
+                self.peers.end(node, tag.as_deref());
                 return Ok(reply);
             }
+            AgentCommand::Intercept(it) => return self.intercept(node, it).await.map(|()| reply),
             AgentCommand::Status => return Ok(reply),
             AgentCommand::Probe(order) => {
                 reply.probes = self.probe_all(node, order).await?;
@@ -94,6 +98,17 @@ impl Loopback {
         let (tag, order) = order;
         self.links.execute(node, tag, order);
         Ok(reply)
+    }
+
+    async fn intercept(&self, node: NodeId, command: &Intercept) -> Result<(), String> {
+        let (ports, peers) = (vec![command.at.port()], self.ends(&command.peers)?);
+        let behind = SocketAddr::from((address(self.number, 1, node), ports[0]));
+        self.peers.begin(node, behind, command).await?;
+        // The peers reconnect through the proxy.
+        self.links
+            .execute(node, &command.tag, Order::Reset { ports, peers });
+        self.links.heal(node, Some(&command.tag));
+        Ok(())
     }
 
     fn cut(&self, cut: &nemesis::agent::Cut) -> Result<Order, String> {

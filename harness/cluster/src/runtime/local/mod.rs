@@ -15,6 +15,7 @@ mod agent;
 mod caller;
 pub mod ledger;
 mod links;
+mod peers;
 mod probe;
 mod proxy;
 
@@ -34,6 +35,7 @@ use tokio::task::AbortHandle;
 use self::agent::{Taken, at};
 use self::caller::Callers;
 use self::links::{End, Links};
+use self::peers::PeerProxies;
 use self::probe::Tickets;
 use self::proxy::LinkProxy;
 use super::layout::Layout;
@@ -86,6 +88,7 @@ pub struct Loopback {
     links: Arc<Links>,
     callers: Arc<Callers>,
     tickets: Arc<Tickets>,
+    peers: Arc<PeerProxies>,
     taken: Taken,
 }
 
@@ -138,6 +141,7 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
         links: Links::new(),
         callers: Arc::default(),
         tickets: Arc::default(),
+        peers: Arc::default(),
         taken: Taken::default(),
     };
     ProcessCluster::up(layout, program, &artifacts.agent, nodes, loopback).await
@@ -209,6 +213,7 @@ impl Network for Loopback {
                 links: self.links.clone(),
                 callers: self.callers.clone(),
                 tickets: self.tickets.clone(),
+                peers: self.peers.clone(),
             };
             self.proxies
                 .push(tokio::spawn(proxy.serve()).abort_handle());

@@ -20,7 +20,8 @@ use tokio::time::{Instant, sleep};
 use nemesis::NodeId;
 
 use super::caller::Callers;
-use super::links::{Connection, Direction, Links, Route};
+use super::links::{Connection, Direction, End, Links, Route};
+use super::peers::PeerProxies;
 use super::probe::{Ticket, Tickets};
 
 /// Chunks in flight in one direction before the sender blocks.
@@ -39,6 +40,7 @@ pub struct LinkProxy {
     pub callers: Arc<Callers>,
     /// Identifies the connections that are probes.
     pub tickets: Arc<Tickets>,
+    pub peers: Arc<PeerProxies>,
 }
 
 impl LinkProxy {
@@ -103,7 +105,11 @@ impl LinkProxy {
         };
         let dial = async {
             crossing(Direction::Forward).await;
-            let broker = TcpStream::connect(self.behind).await;
+            let behind = match route.caller {
+                End::Node(_) => self.peers.route(self.node, self.behind),
+                End::Clients => self.behind,
+            };
+            let broker = TcpStream::connect(behind).await;
             let broker = broker.map_err(|_| "refused")?;
             // A broker that has disconnected is detected by the next read.
             let _ = broker.set_nodelay(true);

@@ -37,7 +37,7 @@ pub async fn execute(world: &World, here: Ipv4Addr, command: &AgentCommand) -> A
             world.delay(here, delay);
         }
         AgentCommand::Heal { tag } => world.heal(here, tag.as_deref()),
-        AgentCommand::Status => {}
+        AgentCommand::Status | AgentCommand::Intercept(_) => {}
         AgentCommand::Probe(probe) => reply.probes = probes(here, probe).await,
         other => {
             reply.ok = false;

@@ -107,6 +107,11 @@ impl Machine {
         };
     }
 
+    /// Moves the replication listener, but not its advertised address.
+    pub fn listen_for_followers_at(&mut self, address: SocketAddr) {
+        self.config.replication_listen = address;
+    }
+
     /// Starts the broker, unless it runs.
     pub fn start(&mut self) {
         if !matches!(self.state(), NodeState::Stopped { .. }) {

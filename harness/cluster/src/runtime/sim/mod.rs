@@ -7,6 +7,7 @@
 mod agent;
 mod ambush;
 mod machine;
+mod peers;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -19,6 +20,7 @@ use broker::net;
 use broker::sim::{World, process};
 use broker::storage::Storage as _;
 use harness_kafka::wire::KafkaProxies;
+use harness_kafka::wire::peers::PeerProxy;
 use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{
     ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
@@ -43,6 +45,7 @@ pub struct SimCluster {
     world: World,
     machines: BTreeMap<NodeId, Mutex<Machine>>,
     proxies: Mutex<KafkaProxies>,
+    peer_proxies: Mutex<BTreeMap<NodeId, PeerProxy>>,
 }
 
 #[must_use]
@@ -66,6 +69,7 @@ impl SimCluster {
             world: world.clone(),
             machines: machines.collect(),
             proxies: Mutex::new(KafkaProxies::of(None)),
+            peer_proxies: Mutex::default(),
         })
     }
 
@@ -184,7 +188,9 @@ impl Cluster for SimCluster {
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         let here = self.address(node)?;
-        Ok(agent::execute(&self.world, here, command).await)
+        let mut reply = agent::execute(&self.world, here, command).await;
+        self.tell_proxy(node, command, &mut reply);
+        Ok(reply)
     }
 
     async fn reach(

@@ -1,0 +1,180 @@
+//! The proxy for the requests that a broker receives from other brokers. It runs beside the broker:
+//! in the node's agent, on a simulated machine, or behind the links of plain processes.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::meta::image::Endpoint;
+use broker::net::{self, TcpListener, TcpStream};
+use broker::sim::process::{machine, on_machine};
+use nemesis::WireCommand;
+use nemesis::agent::RuleStatus;
+use nemesis::agent::intercept::{self, HIT, Intercept, SEEN};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+
+use super::Wire;
+use super::proxy::{ProxyContext, listen, serve};
+
+/// ApiVersions version 0, which every Kafka listener accepts, even before SASL.
+const API_VERSIONS: &[u8] = b"\0\0\0\x0a\0\x12\0\0kafk\0\0";
+const CORRELATION_ID: &[u8] = b"kafk";
+const CHECK_WITHIN: Duration = Duration::from_secs(3);
+
+/// The proxy of one broker. Dropping it closes the listener and all its connections.
+pub struct PeerProxy {
+    address: SocketAddr,
+    wire: Arc<Wire>,
+    serving: AbortHandle,
+}
+
+impl PeerProxy {
+    /// Opens a loopback proxy for a broker's listener.
+    pub fn open(behind: SocketAddr) -> io::Result<Self> {
+        Self::on(listen()?, Some(behind))
+    }
+
+    /// Forwards the connections of `listener` to `behind`, or else to their original destination.
+    pub fn on(listener: TcpListener, behind: Option<SocketAddr>) -> io::Result<Self> {
+        let address = listener.local_addr()?;
+        let wire = Arc::new(Wire {
+            between_brokers: true,
+            ..Wire::default()
+        });
+        let context = ProxyContext {
+            wire: wire.clone(),
+            ..ProxyContext::default()
+        };
+        let destination = move |stream: &TcpStream| {
+            let original = match stream {
+                TcpStream::Kernel(stream) => stream.local_addr().ok(),
+                TcpStream::Simulated(_) => None,
+            };
+            // A direct connection to the proxy would be forwarded in a circle.
+            behind
+                .or(original.filter(|to| *to != address))
+                .map(endpoint)
+        };
+        let serving = on_machine(machine(), serve(listener, address, destination, context));
+        Ok(Self {
+            address,
+            wire,
+            serving: tokio::spawn(serving).abort_handle(),
+        })
+    }
+
+    /// The address that it listens on.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Activates the command's fault.
+    pub fn begin(&self, command: &Intercept) -> Result<(), String> {
+        let fault = serde_json::from_str(&command.fault);
+        let fault = fault.map_err(|error| format!("not a request fault: {error}"))?;
+        let tag = command.tag.clone();
+        self.wire.obey(&WireCommand::Begin { tag, fault });
+        Ok(())
+    }
+
+    /// Ends one fault, or all.
+    pub fn end(&self, tag: Option<&str>) {
+        for active in self.wire.obey(&WireCommand::Status) {
+            if tag.is_none_or(|tag| tag == active.tag) {
+                self.wire.obey(&WireCommand::End { tag: active.tag });
+            }
+        }
+    }
+
+    /// The counters of the active faults, as an agent reports them.
+    #[must_use]
+    pub fn counters(&self) -> Vec<RuleStatus> {
+        let faults = self.wire.obey(&WireCommand::Status).into_iter();
+        let counters = faults.flat_map(|fault| {
+            [(SEEN, fault.seen), (HIT, fault.hit)].map(|(what, packets)| RuleStatus {
+                tag: fault.tag.clone(),
+                what: what.to_owned(),
+                packets,
+                bytes: 0,
+            })
+        });
+        counters.collect()
+    }
+}
+
+impl Drop for PeerProxy {
+    fn drop(&mut self) {
+        self.serving.abort();
+    }
+}
+
+fn endpoint(address: SocketAddr) -> Endpoint {
+    Endpoint {
+        host: address.ip().to_string(),
+        port: address.port(),
+    }
+}
+
+/// Checks that a listener speaks Kafka's protocol in plaintext, before any traffic is diverted.
+pub async fn check_protocol(listener: SocketAddr) -> Result<(), String> {
+    let port = listener.port();
+    let stream = net::connect(&endpoint(listener), CHECK_WITHIN).await;
+    let stream = stream.map_err(|_| format!("port {port} accepts no connection"))?;
+    let (mut from, mut to) = stream.into_split();
+    let mut start = [0; 8];
+    let exchange = async {
+        to.write_all(API_VERSIONS).await?;
+        from.read_exact(&mut start).await
+    };
+    match timeout(CHECK_WITHIN, exchange).await {
+        Ok(Ok(_)) if start.ends_with(CORRELATION_ID) => Ok(()),
+        Ok(_) => Err(format!(
+            "port {port} does not speak Kafka's protocol in plaintext (it may use TLS or a private \
+             RPC)"
+        )),
+        Err(_) => Err(format!(
+            "port {port} did not respond to ApiVersions; the broker is stalled, or uses another \
+             protocol there"
+        )),
+    }
+}
+
+/// The proxy in an agent, which has no async runtime of its own.
+struct InAgent {
+    proxy: PeerProxy,
+    runtime: Runtime,
+}
+
+/// Starts the proxy in an agent; see [`intercept::provide`].
+pub fn start_in_agent(listener: std::net::TcpListener) -> io::Result<Box<dyn intercept::Proxy>> {
+    let runtime = Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()?;
+    let entered = runtime.enter();
+    listener.set_nonblocking(true)?;
+    let listener = tokio::net::TcpListener::from_std(listener)?;
+    let proxy = PeerProxy::on(TcpListener::Kernel(listener), None)?;
+    drop(entered);
+    Ok(Box::new(InAgent { proxy, runtime }))
+}
+
+impl intercept::Proxy for InAgent {
+    fn begin(&mut self, command: &Intercept) -> Result<(), String> {
+        self.runtime.block_on(check_protocol(command.at.into()))?;
+        self.proxy.begin(command)
+    }
+
+    fn end(&mut self, tag: Option<&str>) {
+        self.proxy.end(tag);
+    }
+
+    fn counters(&self) -> Vec<RuleStatus> {
+        self.proxy.counters()
+    }
+}
