@@ -97,7 +97,15 @@ pub fn sync(dir: &Path) -> io::Result<()> {
     fs::File::open(dir)?.sync_all()
 }
 
-/// The end of a log, as the last clause of an error message.
+/// Shows the end of a failed process's log, and returns a clause for the error, which becomes the
+/// verdict's sentence and so must be short.
+pub fn report_log(file: &Path) -> String {
+    notice!("{}", log_tail(file));
+    let name = file.file_name().unwrap_or_default().display();
+    format!("see {LOGS}/{name} in the run's folder")
+}
+
+/// The end of a log, as the last clause of a message.
 pub fn log_tail(file: &Path) -> String {
     let read = || {
         let mut file = fs::File::open(file)?;
@@ -113,7 +121,7 @@ pub fn log_tail(file: &Path) -> String {
     let lines = Vec::from_iter(lines.filter(|line| !line.trim().is_empty() && !is_frame(line)));
     let (earlier, last) = lines.split_at(lines.len().saturating_sub(TAIL_LINES));
     if last.is_empty() {
-        return "it has logged nothing".to_owned();
+        return format!("{} is empty", file.display());
     }
     // A broker often logs many lines of its shutdown after the reason for it.
     let is_error = |line: &&str| ERROR_WORDS.iter().any(|word| line.contains(word));
@@ -125,7 +133,7 @@ pub fn log_tail(file: &Path) -> String {
         .chain(last.iter().copied());
     let shown = shown.map(|line| line.chars().take(TAIL_COLUMNS).collect::<String>());
     let shown = Vec::from_iter(shown).join("\n  ");
-    format!("its log ({}) ends:\n  {shown}", file.display())
+    format!("{} ends:\n  {shown}", file.display())
 }
 
 pub fn make_logs(run_dir: &Path) -> Result<(), RuntimeError> {

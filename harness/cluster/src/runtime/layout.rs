@@ -257,7 +257,7 @@ impl Layout {
             Some(code) => format!("it exited with code {code}"),
             None => format!("it ran for more than {} s", self.start_timeout().as_secs()),
         };
-        let tail = data::log_tail(&self.log_file(id));
-        refused("the target file's `init`", id, format!("{how}; {tail}"))
+        let log = data::report_log(&self.log_file(id));
+        refused("the target file's `init`", id, format!("{how}; {log}"))
     }
 }

@@ -231,7 +231,7 @@ pub trait Runtime: Cluster {
     /// The file with a broker's log, across all its restarts.
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError>;
 
-    /// The end of a node's log, as the last clause of an error message.
+    /// The end of a node's log, as the last clause of a message.
     fn log_tail_of(&self, node: NodeId) -> String {
         let file = self.log_file(node);
         file.map_or_else(|error| error.to_string(), |file| data::log_tail(&file))

@@ -38,13 +38,14 @@ pub(super) async fn start_all(cluster: &dyn Runtime) -> Result<(), RuntimeError>
 }
 
 /// Watches a cluster that has just been started, and returns why it will not come up: a process has
-/// exited, or a broker has not opened its port in time. Otherwise it never returns.
-pub async fn startup_failure(cluster: &dyn Runtime) -> RuntimeError {
+/// exited, or (with `watch_ports`) a broker has not opened its port in time. Otherwise it never
+/// returns.
+pub async fn startup_failure(cluster: &dyn Runtime, watch_ports: bool) -> RuntimeError {
     let ports = async {
         // Probes cost CPU time, and a fast broker is up before they would be of use.
         sleep(QUIET / 2).await;
         let port = cluster.ports().client;
-        let nodes = cluster.nodes().into_iter();
+        let nodes = cluster.nodes().into_iter().filter(|_| watch_ports);
         try_join_all(nodes.map(|node| until_listening(cluster, node, port))).await
     };
     let Err(error) = tokio::try_join!(ports, until_an_exit(cluster));
@@ -73,14 +74,19 @@ async fn until_listening(cluster: &dyn Runtime, id: NodeId, port: u16) -> Result
             (logged, quiet_since) = (size, Instant::now());
         }
         let what = || format!("{} has not opened port {port}", name(cluster, id));
-        let (seconds, tail) = (limit.as_secs(), || data::log_tail(&log));
+        let seconds = limit.as_secs();
         if began.elapsed() > limit {
             let hint = "check the port, and that it listens on 0.0.0.0 or on `{{ ip }}`";
             let what = format!("{} within {seconds} s", what());
-            return Err(RuntimeError::failed(what, format!("{hint}; {}", tail())));
+            let why = format!("{hint}; {}", data::report_log(&log));
+            return Err(RuntimeError::failed(what, why));
         }
         if !warned && quiet_since.elapsed() > QUIET {
-            notice!("{} yet; waiting up to {seconds} s; {}", what(), tail());
+            notice!(
+                "{} yet; waiting up to {seconds} s; {}",
+                what(),
+                data::log_tail(&log)
+            );
             warned = true;
         }
         sleep(POLL + began.elapsed() / 10).await;
@@ -111,7 +117,10 @@ async fn check_running(cluster: &dyn Runtime, id: NodeId) -> Result<(), RuntimeE
         None => String::new(),
     };
     let what = format!("{} exited{how} while starting", name(cluster, id));
-    Err(RuntimeError::failed(what, cluster.log_tail_of(id)))
+    Err(RuntimeError::failed(
+        what,
+        data::report_log(&cluster.log_file(id)?),
+    ))
 }
 
 fn name(cluster: &dyn Runtime, id: NodeId) -> String {

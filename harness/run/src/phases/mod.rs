@@ -131,7 +131,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn phases(&mut self, began: Instant) -> anyhow::Result<()> {
-        self.testbed.started().await?;
+        self.testbed.started(|| self.is_interrupted()).await?;
         // Refusals so far came from brokers that were still starting, or from ports only tried.
         let access = &self.testbed.client_access.access;
         access.take_refusals();

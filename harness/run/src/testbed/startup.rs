@@ -1,38 +1,46 @@
 //! Waits for a new cluster, and explains within seconds why one does not come up.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use harness_cluster::runtime::{self, RuntimeKind};
 use nemesis::NodeId;
+use tokio::time::Instant;
 
 use super::{NotReady, Testbed, UP_WITHIN, WITHIN};
 
+/// After this time the user is told what the cluster still lacks.
+const REPORT_AFTER: Duration = Duration::from_secs(15);
+
 impl Testbed {
     /// [`Testbed::ready`] for the first start.
-    pub(crate) async fn started(&self) -> anyhow::Result<()> {
+    pub(crate) async fn started(&self, is_interrupted: impl Fn() -> bool) -> anyhow::Result<()> {
         let managed = self.runtime.as_deref();
         let Some(cluster) = managed.filter(|it| it.kind() != RuntimeKind::External) else {
             return Ok(self.ready(UP_WITHIN).await?);
         };
+        // Only the reference broker has an admin port.
+        let is_target = self.admin.is_empty();
+        let limit = match is_target {
+            // Once to open the ports, and once to form a cluster.
+            true => cluster.healing_limit() * 2,
+            false => UP_WITHIN,
+        };
         let ready = tokio::select! {
-            ready = self.ready(UP_WITHIN.max(cluster.healing_limit())) => ready,
-            error = runtime::startup_failure(cluster) => return Err(error.into()),
-            mismatch = self.unknown_ids() => return mismatch,
+            ready = self.ready(limit) => ready,
+            error = runtime::startup_failure(cluster, is_target) => return Err(error.into()),
+            error = self.watch_metadata(is_interrupted) => return error,
         };
         match ready {
+            Ok(()) if is_target => self.check_target_advertises().await,
             Err(NotReady::Late { silent, what }) => {
-                let node = silent.map(NodeId).or(cluster.nodes().first().copied());
-                let tail = node.map(|node| cluster.log_tail_of(node));
-                bail!(
-                    "the cluster did not come up: {what}; {}",
-                    tail.unwrap_or_default()
-                )
+                if let Some(node) = silent.map(NodeId).or(cluster.nodes().first().copied()) {
+                    notice!("{}", cluster.log_tail_of(node));
+                }
+                Err(NotReady::Late { silent, what }.into())
             }
-            Err(denied) => Err(denied.into()),
-            // Only the reference broker has an admin port, and it advertises what it is given.
-            Ok(()) if !self.admin.is_empty() => Ok(()),
-            Ok(()) => self.check_target_advertises().await,
+            ready => Ok(ready?),
         }
     }
 
@@ -48,11 +56,15 @@ impl Testbed {
         checked.map_err(|error| anyhow!("{error:#} (in a target file: `{{{{ advertised }}}}`)"))
     }
 
-    /// Fails as soon as Metadata lists a broker id that the harness did not expect.
-    async fn unknown_ids(&self) -> anyhow::Result<()> {
+    /// Fails as soon as Metadata lists an unexpected broker id, or the user interrupts the run.
+    async fn watch_metadata(&self, is_interrupted: impl Fn() -> bool) -> anyhow::Result<()> {
         let expected = BTreeSet::from_iter(self.direct.ids());
+        let mut report_at = Some(Instant::now() + REPORT_AFTER);
         loop {
             tokio::time::sleep(WITHIN).await;
+            if is_interrupted() {
+                bail!("the run was interrupted while the cluster was starting");
+            }
             let views = self.direct.views(None, WITHIN).await;
             let listed = views.values().flat_map(|view| &view.brokers);
             let listed = BTreeSet::from_iter(listed.map(|broker| broker.id));
@@ -61,6 +73,18 @@ impl Testbed {
                     "the cluster lists brokers {listed:?}, but {expected:?} were started; pass \
                      `{{{{ id }}}}` to the broker, or set `first-id = {first}` in the target file"
                 );
+            }
+            let all_respond = views.len() == expected.len();
+            if report_at
+                .take_if(|at| all_respond && Instant::now() >= *at)
+                .is_some()
+            {
+                let each = views.iter().map(|(id, view)| {
+                    let listed = BTreeSet::from_iter(view.brokers.iter().map(|it| it.id));
+                    format!("broker {id} lists {listed:?}")
+                });
+                let each = Vec::from_iter(each).join(", ");
+                notice!("waiting for one cluster with a controller: {each}");
             }
         }
     }
