@@ -23,6 +23,8 @@ mod probe;
 pub mod process;
 mod relay;
 pub mod serve;
+#[doc(hidden)]
+pub mod sidecar;
 mod strand;
 pub mod work;
 

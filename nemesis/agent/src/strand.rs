@@ -26,12 +26,16 @@ pub fn connections(
     Ok(all)
 }
 
-fn parse(table: &str) -> Vec<(SocketAddrV4, SocketAddrV4)> {
+pub fn parse(table: &str) -> Vec<(SocketAddrV4, SocketAddrV4)> {
+    in_state(table, ESTABLISHED)
+}
+
+pub fn in_state(table: &str, wanted: &str) -> Vec<(SocketAddrV4, SocketAddrV4)> {
     let connection = |line: &str| {
         let mut fields = line.split_whitespace().skip(1);
         let ends = (fields.next()?, fields.next()?);
         let state = fields.next()?;
-        (state == ESTABLISHED).then_some((address(ends.0)?, address(ends.1)?))
+        (state == wanted).then_some((address(ends.0)?, address(ends.1)?))
     };
     table.lines().filter_map(connection).collect()
 }
