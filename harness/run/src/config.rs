@@ -8,6 +8,7 @@ use broker::chaos::seeded_bug::SeededBug;
 use harness_base::exit::Exit;
 use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeName;
+use harness_cluster::runtime::docker::ComposeDriver;
 use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
@@ -172,11 +173,15 @@ impl Config {
     /// until the last clone is dropped. An error comes with the exit code that it calls for.
     pub fn open_driver(&self, lock: bool) -> Result<Option<OpenDriver>, (Exit, String)> {
         let (file, compose) = (&self.cluster.driver, &self.cluster.compose);
+        let is_named = |kind: &FaultKind| self.nemesis.split(',').any(|it| it == kind.name());
+        let for_disks = FaultKind::every()
+            .filter(is_named)
+            .any(ComposeDriver::needs_copy);
         OpenDriver::open(
             file.as_deref(),
             compose.as_deref(),
             &self.clients.access,
-            lock,
+            (lock, for_disks),
         )
     }
 

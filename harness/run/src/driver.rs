@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use harness_base::exit::Exit;
 use harness_base::threads::block_on;
+use harness_cluster::artifacts::Executable;
 use harness_cluster::runtime::docker::ComposeDriver;
 use harness_cluster::runtime::driver::{Driver, FileDriver};
 use harness_kafka::kafka::Brokers;
@@ -36,11 +37,10 @@ impl OpenDriver {
         file: Option<&Path>,
         compose: Option<&Path>,
         access: &Access,
-        lock: bool,
+        (lock, for_disks): (bool, bool),
     ) -> Result<Option<Self>, (Exit, String)> {
         let mut locks = Locks::default();
         let in_use = |why| (Exit::Usage, why);
-        let connector = access.connector.as_deref();
         let driver: Arc<dyn Driver> = match (file, compose) {
             (None, None) => return Ok(None),
             (Some(path), _) => {
@@ -50,7 +50,9 @@ impl OpenDriver {
                 if lock {
                     locks.project(path).map_err(in_use)?;
                 }
-                let found = block_on(ComposeDriver::find_secured(path, connector));
+                let harness = Executable::this().map_err(|it| (Exit::Internal, it.to_string()))?;
+                let connector = access.connector.clone();
+                let found = block_on(ComposeDriver::open(path, connector, &harness, for_disks));
                 let found = found.map_err(|error| (Exit::Internal, error.to_string()))?;
                 Arc::new(found.map_err(|why| (Exit::Infrastructure, why.to_string()))?)
             }

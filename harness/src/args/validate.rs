@@ -125,6 +125,7 @@ impl RunArgs {
     /// Rejects disk faults if this machine does not support them.
     fn validate_disks(&self, platform: Platform, wanted: &NemesisList) -> Result<(), String> {
         let of_disks = wanted.0.iter().find(|kind| kind.is_of_disks());
+        let platform = self.compose.as_ref().map_or(platform, |_| Platform::Docker);
         let (Platform::Docker | Platform::Namespaces, Some(kind)) = (platform, of_disks) else {
             return Ok(());
         };

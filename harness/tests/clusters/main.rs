@@ -3,6 +3,7 @@
 //! that they wait concurrently.
 
 mod compose;
+mod compose_faults;
 mod driver;
 mod end_to_end;
 mod exec;
@@ -10,6 +11,8 @@ mod image;
 mod kernel;
 mod kubernetes;
 mod librdkafka;
+#[path = "../project/mod.rs"]
+mod project;
 #[path = "../skipped/mod.rs"]
 mod skipped;
 mod support;

@@ -12,9 +12,12 @@
 
 mod clients;
 mod clocks;
+mod compose;
 mod effects;
 mod foreign;
 mod killed;
+#[path = "../project/mod.rs"]
+mod project;
 mod rows;
 #[path = "../skipped/mod.rs"]
 mod skipped;
@@ -57,6 +60,8 @@ tests! {
     killed_with_a_frozen_client_leaves_no_client: killed::with_clients();
     faults_fit_one_port_and_a_service_in_namespaces:
         on(Namespaces, foreign::one_port_and_a_service);
+    faults_take_effect_and_heal_in_a_compose_project: on(Docker, compose::running_containers);
+    disks_fail_and_heal_in_a_copy_of_a_compose_project: on(Docker, compose::disks_of_a_copy);
     disks_fail_and_heal_in_docker: on(Docker, effects::every_disk_fault);
     disks_fail_and_heal_in_namespaces: on(Namespaces, effects::every_disk_fault);
     a_second_cluster_lives_beside_the_first_in_docker: on(Docker, effects::two_clusters);

@@ -323,6 +323,17 @@ impl Stage {
         }
     }
 
+    /// A cluster that the test has brought up itself.
+    pub fn around(cluster: Arc<dyn Runtime>, journal: Journal, dir: &Path) -> Self {
+        Self {
+            cluster,
+            journal: Arc::new(journal),
+            dir: dir.to_owned(),
+            clients: None,
+            _owned: None,
+        }
+    }
+
     pub async fn down(self) {
         self.cluster.down().await.expect("it goes down");
         let journal = Arc::into_inner(self.journal).expect("nobody else has it");

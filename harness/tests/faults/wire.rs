@@ -22,7 +22,7 @@ const TOPIC: &str = "wire";
 const PARTITIONS: i32 = 6;
 const HELD_MS: u64 = 300;
 
-fn every_fault() -> Vec<WireFault> {
+pub fn every_fault() -> Vec<WireFault> {
     let (request, percent) = (Request::Produce, 30);
     let lie = |request, partition, lie| WireFault::ErrorCode {
         request,
@@ -79,7 +79,7 @@ pub async fn every_fault_of_the_wire(kind: RuntimeKind) {
         makes_progress(&traffic.acknowledged, &traffic.read, 20).await;
     }
     eprintln!("{table}");
-    traffic.stop.store(true, Ordering::Relaxed);
+    traffic.end();
     stage.down().await;
 }
 
@@ -158,7 +158,7 @@ async fn a_cut_of_the_port_holds_for_the_proxy(stage: &Stage) {
 
 /// Continuous traffic from the same clients as in a run.
 #[derive(Default)]
-struct Traffic {
+pub struct Traffic {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
     read: Arc<AtomicU64>,
@@ -166,8 +166,21 @@ struct Traffic {
 
 impl Traffic {
     async fn begin(stage: &Stage) -> Self {
+        Self::through(stage, stage.cluster.bootstrap()).await
+    }
+
+    /// Waits until messages are written and read again.
+    pub async fn flows(&self) {
+        makes_progress(&self.acknowledged, &self.read, 20).await;
+    }
+
+    pub fn end(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+
+    pub async fn through(stage: &Stage, bootstrap: String) -> Self {
         stage.make_topic(TOPIC, PARTITIONS).await;
-        let settings = settings(stage.cluster.bootstrap());
+        let settings = settings(bootstrap);
         let traffic = Self::default();
         let producer: FutureProducer = settings.producer().create().unwrap();
         for partition in 0..PARTITIONS {

@@ -166,7 +166,7 @@ impl Testbed {
         let nodes = driver.nodes().await.map_err(anyhow::Error::msg)?;
         let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
         admission::check(&addresses, access.connector.as_deref()).await?;
-        let driven = driver::up_for(driver, run, journal, access).await?;
+        let driven = driver::up_for(driver.clone(), run, journal, access).await?;
         driven.allow_for_a_start(config.workload.recovery_limit);
         let entering = async {
             let named = driven.bootstrap();
@@ -190,7 +190,10 @@ impl Testbed {
             if run.kinds.iter().any(|kind| kind.is_of_the_wire()) {
                 driven.use_proxies(testbed.proxy_clients(&named).await?);
             }
-            testbed.claimed(&named, &config.clients, &config.out).await
+            // The topics of a disposable cluster go with its data, and so must their claim.
+            let data = driver.is_disposable().then(|| run.dir.join("data"));
+            let out = data.as_ref().unwrap_or(&config.out);
+            testbed.claimed(&named, &config.clients, out).await
         };
         let testbed = entering.await;
         if testbed.is_err() {

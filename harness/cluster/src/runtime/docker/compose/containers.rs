@@ -1,0 +1,144 @@
+//! Lists, controls and reads the containers of a project.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use bollard::Docker;
+use bollard::models::{ContainerInspectResponse, ContainerSummary};
+use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
+use futures_util::StreamExt as _;
+
+use super::addresses::{self, Addresses};
+use crate::runtime::docker::engine::{self, ignore_already_in_state};
+use crate::runtime::docker::signals;
+use crate::runtime::driver::file::Verb;
+
+/// The label that lists a container's Compose files.
+pub const FILES: &str = "com.docker.compose.project.config_files";
+/// The label with the project's directory.
+pub const FOLDER: &str = "com.docker.compose.project.working_dir";
+pub const SERVICE: &str = "com.docker.compose.service";
+/// The time allowed for a graceful shutdown.
+const GRACE_SECONDS: i32 = 10;
+
+/// A running container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Container {
+    pub name: String,
+    /// Its service in the Compose file.
+    pub service: String,
+    pub image: String,
+    /// The port inside the container, by published port.
+    pub ports: BTreeMap<u16, u16>,
+    pub addresses: Addresses,
+    pub gateways: BTreeSet<Ipv4Addr>,
+    pub has_ipv6: bool,
+    pub labels: HashMap<String, String>,
+}
+
+impl Container {
+    pub fn has(&self, ip: Ipv4Addr) -> bool {
+        self.addresses.values().any(|own| *own == ip)
+    }
+
+    fn of(found: ContainerSummary) -> Self {
+        let name = engine::name_of(&found);
+        let networks = found.network_settings.and_then(|it| it.networks);
+        let networks = networks.unwrap_or_default();
+        let ports = found.ports.into_iter().flatten();
+        let ports = ports.filter_map(|port| Some((port.public_port?, port.private_port)));
+        let gateways = networks.values().map(|end| end.gateway.as_ref());
+        let mut ipv6 = networks.values().flat_map(|end| &end.global_ipv6_address);
+        let labels = found.labels.unwrap_or_default();
+        Self {
+            service: labels.get(SERVICE).unwrap_or(&name).clone(),
+            name,
+            image: found.image_id.unwrap_or_default(),
+            ports: ports.collect(),
+            addresses: addresses::of(&networks),
+            gateways: gateways.filter_map(|ip| ip?.parse().ok()).collect(),
+            has_ipv6: ipv6.any(|ip| !ip.is_empty()),
+            labels,
+        }
+    }
+}
+
+/// The containers with all these labels, sorted by service. With `all`, stopped ones too.
+pub async fn list(docker: &Docker, labels: &[&str], all: bool) -> Result<Vec<Container>, String> {
+    let filters = HashMap::from([("label", labels.to_vec())]);
+    let options = ListContainersOptionsBuilder::default().all(all);
+    let options = options.filters(&filters).build();
+    let found = engine::retry_unparsable(|| docker.list_containers(Some(options.clone()))).await;
+    let found = found.map_err(|error| engine::message(&error))?;
+    let mut containers = Vec::from_iter(found.into_iter().map(Container::of));
+    containers.sort_by(|a, b| (&a.service, &a.name).cmp(&(&b.service, &b.name)));
+    Ok(containers)
+}
+
+/// Whether Compose created the container from `file`. podman-compose records paths as typed,
+/// relative to an unknown directory, and also the first file's directory.
+pub fn is_of(container: &Container, file: &Path) -> bool {
+    let label = |name| container.labels.get(name).map_or("", String::as_str);
+    let folder = Path::new(label(FOLDER));
+    let is_it = |path: PathBuf| path.canonicalize().is_ok_and(|path| path == file);
+    label(FILES).split(',').map(Path::new).any(|named| {
+        let name = named.file_name().filter(|_| named.is_relative());
+        is_it(folder.join(named)) || name.is_some_and(|name| is_it(folder.join(name)))
+    })
+}
+
+fn failed(name: &str) -> impl Fn(bollard::errors::Error) -> String {
+    move |error| format!("container {name}: {}", engine::message(&error))
+}
+
+pub async fn inspect(docker: &Docker, name: &str) -> Result<ContainerInspectResponse, String> {
+    let found = engine::retry_unparsable(|| docker.inspect_container(name, None)).await;
+    found.map_err(failed(name))
+}
+
+pub async fn act(docker: &Docker, name: &str, verb: Verb) -> Result<(), String> {
+    let done = match verb {
+        Verb::Start => docker.start_container(name, None).await,
+        Verb::Stop => signals::stop(docker, name, GRACE_SECONDS).await,
+        // Docker thaws a frozen container after the signal.
+        Verb::Kill => signals::send(docker, name, "KILL").await,
+        Verb::Pause => signals::pause(docker, name).await.map(drop),
+        Verb::Resume => signals::resume(docker, name).await,
+    };
+    ignore_already_in_state(done).map_err(failed(name))
+}
+
+/// The last `lines` of a container's log: a number, or `all`.
+pub async fn log(docker: &Docker, name: &str, lines: &str) -> Result<Vec<u8>, String> {
+    let options = LogsOptionsBuilder::default().stdout(true).stderr(true);
+    let mut pieces = docker.logs(name, Some(options.tail(lines).build()));
+    let mut text = Vec::new();
+    while let Some(piece) = pieces.next().await {
+        text.extend_from_slice(piece.map_err(failed(name))?.as_ref());
+    }
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_relative_file_is_looked_for_in_the_folder_of_its_project() {
+        let here = Path::new(".").canonicalize().expect("it is there");
+        let file = here.join("Cargo.toml");
+        let found = |folder: &Path, files: &str| {
+            let labels = [(FOLDER, folder.to_str().expect("UTF-8")), (FILES, files)];
+            let container = Container {
+                labels: labels.map(|(k, v)| (k.to_owned(), v.to_owned())).into(),
+                ..Container::default()
+            };
+            is_of(&container, &file)
+        };
+        assert!(found(&here, "other.yaml,Cargo.toml"));
+        assert!(found(&here, "harness/Cargo.toml"));
+        assert!(found(Path::new("/"), file.to_str().expect("UTF-8")));
+        assert!(!found(&here.join(".."), "Cargo.toml"), "another project");
+    }
+}

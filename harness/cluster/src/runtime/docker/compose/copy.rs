@@ -1,0 +1,280 @@
+//! Brings up a private copy of a project with the user's Compose CLI, for disk faults.
+//!
+//! Everything in the copy has the run's labels, so it is removed like any cluster of ours.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use bollard::Docker;
+use bollard::models::{ContainerUpdateBody, RestartPolicy, RestartPolicyNameEnum};
+use bollard::query_parameters::ListNetworksOptions;
+use harness_security::{Connector, secrets};
+use serde_json::Value as Json;
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
+
+use super::containers::{self, Container, FILES, FOLDER, SERVICE};
+use super::discovery::{self, RETRY_BACKOFF};
+use super::project::Project;
+use super::rewrite::{self, Changes};
+use super::sidecar::Launcher;
+use super::storage;
+use crate::runtime::docker::{endpoint, engine};
+
+const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
+const PROJECT: &str = "com.docker.compose.project";
+const ENV_FILE: &str = "com.docker.compose.project.environment_file";
+/// For one command of the CLI, which may pull images and wait for health checks.
+const CLI_TIMEOUT: Duration = Duration::from_secs(600);
+/// Several JVMs that start at once need minutes on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+/// A container that has restarted this often will not come up.
+const RESTARTS_MAX: i64 = 6;
+/// Below the ephemeral ports, which a connection could take while a broker is down.
+const PORTS: std::ops::Range<u16> = 20_000..32_000;
+const LAST_LINES: usize = 8;
+
+/// A project as Compose understands it.
+pub struct Definition {
+    program: &'static [&'static str],
+    config: Json,
+}
+
+impl Definition {
+    /// Reads `file`, or the files that `running`, a container of the project, was created from.
+    pub async fn read(file: &Path, running: Option<&Container>) -> Result<Self, String> {
+        let label = |name| running.and_then(|it| it.labels.get(name));
+        let paths = |name| {
+            let paths = label(name).into_iter().flat_map(|it| it.split(','));
+            Vec::from_iter(
+                paths
+                    .map(PathBuf::from)
+                    .filter(|it| it.is_absolute() && it.exists()),
+            )
+        };
+        let files = Some(paths(FILES)).filter(|it| !it.is_empty());
+        let options = [
+            ("--file", files.unwrap_or(vec![file.to_owned()])),
+            ("--env-file", paths(ENV_FILE)),
+            ("--project-directory", paths(FOLDER)),
+            (
+                "--project-name",
+                Vec::from_iter(label(PROJECT).map(PathBuf::from)),
+            ),
+        ];
+        let mut arguments: Vec<OsString> = Vec::new();
+        for (option, values) in options {
+            arguments.extend(values.into_iter().flat_map(|it| [option.into(), it.into()]));
+        }
+        arguments.extend(["--profile=*", "config", "--format=json"].map(OsString::from));
+        for program in PROGRAMS {
+            if run(program, &["version".into()], &[]).await.is_ok() {
+                let config = serde_json::from_slice(&run(program, &arguments, &[]).await?);
+                let config = config.map_err(|error| format!("`compose config`: {error}"))?;
+                return Ok(Self { program, config });
+            }
+        }
+        Err("neither `docker compose` nor `docker-compose` is installed".to_owned())
+    }
+
+    /// Fails if the project has a setting that cannot be copied.
+    pub fn check(&self, original: &Project) -> Result<(), String> {
+        let changes = Changes {
+            running: original
+                .containers
+                .iter()
+                .map(|it| it.service.clone())
+                .collect(),
+            ..Changes::default()
+        };
+        rewrite::copy(self.config.clone(), &changes)?;
+        for broker in original
+            .containers
+            .iter()
+            .filter(|it| original.is_broker(it))
+        {
+            let (name, all) = (&broker.service, original.containers.iter());
+            if self.config["services"][name].is_null() {
+                return Err(format!("the file has no service {name}"));
+            }
+            if all.filter(|it| it.service == *name).count() > 1 {
+                return Err(format!(
+                    "service {name} is scaled; give each broker its own"
+                ));
+            }
+        }
+        match original.outbound.first() {
+            Some((container, ip, port)) => Err(format!(
+                "container {container} uses {ip}:{port}, outside the project, and so would a copy"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Starts a copy for the run in the launcher's labels. Without `original`, the brokers are not
+    /// known yet. With `moves_ports`, the copy advertises other ports than the original.
+    pub async fn up(
+        &self,
+        launcher: &Launcher,
+        original: Option<&Project>,
+        moves_ports: bool,
+        disks: BTreeMap<(String, String), PathBuf>,
+    ) -> Result<(), String> {
+        let run_id = launcher.labels.get(engine::RUN).map_or("", String::as_str);
+        let mut changes = Changes {
+            name: format!("harness-{run_id}"),
+            labels: launcher.labels.clone(),
+            disks,
+            taken: subnets(&launcher.docker).await?,
+            ..Changes::default()
+        };
+        let mut wanted = rewrite::published_ports(&self.config);
+        if let Some(original) = original {
+            let services = original.containers.iter().map(|it| it.service.clone());
+            changes.running = services.collect();
+            for member in &original.members {
+                let own = original
+                    .containers
+                    .iter()
+                    .find(|it| it.name == member.container);
+                changes
+                    .advertised
+                    .extend(own.map(|it| it.service.clone()).zip(member.port()));
+            }
+            wanted.retain(|port| changes.advertised.values().any(|it| it == port));
+        }
+        let mut reserved = Vec::new();
+        for port in wanted {
+            let own = (!moves_ports).then_some(port).into_iter();
+            let mut candidates = own.chain((0..100).map(|_| rand::random_range(PORTS)));
+            let bind = |it| Some((it, TcpListener::bind((Ipv4Addr::LOCALHOST, it)).ok()?));
+            let (free, listener) = candidates.find_map(bind).ok_or("no port is free")?;
+            changes.ports.insert(port, free);
+            reserved.push(listener);
+        }
+        let binds = rewrite::writable_binds(&self.config);
+        changes.volumes = storage::replace_binds(launcher, &changes.name, binds).await?;
+        let copy = rewrite::copy(self.config.clone(), &changes)?.to_string();
+        drop(reserved);
+        // Through standard input, because the environment in it may hold secrets.
+        let name = format!("--project-name={}", changes.name);
+        let arguments = [name.as_str(), "--file=-", "up", "--detach"].map(OsString::from);
+        if let Err(why) = run(self.program, &arguments, copy.as_bytes()).await {
+            check_alive(launcher).await?;
+            return Err(why);
+        }
+        Ok(())
+    }
+}
+
+/// Runs the CLI against our engine, and returns its output.
+async fn run(program: &[&str], arguments: &[OsString], input: &[u8]) -> Result<Vec<u8>, String> {
+    let failed = |why: String| format!("`{}` failed: {why}", program.join(" "));
+    let mut command = Command::new(program[0]);
+    command.args(&program[1..]).args(arguments);
+    command.env("DOCKER_HOST", endpoint::find()?);
+    command.env_remove("DOCKER_CONTEXT").kill_on_drop(true);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let child = command.stderr(Stdio::piped()).spawn();
+    let mut child = child.map_err(|error| failed(error.to_string()))?;
+    let finished = async {
+        if let Some(mut stdin) = child.stdin.take() {
+            // A CLI that does not read it says why.
+            let _ = stdin.write_all(input).await;
+        }
+        child.wait_with_output().await
+    };
+    let output = timeout(CLI_TIMEOUT, finished).await;
+    let output = output.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    match output.map_err(|error| failed(error.to_string()))? {
+        output if output.status.success() => Ok(output.stdout),
+        output => Err(failed(last_lines(&output.stderr))),
+    }
+}
+
+fn last_lines(output: &[u8]) -> String {
+    let text = secrets::hidden(&String::from_utf8_lossy(output));
+    let lines = Vec::from_iter(text.lines().filter(|line| !line.trim().is_empty()));
+    lines[lines.len().saturating_sub(LAST_LINES)..].join("\n  ")
+}
+
+async fn subnets(docker: &Docker) -> Result<Vec<rewrite::Subnet>, String> {
+    let networks = docker.list_networks(None::<ListNetworksOptions>).await;
+    let networks = networks.map_err(|error| engine::message(&error))?;
+    let ranges = networks.into_iter().filter_map(|it| it.ipam?.config);
+    let subnets = ranges.flatten().filter_map(|it| it.subnet);
+    Ok(subnets.filter_map(|it| rewrite::subnet(&it)).collect())
+}
+
+/// The copy's containers, without agents. With `all`, stopped ones too.
+async fn list(launcher: &Launcher, all: bool) -> Result<Vec<Container>, String> {
+    let run = launcher.labels.get(engine::RUN).map_or("", String::as_str);
+    let label = format!("{}={run}", engine::RUN);
+    containers::list(&launcher.docker, &[&label, SERVICE], all).await
+}
+
+/// Fails with the end of its log if a container of the copy has failed for good.
+async fn check_alive(launcher: &Launcher) -> Result<(), String> {
+    for container in list(launcher, true).await? {
+        let found = containers::inspect(&launcher.docker, &container.name).await?;
+        let state = found.state.unwrap_or_default();
+        let code = state.exit_code.unwrap_or(0);
+        let gave_up = state.running != Some(true) || found.restart_count >= Some(RESTARTS_MAX);
+        if gave_up && code != 0 {
+            let log = containers::log(&launcher.docker, &container.name, "50").await;
+            let log = [
+                log.unwrap_or_default(),
+                state.error.unwrap_or_default().into(),
+            ]
+            .concat();
+            return Err(format!(
+                "service {} exited with code {code}; its log ends:\n  {}",
+                container.service,
+                last_lines(&log)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Waits until a response from the copy lists this many brokers, and returns its containers.
+pub async fn started(
+    launcher: &Launcher,
+    brokers: usize,
+    connector: Option<&Connector>,
+) -> Result<Vec<Container>, String> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    loop {
+        check_alive(launcher).await?;
+        let running = list(launcher, false).await?;
+        for container in &running {
+            let named = discovery::named_by(container, connector).await;
+            // After the deadline, discovery says what is missing.
+            if named.is_some_and(|it| it.len() >= brokers) || Instant::now() >= deadline {
+                return Ok(running);
+            }
+        }
+        if running.is_empty() {
+            return Err("all its containers have exited".to_owned());
+        }
+        sleep(RETRY_BACKOFF).await;
+    }
+}
+
+/// Leaves a broker down when it exits on a disk error, so that the exit can be observed.
+pub async fn never_restart(docker: &Docker, container: &str) -> Result<(), String> {
+    let body = ContainerUpdateBody {
+        restart_policy: Some(RestartPolicy {
+            name: Some(RestartPolicyNameEnum::NO),
+            maximum_retry_count: None,
+        }),
+        ..ContainerUpdateBody::default()
+    };
+    let updated = docker.update_container(container, body).await;
+    updated.map_err(|error| format!("container {container}: {}", engine::message(&error)))
+}

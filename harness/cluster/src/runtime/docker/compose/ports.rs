@@ -1,0 +1,203 @@
+//! Tells the roles of the brokers' ports from a survey of the containers' sockets, because a
+//! Compose file declares at most the client port.
+//!
+//! The evidence is the APIs that a port advertises, and which containers are connected to it. A
+//! role without evidence stays unknown, and the faults that need it are refused.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
+
+use nemesis::Ports;
+use nemesis::agent::sidecar::Survey;
+
+use super::containers::Container;
+
+const PRODUCE: i16 = 0;
+const FETCH: i16 = 1;
+/// Only Apache Kafka with ZooKeeper has it.
+const LEADER_AND_ISR: i16 = 4;
+const VOTE: i16 = 52;
+/// A broker of Apache Kafka with KRaft has it.
+const DESCRIBE_QUORUM: i16 = 55;
+
+/// A container with its sockets.
+pub struct Surveyed<'a> {
+    pub container: &'a Container,
+    pub survey: Survey,
+    /// The client port inside the container, for a broker.
+    pub client: Option<u16>,
+}
+
+impl Surveyed<'_> {
+    fn ports_with(&self, wanted: impl Fn(&[i16]) -> bool) -> Vec<u16> {
+        let matching = self.survey.listeners.iter().filter(|it| wanted(&it.1));
+        matching.map(|it| it.0).collect()
+    }
+
+    fn listens_at(&self, port: u16) -> bool {
+        self.survey.listeners.iter().any(|it| it.0 == port)
+    }
+
+    fn advertises(&self, key: i16) -> bool {
+        !self.ports_with(|keys| keys.contains(&key)).is_empty()
+    }
+
+    /// The port of a KRaft controller.
+    pub fn kraft_port(&self) -> Option<u16> {
+        let ports = self.ports_with(|keys| keys.contains(&VOTE) && !keys.contains(&PRODUCE));
+        ports.first().copied()
+    }
+
+    /// Its ports that any of `peers` is connected to.
+    pub fn ports_used_by<'a>(
+        &self,
+        peers: impl IntoIterator<Item = &'a Container> + Clone,
+    ) -> BTreeSet<u16> {
+        let is_peer = |ip| !self.container.has(ip) && peers.clone().into_iter().any(|p| p.has(ip));
+        let connections = self.survey.connections.iter();
+        let inbound = connections.filter(|(_, remote)| is_peer(*remote.ip()));
+        let ports = inbound.map(|(local, _)| local.port());
+        ports.filter(|port| self.listens_at(*port)).collect()
+    }
+
+    /// The remote addresses of the connections that it has opened.
+    pub fn outbound(&self) -> impl Iterator<Item = SocketAddrV4> {
+        let connections = self.survey.connections.iter();
+        let outbound = connections.filter(|(local, _)| !self.listens_at(local.port()));
+        outbound.map(|(_, remote)| *remote)
+    }
+}
+
+/// The ports of a project's containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PortRoles {
+    /// In the order of the containers. All roles of a service have its main port.
+    pub ports: Vec<Ports>,
+    /// If not, `replication` is only some port that is open.
+    pub knows_replication: bool,
+}
+
+/// Assigns the roles. An unknown port is 0.
+pub fn roles(all: &[Surveyed<'_>]) -> PortRoles {
+    let brokers = Vec::from_iter(all.iter().filter(|it| it.client.is_some()));
+    let broker_containers = Vec::from_iter(brokers.iter().map(|it| it.container));
+    let used = |of: &Surveyed<'_>| of.ports_used_by(broker_containers.iter().copied());
+    // A Raft leader connects to its followers, so one broker's evidence counts for all.
+    let in_use = BTreeSet::from_iter(brokers.iter().flat_map(|it| used(it)));
+    let knows_replication = brokers.iter().all(|it| replication(it, &in_use).is_some());
+    let unexplained = |broker: &Surveyed<'_>| {
+        let mut ports = broker.ports_with(<[i16]>::is_empty);
+        ports.retain(|port| in_use.contains(port) && Some(*port) != broker.client);
+        ports
+    };
+    let has_own_protocol = knows_replication && brokers.iter().all(|it| unexplained(it).len() == 1);
+    let uses_zookeeper = brokers.iter().any(|it| it.advertises(LEADER_AND_ISR));
+    let services = all.iter().filter(|it| it.client.is_none());
+    let zookeeper = services.flat_map(used).next().filter(|_| uses_zookeeper);
+    let elsewhere = all.iter().find_map(Surveyed::kraft_port).or(zookeeper);
+    let ports = |it: &Surveyed<'_>| {
+        let Some(client) = it.client else {
+            let first = it.survey.listeners.first().map(|it| it.0);
+            let port = used(it).first().copied().or(it.kraft_port()).or(first);
+            let port = port.unwrap_or(0);
+            return Ports {
+                client: port,
+                replication: port,
+                controller: port,
+                admin: 0,
+            };
+        };
+        let other = unexplained(it).first().copied();
+        let own = other.filter(|_| has_own_protocol);
+        Ports {
+            client,
+            replication: replication(it, &in_use).or(other).unwrap_or(client),
+            controller: it.kraft_port().or(elsewhere).or(own).unwrap_or(0),
+            admin: 0,
+        }
+    };
+    PortRoles {
+        ports: all.iter().map(ports).collect(),
+        knows_replication,
+    }
+}
+
+/// The port at which followers fetch.
+fn replication(broker: &Surveyed<'_>, in_use: &BTreeSet<u16>) -> Option<u16> {
+    let only = |ports: &[u16]| ports.first().copied().filter(|_| ports.len() == 1);
+    let serves = |keys: &[i16]| keys.contains(&FETCH) && !keys.contains(&VOTE);
+    let dedicated = broker.ports_with(|keys| serves(keys) && !keys.contains(&PRODUCE));
+    let all = broker.ports_with(|keys| keys.contains(&FETCH) && keys.contains(&PRODUCE));
+    let those = |wanted: &dyn Fn(u16) -> bool| {
+        Vec::from_iter(all.iter().copied().filter(|port| wanted(*port)))
+    };
+    // Without a replicated topic there is no connection. Other brokers than Apache Kafka may have
+    // a second listener for clients, and replicate by a protocol of their own.
+    let is_apache = broker.advertises(LEADER_AND_ISR) || broker.advertises(DESCRIBE_QUORUM);
+    let inner = only(&those(&|port| Some(port) != broker.client)).filter(|_| is_apache);
+    let used = only(&those(&|port| in_use.contains(&port)));
+    only(&dedicated).or(used).or(inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// The (replication, controller) ports of the first container, and whether the first is known.
+    /// Containers are (client port, listeners, ports that the next container is connected to).
+    fn roles_of(project: &[(Option<u16>, Value, &[u16])]) -> (u16, u16, bool) {
+        let ip = |index: usize| format!("10.0.0.{}", index % project.len() + 2);
+        let containers = Vec::from_iter((0..project.len()).map(|index| Container {
+            addresses: [(String::new(), ip(index).parse().unwrap())].into(),
+            ..Container::default()
+        }));
+        let mut all = Vec::new();
+        for (index, (client, listeners, used)) in project.iter().enumerate() {
+            let ends = |port| [format!("{}:{port}", ip(index)), ip(index + 1) + ":50000"];
+            let connections = Vec::from_iter(used.iter().map(ends));
+            let survey = json!({"listeners": listeners, "connections": connections});
+            all.push(Surveyed {
+                container: &containers[index],
+                survey: serde_json::from_value(survey).unwrap(),
+                client: *client,
+            });
+        }
+        let found = roles(&all);
+        let first = found.ports[0];
+        (first.replication, first.controller, found.knows_replication)
+    }
+
+    fn two_brokers(listeners: Value, used: &[u16]) -> (u16, u16, bool) {
+        roles_of(&[
+            (Some(1), listeners.clone(), &[]),
+            (Some(1), listeners, used),
+        ])
+    }
+
+    #[test]
+    fn idle_brokers_are_understood_by_their_apis() {
+        let reference = json!([[1, [0, 1]], [2, [1]], [3, []], [4, []]]);
+        assert_eq!(two_brokers(reference, &[3]), (2, 3, true));
+        let kraft = json!([[1, [0, 1, 55]], [2, [1, 52, 55]], [3, [0, 1, 55]]]);
+        assert_eq!(two_brokers(kraft, &[2]), (3, 2, true));
+    }
+
+    #[test]
+    fn the_controller_port_may_be_that_of_a_service() {
+        let broker = (Some(1), json!([[1, [0, 1, 4]], [2, [0, 1, 4]]]), &[][..]);
+        let zookeeper = (None, json!([[80, []], [2181, []]]), &[2181][..]);
+        let project = [broker.clone(), broker, zookeeper];
+        assert_eq!(roles_of(&project), (2, 2181, true));
+    }
+
+    #[test]
+    fn roles_without_evidence_stay_unknown() {
+        let one_rpc_port = json!([[1, [0, 1]], [2, [0, 1]], [3, []]]);
+        assert_eq!(two_brokers(one_rpc_port, &[3]), (3, 0, false));
+        let three = json!([[1, [0, 1, 55]], [2, [0, 1, 55]], [3, [0, 1, 55]]]);
+        assert_eq!(two_brokers(three.clone(), &[]), (1, 0, false));
+        assert_eq!(two_brokers(three, &[3]), (3, 0, true));
+    }
+}

@@ -1,0 +1,378 @@
+//! Turns the output of `compose config` into a project that shares nothing writable with the
+//! original: no name, volume, directory, network, subnet or published port.
+//!
+//! Compose interpolates this document again, so every `$` in it is doubled.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Map, Value as Json, json};
+
+/// The settings of a service in which addresses may be written.
+const TEXTS: [&str; 4] = ["environment", "command", "entrypoint", "healthcheck"];
+/// Settings that reach outside the project. With `true`, only if they name a container.
+const OUTSIDE: [(&str, bool); 5] = [
+    ("devices", false),
+    ("external_links", false),
+    ("provider", false),
+    ("network_mode", true),
+    ("volumes_from", true),
+];
+
+/// An IPv4 network and the length of its prefix.
+pub type Subnet = (Ipv4Addr, u32);
+
+/// How the copy differs from the original.
+#[derive(Default)]
+pub struct Changes {
+    /// The copy's project name.
+    pub name: String,
+    pub labels: HashMap<String, String>,
+    /// Services that are included although they belong to a profile.
+    pub running: BTreeSet<String>,
+    /// The new number of each published port. Others are not published.
+    pub ports: BTreeMap<u16, u16>,
+    /// The port that the broker of each service advertises.
+    pub advertised: BTreeMap<String, u16>,
+    /// Host directories to mount, by service and path in its container.
+    pub disks: BTreeMap<(String, String), PathBuf>,
+    /// The subnets that the engine has in use.
+    pub taken: Vec<Subnet>,
+    /// The volume that replaces each bind-mounted directory. Other bind mounts become read-only.
+    pub volumes: BTreeMap<PathBuf, String>,
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('$', "$$")
+}
+
+fn unescaped(value: &Json) -> String {
+    value.as_str().unwrap_or_default().replace("$$", "$")
+}
+
+fn entries(object: &mut Json) -> impl Iterator<Item = (&String, &mut Json)> {
+    object.as_object_mut().into_iter().flatten()
+}
+
+fn items(list: &Json) -> impl Iterator<Item = &Json> {
+    list.as_array().into_iter().flatten()
+}
+
+fn services(config: &Json) -> impl Iterator<Item = (&String, &Json)> {
+    config["services"].as_object().into_iter().flatten()
+}
+
+fn remove(object: &mut Json, key: &str) -> Option<Json> {
+    object.as_object_mut()?.remove(key)
+}
+
+/// The source and target of each writable bind mount.
+pub fn writable_binds(config: &Json) -> Vec<(PathBuf, String)> {
+    let mounts = services(config).flat_map(|(_, service)| items(&service["volumes"]));
+    let binds = mounts.filter(|it| it["type"] == "bind" && it["read_only"] != true);
+    let ends = |it: &Json| (unescaped(&it["source"]).into(), unescaped(&it["target"]));
+    binds.map(ends).collect()
+}
+
+fn published(port: &Json) -> Option<u16> {
+    let number = port["published"].to_string().trim_matches('"').parse();
+    number.ok().filter(|_| port["protocol"] != "udp")
+}
+
+/// The TCP ports that are published under a fixed number.
+pub fn published_ports(config: &Json) -> Vec<u16> {
+    let ports = services(config).flat_map(|(_, service)| items(&service["ports"]));
+    ports.filter_map(published).collect()
+}
+
+/// Rewrites the project. The error names the setting that cannot be copied.
+pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
+    let original = unescaped(&config["name"]);
+    let labels = changes.labels.iter();
+    let labels = Map::from_iter(labels.map(|(key, it)| (key.clone(), escaped(it).into())));
+    config["name"] = json!(changes.name);
+    if let Some(all) = config["services"].as_object_mut() {
+        all.retain(|name, it| remove(it, "profiles").is_none() || changes.running.contains(name));
+    }
+    let on_disks = sources_on_disks(&config, changes);
+    for (name, service) in entries(&mut config["services"]) {
+        check_contained(name, service)?;
+        for (key, value) in &labels {
+            service["labels"][key] = value.clone();
+        }
+        // The original's image is used as it is.
+        remove(service, "pull_policy");
+        if service["image"].is_null() {
+            service["image"] = json!(format!("{original}-{name}"));
+        }
+        keep_host_name(service, &format!("{original}-{name}-1"));
+        publish(service, changes.advertised.get(name).copied(), changes);
+        mount(name, service, &on_disks, changes);
+    }
+    let mut volumes = Map::new();
+    for (name, _) in entries(&mut config["volumes"]) {
+        volumes.insert(name.clone(), json!({"labels": labels}));
+    }
+    for name in changes.volumes.values() {
+        volumes.insert(name.clone(), json!({"external": true, "name": name}));
+    }
+    config["volumes"] = volumes.into();
+    let mut networks = Map::new();
+    for (name, old) in entries(&mut config["networks"]) {
+        let mut network = json!({"labels": labels, "internal": old["internal"] == true});
+        if let Some(subnets) = old["ipam"].get("config") {
+            network["ipam"] = json!({"config": subnets});
+        }
+        networks.insert(name.clone(), network);
+    }
+    config["networks"] = networks.into();
+    move_subnets(&mut config, changes.taken.clone())?;
+    Ok(config)
+}
+
+fn check_contained(name: &str, service: &Json) -> Result<(), String> {
+    let is_outside = |(key, if_container): &(&str, bool)| match &service[key] {
+        Json::Null => false,
+        value if *if_container => *value == "host" || value.to_string().contains("\"container:"),
+        _ => true,
+    };
+    match OUTSIDE.into_iter().find(is_outside) {
+        Some((key, _)) => Err(format!(
+            "`{key}` of service {name} reaches outside the project, so a copy could damage the \
+             original; remove it"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Peers may know a container by its name, which the copy's container cannot have.
+fn keep_host_name(service: &mut Json, default: &str) {
+    let name = remove(service, "container_name").unwrap_or(json!(default));
+    let networks = service.get_mut("networks").into_iter().flat_map(entries);
+    for (_, network) in networks {
+        let mut aliases = Vec::from_iter(items(&network["aliases"]).cloned());
+        aliases.push(name.clone());
+        network["aliases"] = aliases.into();
+    }
+}
+
+fn publish(service: &mut Json, advertised: Option<u16>, changes: &Changes) {
+    let old = remove(service, "ports").unwrap_or_default();
+    let mut renumbered = None;
+    if let Some((from, to)) = advertised.and_then(|it| Some((it, *changes.ports.get(&it)?))) {
+        // If the broker also listens on that number, both move, so that a health check which
+        // follows the advertised address still finds it.
+        let listens = items(&old).any(|it| published(it) == Some(from) && it["target"] == from);
+        let mut is_configured = false;
+        edit(service, &TEXTS[..3], &mut |text| {
+            is_configured |= renumber(text, from, 0, true) != renumber(text, from, 0, false);
+        });
+        renumbered = (listens && is_configured).then_some(from);
+        let (all, keys) = (renumbered.is_some(), 3 + usize::from(renumbered.is_some()));
+        edit(service, &TEXTS[..keys], &mut |text| {
+            *text = renumber(text, from, to, all);
+        });
+    }
+    let port = |old: &Json| {
+        let to = *changes.ports.get(&published(old)?)?;
+        let moved = renumbered.filter(|from| old["target"] == *from);
+        let target = moved.map_or(old["target"].clone(), |_| json!(to));
+        Some(json!({"host_ip": "127.0.0.1", "published": to.to_string(), "target": target}))
+    };
+    service["ports"] = items(&old).filter_map(port).collect();
+}
+
+/// Replaces a port number: everywhere, or only after a name of this machine.
+fn renumber(text: &str, from: u16, to: u16, everywhere: bool) -> String {
+    replace_words(text, |before, word| {
+        let is_local = before.ends_with("localhost:") || before.ends_with("127.0.0.1:");
+        (word == from.to_string() && (everywhere || is_local)).then(|| to.to_string())
+    })
+}
+
+/// Replaces runs of letters, digits and dots. `with` also gets the text before each.
+fn replace_words(text: &str, with: impl Fn(&str, &str) -> Option<String>) -> String {
+    let ends_word = |c: char| !c.is_ascii_alphanumeric() && c != '.';
+    let mut replaced = String::new();
+    for piece in text.split_inclusive(ends_word) {
+        let word = piece.trim_end_matches(ends_word);
+        let new = with(&replaced, word);
+        replaced.push_str(new.as_deref().unwrap_or(word));
+        replaced.push_str(&piece[word.len()..]);
+    }
+    replaced
+}
+
+/// Edits every string below these keys.
+fn edit(object: &mut Json, keys: &[&str], change: &mut dyn FnMut(&mut String)) {
+    let those = entries(object).filter(|(key, _)| keys.contains(&key.as_str()));
+    let mut open = Vec::from_iter(those.map(|(_, value)| value));
+    while let Some(value) = open.pop() {
+        match value {
+            Json::String(text) => change(text),
+            Json::Array(all) => open.extend(all),
+            Json::Object(all) => open.extend(all.values_mut()),
+            _ => {}
+        }
+    }
+}
+
+/// The volumes and directories that are replaced by disks. A job that formats one follows it there.
+fn sources_on_disks<'a>(config: &Json, changes: &'a Changes) -> BTreeMap<String, &'a Path> {
+    let source = |((service, target), dir): (&(String, String), &'a PathBuf)| {
+        let mut mounts = items(&config["services"][service]["volumes"]);
+        let mount = mounts.find(|it| Path::new(&unescaped(&it["target"])) == Path::new(target))?;
+        Some((mount["source"].as_str()?.to_owned(), dir.as_path()))
+    };
+    changes.disks.iter().filter_map(source).collect()
+}
+
+fn mount(name: &str, service: &mut Json, on_disks: &BTreeMap<String, &Path>, changes: &Changes) {
+    let bind = |dir: &Path, target: &str| {
+        let source = escaped(&dir.display().to_string());
+        json!({"type": "bind", "source": source, "target": escaped(target)})
+    };
+    let own = Vec::from_iter(changes.disks.iter().filter(|((of, _), _)| of == name));
+    let mut mounts = Vec::from_iter(own.iter().map(|((_, target), dir)| bind(dir, target)));
+    for old in items(&service["volumes"]) {
+        let (source, target) = (unescaped(&old["source"]), unescaped(&old["target"]));
+        let is_bind = old["type"] == "bind";
+        let volume = changes.volumes.get(Path::new(&source)).filter(|_| is_bind);
+        let disk = old["source"].as_str().and_then(|it| on_disks.get(it));
+        let mut read_only = old["read_only"] == true;
+        let mut new = match (disk, volume) {
+            _ if own
+                .iter()
+                .any(|(at, _)| Path::new(&at.1) == Path::new(&target)) =>
+            {
+                continue;
+            }
+            (Some(dir), _) => bind(dir, &target),
+            (None, Some(volume)) => json!({
+                "type": "volume", "source": volume, "target": old["target"],
+                "volume": {"nocopy": true},
+            }),
+            (None, None) => {
+                read_only |= is_bind;
+                old.clone()
+            }
+        };
+        new["read_only"] = json!(read_only);
+        mounts.push(new);
+    }
+    service["volumes"] = mounts.into();
+}
+
+/// Parses `10.5.0.0/16`.
+pub fn subnet(text: &str) -> Option<Subnet> {
+    let (ip, length) = text.split_once('/')?;
+    Some((
+        ip.parse().ok()?,
+        length.parse().ok().filter(|it| *it <= 32)?,
+    ))
+}
+
+fn overlap((a, a_length): Subnet, (b, b_length): Subnet) -> bool {
+    let differing = a.to_bits() ^ b.to_bits();
+    differing.leading_zeros() >= a_length.min(b_length)
+}
+
+/// Moves each fixed subnet that is in use to a free one, with every address in it.
+fn move_subnets(config: &mut Json, mut taken: Vec<Subnet>) -> Result<(), String> {
+    let networks = config["networks"].as_object().into_iter().flatten();
+    let ranges = networks.flat_map(|(_, it)| items(&it["ipam"]["config"]));
+    let mut fixed = Vec::from_iter(ranges.filter_map(|it| subnet(it["subnet"].as_str()?)));
+    let is_taken = |taken: &[Subnet], it: Subnet| taken.iter().any(|other| overlap(*other, it));
+    let all = fixed.clone();
+    fixed.retain(|it| is_taken(&taken, *it));
+    taken.extend(all);
+    for from in fixed {
+        let mut candidates = (128..=255).map(|it| (Ipv4Addr::new(10, it, 0, 0), from.1));
+        let to = candidates.find(|it| from.1 >= 16 && !is_taken(&taken, *it));
+        let to = to.ok_or(format!(
+            "the subnet {}/{} is in use, and no other is free; stop the project with `down`",
+            from.0, from.1
+        ))?;
+        taken.push(to);
+        let moved = |_: &str, word: &str| {
+            let ip = word.parse().ok().filter(|ip| overlap((*ip, 32), from))?;
+            let host = Ipv4Addr::to_bits(ip) ^ from.0.to_bits();
+            Some(Ipv4Addr::from_bits(to.0.to_bits() | host).to_string())
+        };
+        let mut change = |text: &mut String| *text = replace_words(text, moved);
+        edit(config, &["networks"], &mut change);
+        let keys = [&TEXTS[..], &["networks", "extra_hosts", "dns"]].concat();
+        for (_, service) in entries(&mut config["services"]) {
+            edit(service, &keys, &mut change);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn copied(service: Json, changes: &Changes) -> Result<Json, String> {
+        let config = json!({
+            "name": "mine",
+            "services": {"a": service, "format": {"volumes": [
+                {"type": "volume", "source": "data", "target": "/mnt"},
+            ]}},
+            "volumes": {"data": {"external": true, "name": "precious"}},
+            "networks": {"net": {"name": "lan", "ipam": {"config": [{"subnet": "10.5.0.0/24"}]}}},
+        });
+        copy(config, changes)
+    }
+
+    #[test]
+    fn nothing_of_the_original_is_writable() {
+        let mount = |kind, from, to| json!({"type": kind, "source": from, "target": to});
+        let service = json!({"container_name": "kafka", "networks": {"net": null}, "volumes": [
+            mount("volume", "data", "/data"),
+            mount("bind", "/home/a$$b", "/conf"),
+            mount("bind", "/home/file", "/file"),
+        ]});
+        let changes = Changes {
+            disks: [(("a".to_owned(), "/data".to_owned()), "/disk/$1".into())].into(),
+            volumes: [("/home/a$b".into(), "scratch".to_owned())].into(),
+            ..Changes::default()
+        };
+        let copy = copied(service, &changes).unwrap();
+        let mounts = &copy["services"]["a"]["volumes"];
+        assert_eq!(mounts[0], mount("bind", "/disk/$$1", "/data"));
+        assert_eq!(mounts[1]["source"], "scratch");
+        assert_eq!(mounts[2]["read_only"], true);
+        let of_the_job = &copy["services"]["format"]["volumes"][0];
+        assert_eq!(of_the_job["source"], "/disk/$$1");
+        let aliases = &copy["services"]["a"]["networks"]["net"]["aliases"];
+        assert_eq!(*aliases, json!(["kafka"]));
+        for gone in ["precious", "lan", "container_name"] {
+            assert!(!copy.to_string().contains(gone), "{gone}: {copy}");
+        }
+        let why = copied(json!({"volumes_from": ["container:db"]}), &changes).unwrap_err();
+        assert!(why.contains("`volumes_from` of service a"), "{why}");
+    }
+
+    #[test]
+    fn advertised_ports_and_fixed_addresses_move() {
+        let changes = Changes {
+            ports: [(9092, 20000)].into(),
+            advertised: [("a".to_owned(), 9092)].into(),
+            taken: vec![subnet("10.5.0.0/24").unwrap()],
+            ..Changes::default()
+        };
+        let moved = |target: u16, text: &str| {
+            let ports = json!([{"published": "9092", "target": target}]);
+            let copy = copied(json!({"command": [text], "ports": ports}), &changes).unwrap();
+            let a = &copy["services"]["a"];
+            format!("{} {}", a["ports"][0]["target"], a["command"][0])
+        };
+        let both = moved(9092, ":9092,localhost:9092,a:19092");
+        assert_eq!(both, r#"20000 ":20000,localhost:20000,a:19092""#);
+        assert_eq!(moved(9092, "localhost:9092"), r#"9092 "localhost:20000""#);
+        let apart = moved(1, "127.0.0.1:9092 10.5.0.7:9092 10.5.1.7");
+        assert_eq!(apart, r#"1 "127.0.0.1:20000 10.128.0.7:9092 10.5.1.7""#);
+    }
+}

@@ -1,0 +1,189 @@
+//! Containers of the agent: beside a container of the project, or in place of a stopped one.
+//!
+//! The harness stays attached to their standard input. When it dies, the agent removes its rules
+//! and exits, and the engine removes its container.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use bollard::Docker;
+use bollard::container::AttachContainerResults;
+use bollard::errors::Error;
+use bollard::exec::{CreateExecOptions, StartExecResults};
+use bollard::models::{
+    ContainerCreateBody, EndpointSettings, HostConfig, NetworkConnectRequest, NetworkingConfig,
+};
+use bollard::query_parameters::{AttachContainerOptionsBuilder, CreateContainerOptionsBuilder};
+use futures_util::StreamExt as _;
+use nemesis::agent::sidecar::{READY, Survey};
+use nemesis::agent::{AgentCommand, AgentReply};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use crate::artifacts::{Artifacts, Executable};
+use crate::runtime::docker::network::SIDECAR_SUFFIX;
+use crate::runtime::docker::{engine, heal, image};
+
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The image of the agent.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AgentImage {
+    pub name: String,
+    /// The command that runs the agent in it.
+    words: Vec<String>,
+}
+
+impl AgentImage {
+    /// Builds the image if it does not exist.
+    pub async fn of(docker: &Docker, harness: &Executable) -> Result<Self, String> {
+        let artifacts = Artifacts::of_agent_alone(harness);
+        let images = image::of_agent(docker, &artifacts).await;
+        Ok(Self {
+            name: images.map_err(|error| error.to_string())?.agent,
+            words: artifacts.agent.words(image::PROGRAM),
+        })
+    }
+}
+
+/// The network of an agent's container.
+pub enum Network<'a> {
+    /// The namespace of this running container.
+    Of(&'a str),
+    /// Its own namespace, on these networks.
+    Own(&'a BTreeMap<String, EndpointSettings>),
+}
+
+/// Starts agents.
+pub struct Launcher {
+    pub docker: Docker,
+    pub image: AgentImage,
+    pub labels: HashMap<String, String>,
+}
+
+/// A running agent. It exits when this is dropped.
+pub struct Sidecar {
+    pub name: String,
+    _attached: Mutex<AttachContainerResults>,
+}
+
+impl Launcher {
+    /// Lists a container's sockets. With `kafka`, each listener is sent ApiVersions.
+    pub async fn survey(&self, container: &str, kafka: bool) -> Result<Survey, String> {
+        let command = if kafka { "survey-kafka" } else { "survey" };
+        let (sidecar, line) = self.run(command, Network::Of(container)).await?;
+        self.remove(sidecar).await?;
+        serde_json::from_str(&line).map_err(|_| format!("the agent printed {line:?}"))
+    }
+
+    /// Starts an agent that accepts commands. It removes any rules that an earlier one left.
+    pub async fn attach(&self, network: Network<'_>) -> Result<Sidecar, String> {
+        let (sidecar, line) = self.run("sidecar", network).await?;
+        if line != READY {
+            self.remove(sidecar).await?;
+            return Err(format!("the agent printed {line:?}"));
+        }
+        Ok(sidecar)
+    }
+
+    /// Removes an agent's container at once, and leaves its rules.
+    pub async fn remove(&self, sidecar: Sidecar) -> Result<(), String> {
+        let removed = heal::remove_container(&self.docker, &sidecar.name).await;
+        removed.map_err(|error| format!("removing {}: {}", sidecar.name, engine::message(&error)))
+    }
+
+    /// Starts an agent, and waits for the first line that it prints.
+    async fn run(&self, command: &str, network: Network<'_>) -> Result<(Sidecar, String), String> {
+        let name = format!("harness-{}{SIDECAR_SUFFIX}", uuid::Uuid::new_v4().simple());
+        let why = match timeout(START_TIMEOUT, self.start(&name, command, network)).await {
+            Ok(Ok((attached, line))) => {
+                let _attached = Mutex::new(attached);
+                return Ok((Sidecar { name, _attached }, line));
+            }
+            Ok(Err(error)) => engine::message(&error),
+            Err(_) => format!("no response within {} s", START_TIMEOUT.as_secs()),
+        };
+        // It may not have been created.
+        let _ = heal::remove_container(&self.docker, &name).await;
+        Err(format!("starting the agent's container: {why}"))
+    }
+
+    async fn start(
+        &self,
+        name: &str,
+        command: &str,
+        network: Network<'_>,
+    ) -> Result<(AttachContainerResults, String), Error> {
+        let docker = &self.docker;
+        let (mode, mut endpoints) = match network {
+            Network::Of(container) => (Some(format!("container:{container}")), Vec::new()),
+            Network::Own(all) => (all.keys().last().cloned(), Vec::from_iter(all.clone())),
+        };
+        let body = ContainerCreateBody {
+            image: Some(self.image.name.clone()),
+            entrypoint: Some(self.image.words.clone()),
+            cmd: Some(vec![command.to_owned()]),
+            user: Some("0:0".to_owned()),
+            labels: Some(self.labels.clone()),
+            open_stdin: Some(true),
+            stdin_once: Some(true),
+            host_config: Some(HostConfig {
+                network_mode: mode,
+                auto_remove: Some(true),
+                cap_drop: Some(vec!["ALL".to_owned()]),
+                cap_add: Some(vec!["NET_ADMIN".to_owned()]),
+                ..HostConfig::default()
+            }),
+            // Older engines accept only one network here.
+            networking_config: endpoints.pop().map(|last| NetworkingConfig {
+                endpoints_config: Some(HashMap::from([last])),
+            }),
+            ..ContainerCreateBody::default()
+        };
+        let options = CreateContainerOptionsBuilder::default().name(name).build();
+        docker.create_container(Some(options), body).await?;
+        for (network, endpoint) in endpoints {
+            let request = NetworkConnectRequest {
+                container: name.to_owned(),
+                endpoint_config: Some(endpoint),
+            };
+            docker.connect_network(&network, request).await?;
+        }
+        let options = AttachContainerOptionsBuilder::default().stream(true);
+        let options = options.stdin(true).stdout(true).stderr(true).build();
+        let mut attached = docker.attach_container(name, Some(options)).await?;
+        docker.start_container(name, None).await?;
+        let mut line = String::new();
+        while !line.ends_with('\n')
+            && let Some(piece) = attached.output.next().await
+        {
+            line.push_str(&piece?.to_string());
+        }
+        Ok((attached, line.trim().to_owned()))
+    }
+
+    /// Runs a command in the agent's container of this name.
+    pub async fn execute(&self, name: &str, command: &AgentCommand) -> Result<AgentReply, String> {
+        let options = CreateExecOptions {
+            attach_stdout: Some(true),
+            attach_stderr: Some(true),
+            cmd: Some([self.image.words.clone(), command.arguments()].concat()),
+            ..CreateExecOptions::default()
+        };
+        let mut printed = String::new();
+        let executed = async {
+            let exec = self.docker.create_exec(name, options).await?;
+            if let StartExecResults::Attached { mut output, .. } =
+                self.docker.start_exec(&exec.id, None).await?
+            {
+                while let Some(piece) = output.next().await {
+                    printed.push_str(&piece?.to_string());
+                }
+            }
+            Ok(())
+        };
+        executed.await.map_err(|error| engine::message(&error))?;
+        serde_json::from_str(printed.trim()).map_err(|_| format!("the agent printed {printed:?}"))
+    }
+}

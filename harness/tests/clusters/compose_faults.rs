@@ -1,0 +1,142 @@
+//! Whole runs with network and disk faults on an ordinary Compose project. The slow ones need
+//! `ALL_FAULTS=1`.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use crate::project::{ComposeProject, engine};
+use crate::support::{LIGHT, assert_exit, harness, healed_faults, run, schedule, until};
+
+/// A slow disk leaves acknowledged writes unsynced for long, if the broker does not wait for it.
+const POWER_LOSS: &str = "
+[run]
+time = 12
+[[fault]]
+at-ms = 1000
+for-ms = 6000
+kind = 'slow-disk'
+sync-ms = 6000
+target = { role = 'leader', partition = 0 }
+[[fault]]
+at-ms = 3000
+for-ms = 500
+kind = 'power-loss'
+torn = false
+target = { role = 'leader', partition = 0 }
+";
+
+async fn slow_test(bug: &str) -> Option<ComposeProject> {
+    if !std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1") {
+        crate::skipped::report("whole runs on a Compose project need ALL_FAULTS=1");
+        return None;
+    }
+    ComposeProject::new(bug).await
+}
+
+/// The flags of a run with this schedule, and its results directory.
+fn flags(project: &ComposeProject, schedule: PathBuf) -> (String, PathBuf) {
+    let (file, schedule) = (project.file(), schedule.display());
+    let flags = format!("{LIGHT} --compose {} --schedule {schedule}", file.display());
+    (flags, project.dir.path().join("results"))
+}
+
+fn power_loss(project: &ComposeProject) -> (String, PathBuf) {
+    let path = project.dir.path().join("power.toml");
+    std::fs::write(&path, POWER_LOSS).expect("written");
+    let (flags, out) = flags(project, path);
+    let sole = "--replication-factor 1 --min-insync-replicas 1";
+    (format!("{flags} {sole}"), out)
+}
+
+#[tokio::test]
+async fn a_killed_harness_leaves_no_rule_in_the_containers_that_a_dry_run_named() {
+    let Some(project) = ComposeProject::new("").await else {
+        return;
+    };
+    project.compose("up --detach");
+    let faults = schedule(project.dir.path(), &[("partition", "leader", 600_000)]);
+    let (flags, out) = flags(&project, faults);
+    let dry_run = run(&format!("{flags} --dry-run"), &out);
+    let ports = "ports: client 19092, replication 9093, controller 9094";
+    for text in ["-three-1: broker 3 at", ports, "service store, port 7000"] {
+        assert_exit(&dry_run, 0, text);
+    }
+
+    let mut command = harness(&flags);
+    let command = command.arg("--out").arg(&out).stderr(Stdio::null());
+    let mut victim = command.spawn().expect("it runs");
+    let container = project.compose("ps --quiet one");
+    let image = engine(&["inspect", "--format={{.Image}}", &container]);
+    let network = format!("--network=container:{container}");
+    let has_rules = || {
+        let sidecar = ["run", "--rm", "--user=0", "--cap-add=NET_ADMIN"];
+        engine(&[&sidecar[..], &[&network, &image, "status"]].concat()).contains("drop from")
+    };
+    until("a rule", has_rules);
+    victim.kill().expect("it runs");
+    victim.wait().expect("it ends");
+    until("the agents' exit", || project.leftovers().is_empty());
+    assert!(!has_rules());
+    assert_exit(&run("heal", &out), 0, "killed during partition");
+}
+
+#[tokio::test]
+async fn a_bug_that_needs_a_partition_is_caught() {
+    for (bug, code) in [("zombie-self-isr", 1), ("", 0)] {
+        let Some(project) = slow_test(bug).await else {
+            return;
+        };
+        project.compose("up --detach");
+        let faults = schedule(project.dir.path(), &[("partition", "leader", 12_000)]);
+        let (flags, out) = flags(&project, faults);
+        assert_exit(&run(&flags, &out), code, "");
+        assert!(code == 1 || healed_faults(&out) == ["partition"]);
+    }
+}
+
+#[tokio::test]
+async fn a_bug_that_needs_a_power_loss_is_caught_without_starting_the_project() {
+    for (bug, code) in [("ack-before-fsync", 1), ("", 0)] {
+        let Some(project) = slow_test(bug).await else {
+            return;
+        };
+        let (flags, out) = power_loss(&project);
+        assert_exit(&run(&flags, &out), code, "");
+        assert!(code == 1 || healed_faults(&out).len() == 2);
+        assert_eq!(project.leftovers(), [""; 0]);
+        assert_eq!(project.compose("ps --all --quiet"), "");
+        let store = std::fs::read_dir(project.dir.path().join("store"));
+        assert_eq!(store.expect("it is there").count(), 0);
+    }
+}
+
+#[tokio::test]
+async fn heal_removes_the_copy_of_a_killed_harness() {
+    let Some(project) = slow_test("").await else {
+        return;
+    };
+    let (flags, out) = power_loss(&project);
+    let mut command = harness(&flags);
+    let command = command.arg("--out").arg(&out).stderr(Stdio::null());
+    let mut victim = command.spawn().expect("it runs");
+    until("a fault", || {
+        let journals = std::fs::read_dir(out.join(".journal"));
+        let journals = journals.into_iter().flatten().flatten();
+        let mut texts = journals.flat_map(|it| std::fs::read_to_string(it.path()));
+        texts.any(|text| text.contains("slow-disk"))
+    });
+    victim.kill().expect("it runs");
+    victim.wait().expect("it ends");
+    assert_exit(&run("heal", &out), 0, "");
+    assert_eq!(project.leftovers(), [""; 0]);
+    assert!(!out.join("latest/data").exists());
+}
+
+#[tokio::test]
+async fn a_broker_that_does_not_start_in_the_copy_is_reported_with_its_log() {
+    let Some(project) = slow_test("no-such-bug").await else {
+        return;
+    };
+    let (flags, out) = power_loss(&project);
+    assert_exit(&run(&flags, &out), 5, "no-such-bug");
+}

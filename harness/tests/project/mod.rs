@@ -1,0 +1,105 @@
+//! The reference broker in an ordinary Compose project.
+//!
+//! Without Docker or Compose a test is skipped, or fails with `REQUIRE_DOCKER=1` or
+//! `REQUIRE_COMPOSE=1`.
+
+#![allow(dead_code, reason = "each test program uses a part")]
+
+use std::fs;
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use harness_cluster::artifacts::{Artifacts, Executable};
+use harness_cluster::runtime::docker;
+
+const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
+
+/// A project in a directory of its own, removed on drop.
+pub struct ComposeProject {
+    pub dir: tempfile::TempDir,
+    program: &'static [&'static str],
+}
+
+/// Runs the engine's CLI, which must succeed.
+pub fn engine(arguments: &[&str]) -> String {
+    output_of(Command::new("docker").args(arguments))
+}
+
+fn output_of(command: &mut Command) -> String {
+    let output = command.output().expect("it runs");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {errors}");
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
+impl ComposeProject {
+    /// Writes the project, with a seeded bug unless `bug` is empty. `None` after a skip.
+    pub async fn new(bug: &str) -> Option<Self> {
+        if let Err(why) = docker::probe_engine().await {
+            crate::skipped::unless_required("docker", &why);
+            return None;
+        }
+        let works = |program: &&[&str]| {
+            let mut command = Command::new(program[0]);
+            let output = command.args(&program[1..]).args(["ls", "--quiet"]).output();
+            output.is_ok_and(|it| it.status.success())
+        };
+        let Some(program) = PROGRAMS.into_iter().find(works) else {
+            crate::skipped::unless_required("compose", "Compose 2 or later is not installed");
+            return None;
+        };
+        let harness = Executable::open(Path::new(env!("CARGO_BIN_EXE_harness"))).unwrap();
+        let image = docker::broker_image(&Artifacts::of_agent_alone(&harness)).await;
+        let (image, name) = (image.unwrap(), uuid::Uuid::new_v4().simple());
+        let mut settings = format!("COMPOSE_PROJECT_NAME=test-{name}\nIMAGE={image}\nBUG={bug}\n");
+        // Below the ephemeral ports, which a connection could take while a broker is down.
+        let ports = std::iter::repeat_with(|| rand::random_range(10_000..20_000));
+        let free = ports.filter(|port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+        for (number, port) in (1..=3).zip(free) {
+            settings += &format!("PORT{number}={port}\n");
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name| dir.path().join(name);
+        fs::write(at(".env"), settings).unwrap();
+        fs::write(at("compose.yaml"), include_str!("compose.yaml")).unwrap();
+        fs::create_dir(at("store")).unwrap();
+        fs::set_permissions(at("store"), fs::Permissions::from_mode(0o777)).unwrap();
+        Some(Self { dir, program })
+    }
+
+    pub fn file(&self) -> PathBuf {
+        self.dir.path().join("compose.yaml")
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(self.program[0]);
+        command.args(&self.program[1..]).args(words.split(' '));
+        command.current_dir(self.dir.path());
+        command
+    }
+
+    /// Runs Compose, which must succeed.
+    pub fn compose(&self, words: &str) -> String {
+        output_of(&mut self.command(words))
+    }
+
+    /// The containers, networks and volumes of the runs whose journals are in this directory.
+    pub fn leftovers(&self) -> Vec<String> {
+        let listings = [&["ps", "-a"], &["network", "ls"], &["volume", "ls"]];
+        let format = ["--filter=label=harness.run", "--format={{.Labels}}"];
+        let all = listings.map(|words| engine(&[&words[..], &format].concat()));
+        let dir = self.dir.path().display().to_string();
+        let lines = all.iter().flat_map(|text| text.lines());
+        let own = lines.filter(|line| line.contains(&dir));
+        own.map(str::to_owned).collect()
+    }
+}
+
+impl Drop for ComposeProject {
+    fn drop(&mut self) {
+        // A failure here must not hide the test's own.
+        let _ = self.command("down --volumes --timeout=0").output();
+    }
+}
