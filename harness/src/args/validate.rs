@@ -83,7 +83,11 @@ impl RunArgs {
         let Some(kind) = wanted.0.iter().find(missing) else {
             return Ok(());
         };
-        let offered: Vec<&str> = kind.platforms().map(Platform::name).collect();
+        let offered: Vec<&str> = kind
+            .platforms()
+            .filter(|it| *it != Platform::External)
+            .map(Platform::name)
+            .collect();
         let offered = offered.join(" or ");
         Err(match platform {
             Platform::External => format!(

@@ -38,7 +38,11 @@ fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), Sour
     if kind.fidelity(platform).is_some() {
         return Ok(());
     }
-    let platforms: Vec<&str> = kind.platforms().map(Platform::name).collect();
+    let platforms: Vec<&str> = kind
+        .platforms()
+        .filter(|it| *it != Platform::External)
+        .map(Platform::name)
+        .collect();
     let fix = if platforms.is_empty() {
         "no runtime has it".to_owned()
     } else {

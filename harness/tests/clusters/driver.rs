@@ -280,8 +280,10 @@ fn a_driver_that_mistakes_one_broker_for_another_is_found_out_before_it_hits_one
 fn request_faults_need_neither_commands_nor_a_driver() {
     let cluster = Cluster::new("");
     let schedule = cluster.path("faults.toml");
-    let fault = "[[fault]]\nat-ms = 1000\nfor-ms = 1500\nkind = 'wire'\nwire = 'drop-response'\n\
-                 request = 'produce'\npercent = 100\nlinger-ms = 0\n[run]\ntime = 4\n";
+    // The second fault finds no request if a stale response has named the brokers' own addresses.
+    let fault = "[[fault]]\nat-ms = 500\nfor-ms = 1500\nkind = 'wire'\nwire = 'stale-metadata'\n\
+                 [[fault]]\nat-ms = 5000\nfor-ms = 1000\nkind = 'wire'\nwire = 'drop-response'\n\
+                 request = 'produce'\npercent = 100\nlinger-ms = 0\n[run]\ntime = 7\n";
     std::fs::write(&schedule, fault).expect("written");
     let addresses = Vec::from_iter((1..=3).map(|node| start(&cluster, node)));
     let mut bootstrap = harness(LIGHT);
@@ -289,7 +291,7 @@ fn request_faults_need_neither_commands_nor_a_driver() {
     bootstrap.arg("--out").arg(cluster.path("results"));
     for mut command in [cluster.harness(), bootstrap] {
         assert_runs(command.arg("--schedule").arg(&schedule), 0, "Valid");
-        assert_eq!(healed_faults(&cluster.path("results")), ["wire"]);
+        assert_eq!(healed_faults(&cluster.path("results")), ["wire"; 2]);
     }
 }
 

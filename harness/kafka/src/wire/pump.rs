@@ -387,10 +387,12 @@ impl<'a> Pump<'a> {
                         let _ = timeout(linger, losing).await;
                         return Ending::Reset;
                     }
-                    let mut response = self.treated(head, response, then).await;
-                    if let Some(addresses) = self.addresses {
-                        response = addresses.rename(head, response).await;
-                    }
+                    // First, so that a cached response cannot lead clients past the proxy.
+                    let response = match self.addresses {
+                        Some(addresses) => addresses.rename(head, response).await,
+                        None => response,
+                    };
+                    let response = self.treated(head, response, then).await;
                     match self.odd {
                         Some(odd) => odd.on_response(head, info, response),
                         None => Delivery::plain(response),
