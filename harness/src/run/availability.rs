@@ -4,9 +4,9 @@
 use clap::{Arg, ArgAction, ArgMatches};
 use harness_base::exit::Exit;
 use harness_base::threads::block_on;
-use harness_cluster::runtime::{self, RuntimeChoice};
+use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
 use harness_run::OpenDriver;
-use nemesis::FaultKind;
+use nemesis::{FaultKind, Platform};
 
 use super::driven;
 use crate::args::{Choice, NemesisList, RunArgs, RuntimeName};
@@ -107,10 +107,8 @@ fn why_not(args: &RunArgs, open: Option<&OpenDriver>, kind: FaultKind) -> Option
         .or_else(|| driven::why_not(open?, kind));
     let why = why.or_else(|| Some(crate::args::schedule_of(&args, 0).err()?.to_string()))?;
     let rest = why.strip_prefix(&format!("--nemesis {kind}"));
-    Some(
-        rest.map_or(&*why, |it| it.trim_start_matches([':', ' ']))
-            .to_owned(),
-    )
+    let rest = rest.unwrap_or(&why).trim_start_matches(" is not possible:");
+    Some(rest.trim_start_matches([':', ' ']).to_owned())
 }
 
 /// Counts the brokers at `--bootstrap`, or selects the runtime that a run would.
@@ -119,11 +117,15 @@ fn find_cluster(args: &mut RunArgs) -> Result<(), String> {
         let brokers = args.resolve(0).count_brokers();
         args.brokers = brokers.ok_or(format!("no cluster responds at --bootstrap {at}"))?;
     } else if args.runtime() != RuntimeName::Sim {
-        let choice = args.runtime().kind();
+        let in_containers = args.platform() == Platform::Docker;
+        let choice = args
+            .runtime()
+            .kind()
+            .or(in_containers.then_some(RuntimeKind::Docker));
         let choice = choice.map_or(RuntimeChoice::Auto, RuntimeChoice::Only);
         let selected = block_on(runtime::select(choice)).map_err(|error| error.to_string())?;
         // The other runtimes that `auto` may select have the same faults.
-        if selected.map_err(|error| error.to_string())?.kind == runtime::RuntimeKind::Local {
+        if selected.map_err(|error| error.to_string())?.kind == RuntimeKind::Local {
             args.runtime = RuntimeName::Local;
         }
     }
