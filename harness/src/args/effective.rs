@@ -44,12 +44,15 @@ impl RunArgs {
                 let disks =
                     self.platform() == Platform::Sim || disks::possible_on(self.platform()).is_ok();
                 let (driven, target) = (self.driven.as_ref(), self.target_file());
+                let layout = self.layout();
+                let is_described = target.is_some() || !layout.services.is_empty();
                 let possible = |kind: &FaultKind| {
                     (disks || !kind.is_of_disks())
                         && (self.bootstrap.is_none() || kind.is_of_clients())
                         && (self.has_places() || !kind.needs_client_ids())
                         && driven.is_none_or(|kinds| kinds.contains(kind))
                         && target.as_ref().is_none_or(|it| it.why_not(*kind).is_none())
+                        && (!is_described || layout.rules_out(*kind).is_none())
                 };
                 // A driver with agents can offer what the isolating runtimes do.
                 let platform = driven.map_or(self.platform(), |_| Platform::Namespaces);

@@ -72,10 +72,12 @@ impl Fake {
             }
             let peer = if is_server { from } else { *to.ip() };
             match rule {
-                AgentCommand::Cut(it) if it.from.contains(&peer) && !it.spare.contains(&port) => {
-                    if it.only.is_empty() || it.only.contains(&port) {
-                        return Err("timeout");
-                    }
+                AgentCommand::Cut(it)
+                    if it.from.contains(&peer)
+                        && !it.spare.contains(&port)
+                        && (it.only.is_empty() || it.only.contains(&port)) =>
+                {
+                    return Err("timeout");
                 }
                 AgentCommand::Reset(it) if it.peers.contains(&peer) && it.ports.contains(&port) => {
                     return Err("refused");
