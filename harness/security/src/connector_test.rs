@@ -115,6 +115,12 @@ async fn a_broker_certificate_is_accepted_or_rejected_with_a_reason() {
             .issue_with(name, |params| params.subject_alt_names.clear())
             .unwrap()
     });
+    let address = rcgen::SanType::IpAddress([10, 0, 0, 7].into());
+    let by_address = authority
+        .issue_with("one.test", |params| {
+            params.subject_alt_names = vec![address]
+        })
+        .unwrap();
     let old = expired(&authority);
     let not_kafka = Authority::new().unwrap().issue("one.test").unwrap();
     let usual = trusting(&authority.certificate());
@@ -127,6 +133,7 @@ async fn a_broker_certificate_is_accepted_or_rejected_with_a_reason() {
             "in",
         ),
         (&usual, &bare, "in"),
+        (&usual, &by_address, "in"),
         (&usual, &other, "is for two.test, not for one.test"),
         (&usual, &other_bare, "is for CN=two.test, not for one.test"),
         (&usual, &old, "expired at 2020-02-03"),
@@ -194,6 +201,10 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
             "openssl pkcs8 -topk8 -in key -passout pass:sesame -out pem && cat crt ca >>pem",
         ),
         (
+            "3des",
+            "openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in key -passout pass:sesame -out 3des && cat crt ca >>3des",
+        ),
+        (
             "p12",
             "openssl pkcs12 -export -in crt -inkey key -certfile ca -passout pass:sesame -out p12",
         ),
@@ -202,18 +213,9 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
             "keytool -importkeystore -srckeystore p12 -srcstorepass sesame -destkeystore jks -deststoretype JKS -deststorepass sesame",
         ),
     ] {
-        let made = Command::new("sh")
-            .args(["-c", command])
-            .current_dir(&dir)
-            .output()
-            .unwrap();
-        if made.status.code() == Some(127) {
-            // Bypasses the capture of test output.
-            let notice = format!("SKIPPED: no program for `{command}`\n");
-            std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes()).unwrap();
+        if !shell(dir.path(), command) {
             return;
         }
-        assert!(made.status.success(), "{made:?}");
         let path = dir.path().join(store);
         for (password, expected) in [("sesame", "in"), ("barley", "password")] {
             let stores = ["trust", "key"].map(|kind| {
@@ -231,6 +233,113 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
             assert!(stores::key(&bytes[..length], Some("sesame"), None).is_err());
         }
     }
+    let others = "keytool -importkeystore -srckeystore p12 -srcstorepass sesame -destkeystore jceks -deststoretype JCEKS -deststorepass sesame \
+        && openssl pkcs8 -topk8 -v2 des3 -in key -passout pass:sesame -out other";
+    assert!(shell(dir.path(), others));
+    let read = |name| std::fs::read(dir.path().join(name)).unwrap();
+    let trusted = |name| stores::certificates(&read(name), Some("sesame")).unwrap();
+    assert_eq!(trusted("jceks"), trusted("jks"));
+    for (store, advice) in [
+        ("jceks", "-deststoretype PKCS12"),
+        ("other", "-v1 PBE-SHA1-3DES"),
+    ] {
+        let why = stores::key(&read(store), Some("sesame"), None).unwrap_err();
+        assert_contains(&why, advice);
+    }
+}
+
+/// Runs a command that must succeed. Returns false if its program is not installed.
+fn shell(dir: &std::path::Path, command: &str) -> bool {
+    let mut shell = Command::new("sh");
+    let made = shell
+        .args(["-c", command])
+        .current_dir(dir)
+        .output()
+        .unwrap();
+    if made.status.code() == Some(127) {
+        // Bypasses the capture of test output.
+        let notice = format!("SKIPPED: no program for `{command}`\n");
+        std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes()).unwrap();
+        return false;
+    }
+    assert!(made.status.success(), "{made:?}");
+    true
+}
+
+#[tokio::test]
+async fn a_sha1_signature_is_named_and_the_advice_works() {
+    let dir = tempfile::tempdir().unwrap();
+    let new = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256";
+    let command = format!(
+        "{new} -subj /CN=ca -keyout ca.key -out ca && {new} -subj /CN=one.test -keyout key -out crt \
+         -CA ca -CAkey ca.key -sha1 -addext basicConstraints=CA:FALSE"
+    );
+    if !shell(dir.path(), &command) {
+        return;
+    }
+    let read = |name| std::fs::read_to_string(dir.path().join(name)).unwrap();
+    let (certificate, key) = (read("crt"), read("key"));
+    let issued = Issued { certificate, key };
+    for (trusted, expected) in [("ca", "is signed with SHA-1"), ("crt", "in")] {
+        let outcome = by_tls(&trusting(&read(trusted)), &issued, None).await;
+        assert_contains(&outcome, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_jaas_file_is_read_and_its_unknown_options_are_reported() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text =
+        "\u{feff}KafkaClient {\r\n M required username=u password=pencil serviceName=k;\r\n};";
+    std::fs::write(&file, text).unwrap();
+    let settings = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\njava.security.auth.login.config={}",
+        file.path().display()
+    );
+    let mut properties = Properties::default();
+    properties.parse("f", &settings).unwrap();
+    let connector = Connector::take(&mut properties).unwrap().unwrap();
+    let knows = |request: &str| {
+        assert!(request.ends_with("\0u\0pencil"));
+        String::new()
+    };
+    assert_contains(&by_sasl(&connector, knows).await, "in");
+    let unused = Vec::from_iter(properties.rest().map(|set| set.shown().to_owned()));
+    assert_eq!(unused, ["login option serviceName"]);
+}
+
+#[tokio::test]
+async fn strimzi_s_options_reach_the_provider_and_the_broker() {
+    let authority = Authority::new().unwrap();
+    let acceptor = acceptor(&authority.issue("127.0.0.1").unwrap(), None);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let trusting = |authority: &Authority| {
+        let settings = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.jaas.config=M required \
+             oauth.token.endpoint.uri='https://{address}/' oauth.client.id=a oauth.client.secret=b \
+             oauth.audience=kafka oauth.sasl.extension.pool=e oauth.ssl.truststore.type=PEM \
+             oauth.ssl.truststore.certificates='{}';",
+            authority.certificate().replace('\n', " ")
+        );
+        connector(&settings).unwrap()
+    };
+    tokio::spawn(async move {
+        let stream = listener.accept().await.unwrap().0;
+        assert!(acceptor.accept(stream).await.is_err());
+        let stream = listener.accept().await.unwrap().0;
+        let (mut stream, mut request) = (acceptor.accept(stream).await.unwrap(), String::new());
+        while !request.ends_with("grant_type=client_credentials&audience=kafka") {
+            request.push(stream.read_u8().await.unwrap().into());
+        }
+        let response = "HTTP/1.1 200 -\r\n\r\n{\"access_token\":\"t0k3n\"}";
+        stream.write_all(response.as_bytes()).await.unwrap();
+        stream.shutdown().await.unwrap();
+    });
+    let refused = by_sasl(&trusting(&Authority::new().unwrap()), str::to_owned).await;
+    assert_contains(&refused, "oauth.ssl.truststore.location");
+    let sent = by_sasl(&trusting(&authority), str::to_owned).await;
+    assert_contains(&sent, "auth=Bearer ***** pool=e");
 }
 
 #[tokio::test]

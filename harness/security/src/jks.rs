@@ -1,11 +1,15 @@
-//! Java's JKS key store format: a list of entries, and a digest of the password and the entries.
+//! Java's key store formats JKS and JCEKS: a list of entries, and a digest of the password and the
+//! entries. They differ in how keys are encrypted.
 
 use ring::digest::{Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
 
 /// The file's magic number and version.
 pub const MAGIC: [u8; 8] = [0xFE, 0xED, 0xFE, 0xED, 0, 0, 0, 2];
+pub const JCEKS_MAGIC: [u8; 8] = [0xCE, 0xCE, 0xCE, 0xCE, 0, 0, 0, 2];
 
 const DAMAGED: &str = "it is a damaged JKS store";
+pub const JCEKS_KEYS: &str = "keys in a JCEKS store are not supported; `keytool -importkeystore \
+    -srckeystore OLD -srcstoretype JCEKS -destkeystore NEW -deststoretype PKCS12` converts it";
 
 /// Trusted certificates, or a key with its chain.
 pub struct Entry<'a> {
@@ -20,10 +24,12 @@ pub fn entries<'a>(
     password: Option<&str>,
 ) -> Result<Vec<Entry<'a>>, &'static str> {
     let (body, sum) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(DAMAGED)?;
-    let mut rest = body.strip_prefix(&MAGIC).ok_or(DAMAGED)?;
+    let mut rest = body.get(MAGIC.len()..).ok_or(DAMAGED)?;
     let count = number(&mut rest, 4).ok_or(DAMAGED)?;
     let entries: Option<Vec<_>> = (0..count).map(|_| entry(&mut rest)).collect();
-    let entries = entries.ok_or(DAMAGED)?;
+    // The secret keys of JCEKS are serialized Java objects, whose length is not stated.
+    let is_jceks = bytes.starts_with(&JCEKS_MAGIC);
+    let entries = entries.ok_or(if is_jceks { JCEKS_KEYS } else { DAMAGED })?;
     let fits = |password| keyed(password, &[b"Mighty Aphrodite", body].concat()).as_ref() == sum;
     match password.is_none_or(fits) {
         true => Ok(entries),

@@ -2,7 +2,7 @@
 
 use crate::jaas;
 use crate::oauth::Bearer;
-use crate::properties::{Properties, Property, SettingError};
+use crate::properties::{Properties, Property, SettingError, text_of};
 use crate::scram::{Hash, Scram};
 
 pub enum Credentials {
@@ -34,6 +34,27 @@ const KINDS: [(&str, Kind); 4] = [
     ("OAUTHBEARER", Kind::Bearer),
 ];
 
+/// The login module's options. As in Java, `sasl.jaas.config` takes precedence over a JAAS file.
+fn login_options(properties: &mut Properties) -> Result<Properties, SettingError> {
+    let mut options = properties.sibling();
+    let Some(set) = properties.take(&["sasl.jaas.config", "java.security.auth.login.config"])
+    else {
+        return Ok(options);
+    };
+    let read = if set.key == "sasl.jaas.config" {
+        jaas::options(&set.value).map_err(|why| set.wrong(why))?
+    } else {
+        let wrong = |why: String| set.wrong(format!("{}: {why}", set.value));
+        let bytes = std::fs::read(properties.locate(set.value.as_ref()));
+        let text = text_of(&bytes.map_err(|error| wrong(error.to_string()))?);
+        jaas::options_in_file(&text).map_err(|why| wrong(why.to_owned()))?
+    };
+    for (name, value) in read {
+        options.set(&set.place, &name, &value);
+    }
+    Ok(options)
+}
+
 impl Mechanism {
     /// Consumes the SASL settings that `protocol` requires.
     pub fn take(properties: &mut Properties, protocol: &Property) -> Result<Self, SettingError> {
@@ -43,17 +64,12 @@ impl Mechanism {
             )
         })?;
         let kind = named.one_of(&KINDS)?;
-        let mut options = properties.sibling();
-        if let Some(module) = properties.take(&["sasl.jaas.config"]) {
-            for (name, value) in jaas::options(&module.value).map_err(|why| module.wrong(why))? {
-                options.set(&module.place, &name, &value);
-            }
-        }
+        let mut options = login_options(properties)?;
         let mut account = || {
             let mut either =
                 |ours, theirs| properties.take(&[ours]).or_else(|| options.take(&[theirs]));
             either("sasl.username", "username").zip(either("sasl.password", "password")).ok_or_else(|| {
-                named.wrong("it needs username and password in sasl.jaas.config, or sasl.username and sasl.password")
+                named.wrong("it needs username and password in sasl.jaas.config, or sasl.username and sasl.password, or java.security.auth.login.config=FILE for a separate JAAS file")
             })
         };
         let (place, credentials) = match kind {
@@ -80,10 +96,11 @@ impl Mechanism {
                 )
             }
             Kind::Bearer => {
-                let bearer = Bearer::take(properties, options, &named)?;
+                let bearer = Bearer::take(properties, &mut options, &named)?;
                 (bearer.place.clone(), Credentials::Bearer(Box::new(bearer)))
             }
         };
+        properties.keep_unused(options);
         Ok(Self {
             name: named.value.to_ascii_uppercase(),
             place,

@@ -10,6 +10,12 @@ use crate::secrets;
 use crate::token_endpoint::TokenEndpoint;
 
 const UNSIGNED_SECONDS: i64 = 3600;
+/// The prefixes of login options that are SASL extensions: Kafka's two, and Strimzi's.
+const EXTENSION_PREFIXES: [&str; 3] = [
+    "extension_",
+    "unsecuredLoginExtension_",
+    "oauth.sasl.extension.",
+];
 
 enum Source {
     Given(String),
@@ -36,7 +42,7 @@ impl Bearer {
     /// Consumes the OAUTHBEARER settings. `options` are those of the JAAS login module.
     pub fn take(
         properties: &mut Properties,
-        mut options: Properties,
+        options: &mut Properties,
         mechanism: &Property,
     ) -> Result<Self, SettingError> {
         // Ignored: the token source follows from the other settings.
@@ -64,15 +70,14 @@ impl Bearer {
                 Some(path) => Source::File(
                     properties.locate(path.strip_prefix("//").unwrap_or(path).as_ref()),
                 ),
-                None => Source::Endpoint(Box::new(TokenEndpoint::take(
-                    properties,
-                    &mut options,
-                    &url,
-                )?)),
+                None => Source::Endpoint(Box::new(TokenEndpoint::take(properties, options, &url)?)),
             };
             (source, url.place)
         } else if let Some(token) = options.take(&["oauth.access.token"]) {
             (Source::Given(token.value), token.place)
+        } else if let Some(file) = options.take(&["oauth.access.token.location"]) {
+            let path = properties.locate(file.value.as_ref());
+            (Source::File(path), file.place)
         } else if let Some(subject) = options.take(&["unsecuredLoginStringClaim_sub", "principal"])
         {
             let scope = options
@@ -88,15 +93,10 @@ impl Bearer {
         } else {
             return Err(mechanism.wrong("it needs sasl.oauthbearer.token.endpoint.url: https://... of an identity provider, or file:... with a token"));
         };
-        let mut extensions: Vec<String> = options
-            .rest()
-            .filter_map(|set| {
-                let name = set
-                    .key
-                    .strip_prefix("extension_")
-                    .or(set.key.strip_prefix("unsecuredLoginExtension_"))?;
-                Some(format!("{name}={}", set.value))
-            })
+        let mut extensions: Vec<String> = EXTENSION_PREFIXES
+            .iter()
+            .flat_map(|prefix| options.take_prefixed(prefix))
+            .map(|set| format!("{}={}", set.key, set.value))
             .collect();
         if let Some(set) = properties.take(&["sasl.oauthbearer.extensions"]) {
             extensions.extend(set.value.split(',').map(|pair| pair.trim().to_owned()));

@@ -16,6 +16,9 @@ const LIBRDKAFKA_KEYS: [&str; 6] = [
     "ssl.key.location",
 ];
 
+/// What the name of an unused option of the login module begins with.
+const LOGIN_OPTION: &str = "login option ";
+
 /// An invalid setting: its origin, its name, and the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -42,7 +45,8 @@ impl Property {
     #[must_use]
     pub fn shown(&self) -> &str {
         let usual = |c: char| c.is_ascii_lowercase() || "._".contains(c);
-        match self.key.chars().all(usual) && !self.value.is_empty() {
+        let is_name = self.key.chars().all(usual) || self.key.starts_with(LOGIN_OPTION);
+        match is_name && !self.value.is_empty() {
             true => &self.key,
             false => &self.place,
         }
@@ -172,6 +176,26 @@ impl Properties {
 
     pub(crate) fn take_even_empty(&mut self, name: &str) -> Option<Property> {
         self.all.remove(name)
+    }
+
+    /// Removes the settings whose names begin with `prefix`, and returns them without it.
+    pub(crate) fn take_prefixed(&mut self, prefix: &str) -> Vec<Property> {
+        let mut taken = Vec::new();
+        self.all.retain(|key, set| {
+            let key = key.strip_prefix(prefix).map(str::to_owned);
+            let stays = key.is_none();
+            taken.extend(key.map(|key| Property { key, ..set.clone() }));
+            stays
+        });
+        taken
+    }
+
+    /// Adds the unused options of a login module, so that they are reported like other settings.
+    pub(crate) fn keep_unused(&mut self, options: Self) {
+        for set in options.rest() {
+            let key = format!("{LOGIN_OPTION}{}", set.key);
+            self.all.insert(key.clone(), Property { key, ..set });
+        }
     }
 
     /// Finds a file in the working directory, as Kafka's tools do, or beside the settings file.

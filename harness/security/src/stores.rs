@@ -1,17 +1,19 @@
-//! Reads certificates and keys from PEM, DER, PKCS #12 and JKS, detecting the format by content.
+//! Reads certificates and keys from PEM, DER, PKCS #12, JKS and JCEKS, detected by content.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
 use pkcs5::der::asn1::AnyRef;
-use pkcs5::der::{Decode as _, Reader as _, SliceReader};
+use pkcs5::der::{Decode as _, Encode as _, Length, Reader as _, SliceReader};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::jks;
 use crate::properties::text_of;
 
 const WRONG_KEY_PASSWORD: &str = "the key is encrypted, and ssl.key.password does not open it";
-const OLD_CIPHER: &str =
-    "the key is encrypted in an old way; `openssl pkcs8 -topk8 -v2 aes256` converts it";
+/// Java 17 cannot read the PBES2 keys that OpenSSL writes by default.
+const OTHER_CIPHER: &str = "the key's cipher is not supported; `openssl pkcs8 -topk8 -v1 \
+                            PBE-SHA1-3DES` converts it to one that Java's clients read too";
 
 /// A certificate chain. If there is a key, its certificate comes first.
 pub type Chain = Vec<CertificateDer<'static>>;
@@ -19,29 +21,30 @@ pub type Chain = Vec<CertificateDer<'static>>;
 /// Every certificate in a store.
 pub fn certificates(bytes: &[u8], password: Option<&str>) -> Result<Chain, String> {
     let blocks = pem(bytes)?;
-    let found: Vec<Vec<u8>> = if bytes.starts_with(&jks::MAGIC) {
-        let entries = jks::entries(bytes, password)?.into_iter();
-        entries
-            .flat_map(|entry| entry.certificates)
-            .map(Vec::from)
-            .collect()
-    } else if !blocks.is_empty() {
-        blocks
-            .into_iter()
-            .filter(|(label, _)| label == "CERTIFICATE")
-            .map(|(_, der)| der)
-            .collect()
-    } else if x509_parser::parse_x509_certificate(bytes).is_ok() {
-        vec![bytes.to_vec()]
-    } else {
-        let archive =
-            Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or("")).map_err(unopened)?;
-        archive
-            .certs
-            .iter()
-            .map(|bag| bag.cert.as_der().to_vec())
-            .collect()
-    };
+    let found: Vec<Vec<u8>> =
+        if bytes.starts_with(&jks::MAGIC) || bytes.starts_with(&jks::JCEKS_MAGIC) {
+            let entries = jks::entries(bytes, password)?.into_iter();
+            entries
+                .flat_map(|entry| entry.certificates)
+                .map(Vec::from)
+                .collect()
+        } else if !blocks.is_empty() {
+            blocks
+                .into_iter()
+                .filter(|(label, _)| label == "CERTIFICATE")
+                .map(|(_, der)| der)
+                .collect()
+        } else if x509_parser::parse_x509_certificate(bytes).is_ok() {
+            vec![bytes.to_vec()]
+        } else {
+            let archive =
+                Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or("")).map_err(unopened)?;
+            archive
+                .certs
+                .iter()
+                .map(|bag| bag.cert.as_der().to_vec())
+                .collect()
+        };
     Ok(found.into_iter().map(CertificateDer::from).collect())
 }
 
@@ -52,6 +55,9 @@ pub fn key(
     key_password: Option<&str>,
 ) -> Result<(PrivateKeyDer<'static>, Chain), String> {
     const NONE: &str = "there is no private key in it";
+    if bytes.starts_with(&jks::JCEKS_MAGIC) {
+        return Err(jks::JCEKS_KEYS.to_owned());
+    }
     let key_password = key_password.or(password).unwrap_or("");
     let blocks = pem(bytes)?;
     let (key, chain) = if bytes.starts_with(&jks::MAGIC) {
@@ -70,14 +76,7 @@ pub fn key(
             .find(|(label, _)| label.ends_with("PRIVATE KEY"))
             .ok_or(NONE)?;
         if label.starts_with("ENCRYPTED") {
-            let (scheme, data) = encrypted(&key)?;
-            let scheme = pkcs5::EncryptionScheme::from_der(scheme)
-                .ok()
-                .filter(|scheme| scheme.pbes2().is_some());
-            key = scheme
-                .ok_or(OLD_CIPHER)?
-                .decrypt(key_password, data)
-                .map_err(|_| WRONG_KEY_PASSWORD)?;
+            key = decrypt(&key, key_password)?;
         }
         (key, certificates(bytes, None)?)
     } else {
@@ -97,11 +96,43 @@ pub fn key(
     Ok((PrivateKeyDer::try_from(key)?, chain))
 }
 
-fn unopened(error: p12_keystore::error::Error) -> String {
+/// Decrypts an `EncryptedPrivateKeyInfo`.
+fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
+    let (scheme, data) = encrypted(der)?;
+    let scheme = pkcs5::EncryptionScheme::from_der(scheme).ok();
+    if let Some(scheme) = scheme.filter(|scheme| scheme.pbes2().is_some()) {
+        return Ok(scheme
+            .decrypt(password, data)
+            .map_err(|_| WRONG_KEY_PASSWORD)?);
+    }
+    // PBE-SHA1-3DES is a scheme of PKCS #12, whose library decrypts only whole stores.
+    let key = match Pkcs12Archive::from_pkcs12(&as_pkcs12(der), password) {
+        Ok(archive) => archive.keys.first().map(|bag| bag.key.as_der().to_vec()),
+        Err(Error::UnpadError) => None,
+        Err(_) => return Err(OTHER_CIPHER.to_owned()),
+    };
+    Ok(key.ok_or(WRONG_KEY_PASSWORD)?)
+}
+
+/// A PKCS #12 store without a MAC that holds only this encrypted key (RFC 7292, section 4).
+fn as_pkcs12(key: &[u8]) -> Vec<u8> {
+    const VERSION: &[u8] = b"\x02\x01\x03";
+    const DATA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
+    const SHROUDED_KEY_BAG: &[u8] = b"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x02";
+    let tagged = |tag: u8, parts: &[&[u8]]| {
+        let body = parts.concat();
+        let length = Length::try_from(body.len()).and_then(|length| length.to_der());
+        [vec![tag], length.unwrap_or_default(), body].concat()
+    };
+    let sequence = |parts: &[&[u8]]| tagged(0x30, parts);
+    let typed = |oid: &[u8], value: &[u8]| sequence(&[oid, &tagged(0xA0, &[value])]);
+    let data = |item: &[u8]| typed(DATA, &tagged(0x04, &[&sequence(&[item])]));
+    sequence(&[VERSION, &data(&data(&typed(SHROUDED_KEY_BAG, key)))])
+}
+
+fn unopened(error: Error) -> String {
     match error {
-        p12_keystore::error::Error::MacError(_) => {
-            "the store's password is wrong or missing".to_owned()
-        }
+        Error::MacError(_) => "the store's password is wrong or missing".to_owned(),
         other => format!("it cannot be read as PEM, JKS or PKCS #12 ({other})"),
     }
 }
@@ -123,7 +154,7 @@ fn pem(bytes: &[u8]) -> Result<Vec<(String, Vec<u8>)>, &'static str> {
         let (label, rest) = block.split_once("-----").ok_or(DAMAGED)?;
         let (body, _) = rest.split_once("-----END ").ok_or(DAMAGED)?;
         if body.contains("Proc-Type:") {
-            return Err(OLD_CIPHER);
+            return Err(OTHER_CIPHER);
         }
         let der = BASE64_STANDARD.decode(body.split_whitespace().collect::<String>());
         Ok((label.to_owned(), der.map_err(|_| DAMAGED)?))

@@ -21,6 +21,14 @@ use crate::properties::{Properties, Property, SettingError};
 use crate::stores::{self, Chain};
 use crate::verifier::{Checks, Verifier, valid_at};
 
+/// The settings that name trusted certificate authorities, as error messages recommend them.
+pub const TRUST_SETTINGS: &str = "ssl.truststore.location or ssl.ca.location";
+/// The DER contents of the object identifiers sha1WithRSAEncryption and ecdsa-with-SHA1.
+const SHA1_SIGNATURES: [&[u8]; 2] = [
+    b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x05",
+    b"\x2a\x86\x48\xce\x3d\x04\x01",
+];
+
 /// A client's trust store and identity.
 #[derive(Clone)]
 pub struct Tls {
@@ -229,7 +237,8 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
 
 /// Describes a certificate error, as the end of a sentence about the certificate.
 fn invalidity(error: &CertificateError) -> String {
-    const UNTRUSTED: &str = "is not signed by an authority that is trusted; name that in ssl.truststore.location or ssl.ca.location";
+    let untrusted =
+        || format!("is not signed by an authority that is trusted; name that in {TRUST_SETTINGS}");
     let date = |time: &UnixTime| {
         jiff::Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(jiff::Timestamp::MAX)
     };
@@ -261,9 +270,26 @@ fn invalidity(error: &CertificateError) -> String {
                 expected.to_str()
             )
         }
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => UNTRUSTED.to_owned(),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => untrusted(),
+        CertificateError::UnsupportedSignatureAlgorithmContext {
+            signature_algorithm_id: id,
+            ..
+        } => {
+            let is_sha1 = SHA1_SIGNATURES
+                .iter()
+                .any(|oid| id.get(2..).is_some_and(|id| id.starts_with(oid)));
+            let algorithm = if is_sha1 {
+                "SHA-1, which"
+            } else {
+                "an algorithm that"
+            };
+            format!(
+                "is signed with {algorithm} is not supported; issue it again with SHA-256, or \
+                 trust the certificate itself in {TRUST_SETTINGS}"
+            )
+        }
         other => match other.to_string() {
-            why if why.contains("CaUsedAsEndEntity") => UNTRUSTED.to_owned(),
+            why if why.contains("CaUsedAsEndEntity") => untrusted(),
             why if why.contains("UnsupportedCertVersion") => {
                 "is of X.509 version 1; issue it again with a subjectAltName".to_owned()
             }

@@ -14,9 +14,10 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use crate::failure::Failure;
 use crate::properties::{Properties, Property, SettingError};
 use crate::secrets;
-use crate::tls::Tls;
+use crate::tls::{TRUST_SETTINGS, Tls};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -24,6 +25,10 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const DEFAULT_SECONDS: u64 = 60;
 /// The backoff after a failed request, shared by all connections.
 const BACKOFF: Duration = Duration::from_secs(2);
+
+/// The settings that name the provider's certificate authority.
+const OWN_TRUST: &str = "the login module's option ssl.truststore.location or \
+                         oauth.ssl.truststore.location, or in https.ca.location";
 
 type Anyhow<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -72,18 +77,16 @@ impl TokenEndpoint {
         );
         let (id, secret) = id.zip(secret).ok_or_else(|| url.wrong("it needs clientId and clientSecret in sasl.jaas.config, or sasl.oauthbearer.client.id and sasl.oauthbearer.client.secret"))?;
         let mut form = "grant_type=client_credentials".to_owned();
-        if let Some(scope) = either(&["sasl.oauthbearer.scope"], &["scope", "oauth.scope"]) {
-            form.push_str(&format!(
-                "&scope={}",
-                utf8_percent_encode(&scope, NON_ALPHANUMERIC)
-            ));
+        let scope = either(&["sasl.oauthbearer.scope"], &["scope", "oauth.scope"]);
+        let audience = either(&[], &["oauth.audience"]);
+        for (name, value) in [("scope", scope), ("audience", audience)] {
+            let encoded = |it: String| utf8_percent_encode(&it, NON_ALPHANUMERIC).to_string();
+            form.extend(value.map(|value| format!("&{name}={}", encoded(value))));
         }
         // The provider has its own CA, which Java configures in the login module.
         for (theirs, ours) in [
             ("https.ca.location", "ssl.ca.location"),
             ("https.ca.pem", "ssl.ca.pem"),
-            ("oauth.ssl.truststore.location", "ssl.truststore.location"),
-            ("oauth.ssl.truststore.password", "ssl.truststore.password"),
         ] {
             if let Some(set) = properties
                 .take(&[theirs])
@@ -91,6 +94,9 @@ impl TokenEndpoint {
             {
                 options.set(&set.place, ours, &set.value);
             }
+        }
+        for set in options.take_prefixed("oauth.ssl.") {
+            options.set(&set.place, &format!("ssl.{}", set.key), &set.value);
         }
         let (tls, usual_port) = match uri.scheme_str() {
             Some("https") => (Some(Tls::take(options)?), 443),
@@ -154,7 +160,12 @@ impl TokenEndpoint {
     async fn fetch(&self) -> Anyhow<(String, Duration)> {
         let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
         match &self.tls {
-            Some(tls) => self.post(tls.connect(&self.host, stream).await?).await,
+            Some(tls) => {
+                // The brokers' trust store does not apply here, so its settings are no remedy.
+                let advice = |why: Failure| why.to_string().replace(TRUST_SETTINGS, OWN_TRUST);
+                let stream = tls.connect(&self.host, stream).await.map_err(advice)?;
+                self.post(stream).await
+            }
             None => self.post(stream).await,
         }
     }

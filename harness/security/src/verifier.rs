@@ -1,5 +1,5 @@
 //! Verifies server certificates as rustls does. Like Java and OpenSSL, it also accepts one that is
-//! itself in the trust store, and uses the common name if there are no subject alternative names.
+//! itself in the trust store, and uses the common name if no alternative name is a host name.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -7,6 +7,7 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
 /// How much of a certificate is checked.
@@ -58,15 +59,17 @@ pub fn valid_at(certificate: &[u8], time: UnixTime) -> Result<(), CertificateErr
     Ok(())
 }
 
-/// The common name of a certificate without alternative names.
-fn only_name(certificate: &[u8]) -> Option<String> {
+/// The common name, unless the certificate has alternative names that decide about `expected`.
+fn only_name(certificate: &[u8], expected: &ServerName<'_>) -> Option<String> {
     let (_, parsed) = parse_x509_certificate(certificate).ok()?;
     let name = parsed.subject().iter_common_name().last()?.as_str().ok()?;
-    parsed
-        .subject_alternative_name()
-        .ok()?
-        .is_none()
-        .then(|| name.to_owned())
+    let alternatives = parsed.subject_alternative_name().ok()?;
+    let mut alternatives = alternatives.iter().flat_map(|it| &it.value.general_names);
+    let decides = |alternative: &GeneralName<'_>| {
+        matches!(alternative, GeneralName::DNSName(_))
+            || !matches!(expected, ServerName::DnsName(_))
+    };
+    (!alternatives.any(decides)).then(|| name.to_owned())
 }
 
 impl ServerCertVerifier for Verifier {
@@ -94,7 +97,7 @@ impl ServerCertVerifier for Verifier {
             )?;
         }
         if self.checks == Checks::All {
-            match (only_name(certificate), name) {
+            match (only_name(certificate, name), name) {
                 (None, _) => verify_server_name(&parsed, name)?,
                 (Some(only), ServerName::DnsName(name))
                     if only.eq_ignore_ascii_case(name.as_ref()) => {}

@@ -60,7 +60,7 @@ impl Source {
         rest.sort_by_key(|set| set.place == FLAG);
         for set in rest {
             match tuning::use_of(&set)? {
-                Use::As(name) => tuning.push((name.to_owned(), set.value)),
+                Use::As(name, value) => tuning.push((name.to_owned(), value)),
                 Use::None(why) if set.place == FLAG => return Err(set.wrong(why)),
                 Use::None(_) => unused.push(set.shown().to_owned()),
             }
@@ -146,6 +146,15 @@ mod tests {
             settings,
         }
         .read()
+    }
+
+    #[test]
+    fn java_s_special_values_are_translated() {
+        let access = read("connections.max.idle.ms=-1", ("batch.size", "0")).unwrap();
+        assert_eq!(
+            format!("{:?}", access.tuning),
+            r#"[("connections.max.idle.ms", "0"), ("batch.size", "1")]"#
+        );
     }
 
     #[test]

@@ -41,8 +41,8 @@ const FLAGS: [(&str, &str); 7] = [
 ];
 
 pub enum Use {
-    /// Passed to librdkafka under this name.
-    As(&'static str),
+    /// Passed to librdkafka under this name, with this value.
+    As(&'static str, String),
     /// Unused, for this reason.
     None(String),
 }
@@ -51,11 +51,17 @@ pub enum Use {
 pub fn use_of(set: &Property) -> Result<Use, SettingError> {
     let key = set.key.as_str();
     if let Some(names) = FREE.iter().find(|names| names.contains(&key)) {
+        // Java's values for "never" and "no batching" are outside librdkafka's ranges.
+        let value = match (names[0], set.value.as_str()) {
+            ("connections.max.idle.ms", "-1") => "0",
+            ("batch.size", "0") => "1",
+            (_, value) => value,
+        };
         return match ClientConfig::new()
-            .set(names[0], &set.value)
+            .set(names[0], value)
             .create_native_config()
         {
-            Ok(_) => Ok(Use::As(names[0])),
+            Ok(_) => Ok(Use::As(names[0], value.to_owned())),
             Err(_) => Err(set.wrong("librdkafka does not take this value")),
         };
     }
