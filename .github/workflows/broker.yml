@@ -3,10 +3,22 @@ name: broker
 on:
   workflow_call:
     inputs:
-      flags:
-        description: Flags of the harness, with spaces between them and none inside.
+      target:
+        description: A target file, from which the harness starts the cluster.
         type: string
-        required: true
+        default: ""
+      compose:
+        description: A compose file whose containers `setup` starts.
+        type: string
+        default: ""
+      driver:
+        description: A driver file, which controls an external cluster.
+        type: string
+        default: ""
+      flags:
+        description: Further flags of the harness, with spaces between them and none inside.
+        type: string
+        default: ""
       setup:
         description: Shell commands that build or start the broker, in the caller's checkout.
         type: string
@@ -27,6 +39,26 @@ on:
         description: Tells artifacts and trends apart where a workflow calls this one twice.
         type: string
         default: consistency
+      registry:
+        description: The container registry for registry-username and registry-password.
+        type: string
+        default: ghcr.io
+    secrets:
+      client-config:
+        description: The text of a client.properties, for --client-config-file.
+        required: false
+      registry-username:
+        description: The user name at the container registry.
+        required: false
+      registry-password:
+        description: The password or token at the container registry.
+        required: false
+      kubeconfig:
+        description: The text of a kubeconfig, for a driver that runs kubectl.
+        required: false
+      checkout-token:
+        description: A token that can read the repository of this workflow, if that is private.
+        required: false
 permissions:
   contents: read
 jobs:
@@ -42,6 +74,7 @@ jobs:
         with:
           repository: ${{ job.workflow_repository }}
           ref: ${{ job.workflow_sha }}
+          token: ${{ secrets.checkout-token || github.token }}
           persist-credentials: false
       - uses: actions/cache@v5
         id: built
@@ -87,6 +120,27 @@ jobs:
           sudo apt-get install -q -y fuse3
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
           echo user_allow_other | sudo tee -a /etc/fuse.conf
+      - name: Install the secrets
+        env:
+          CLIENT_CONFIG: ${{ secrets.client-config }}
+          KUBE_CONFIG: ${{ secrets.kubeconfig }}
+          REGISTRY: ${{ inputs.registry }}
+          REGISTRY_USERNAME: ${{ secrets.registry-username }}
+          REGISTRY_PASSWORD: ${{ secrets.registry-password }}
+        run: |
+          umask 077
+          if [ -n "$CLIENT_CONFIG" ]; then
+            printf '%s\n' "$CLIENT_CONFIG" > "$RUNNER_TEMP/client.properties"
+            echo "HARNESS_CLIENT_CONFIG_FILE=$RUNNER_TEMP/client.properties" >> "$GITHUB_ENV"
+          fi
+          if [ -n "$KUBE_CONFIG" ]; then
+            printf '%s\n' "$KUBE_CONFIG" > "$RUNNER_TEMP/kubeconfig"
+            echo "KUBECONFIG=$RUNNER_TEMP/kubeconfig" >> "$GITHUB_ENV"
+          fi
+          if [ -n "$REGISTRY_PASSWORD" ]; then
+            printf '%s' "$REGISTRY_PASSWORD" |
+              docker login --username "$REGISTRY_USERNAME" --password-stdin "$REGISTRY"
+          fi
       - name: Set the broker up
         env:
           SETUP: ${{ inputs.setup }}
@@ -94,6 +148,9 @@ jobs:
       - name: Run
         timeout-minutes: 300
         env:
+          TARGET: ${{ inputs.target }}
+          COMPOSE: ${{ inputs.compose }}
+          DRIVER: ${{ inputs.driver }}
           FLAGS: ${{ inputs.flags }}
           SEED: ${{ needs.build.outputs.seed }}
           SEEDS: ${{ inputs.seeds }}
@@ -101,6 +158,7 @@ jobs:
         # The next job tells of all shards at once, and is the one that turns red.
         run: |
           read -ra flags <<< "${FLAGS//$'\n'/ }"
+          flags+=(${TARGET:+"--target=$TARGET"} ${COMPOSE:+"--compose=$COMPOSE"} ${DRIVER:+"--driver=$DRIVER"})
           GITHUB_STEP_SUMMARY=/dev/null harness "${flags[@]}" --seed "$SEED" --seeds "$SEEDS" \
             --shard "$SHARD" --fail-on none --out "$RUNNER_TEMP/results"
       - uses: actions/upload-artifact@v7

@@ -12,6 +12,7 @@ print("workflows: actionlint, and GitHub's schema")
 GROOVY = ["npm-groovy-lint", "--noserver", "--no-insight", "--config=recommended-jenkinsfile", "--failon=error"]
 for name, linter, spoil in [
     ("github.yml", ["actionlint"], ("flags:", "flag:")),
+    ("github-secrets.yml", ["actionlint"], ("kubeconfig:", "kube-config:")),
     ("gitlab-ci.yml", ["check-jsonschema", "--builtin-schema=vendor.gitlab-ci"], ("junit:", "unit:")),
     ("kubernetes.yaml", ["kubernetes-validate", "--strict"], ("completionMode", "mode")),
     ("Jenkinsfile", GROOVY, ("} } }", "} }")),

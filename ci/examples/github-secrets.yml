@@ -1,0 +1,9 @@
+name: consistency
+on: workflow_dispatch
+jobs:
+  night:
+    uses: OWNER/REPOSITORY/.github/workflows/broker.yml@main
+    with: { driver: driver.toml, flags: --nemesis kill, shards: 1 }
+    secrets:
+      client-config: ${{ secrets.KAFKA_CLIENT_PROPERTIES }}
+      kubeconfig: ${{ secrets.KUBECONFIG }}
