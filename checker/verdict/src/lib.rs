@@ -19,6 +19,7 @@ mod sentence;
 pub mod settings;
 pub mod story;
 mod testbed;
+mod topic_changes;
 mod unfinished;
 mod vacuity;
 

@@ -35,6 +35,7 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
     }
     let partitions = Partitions::of(history, watermarks);
     let mut criteria: Vec<_> = announced.asked(faults).into_iter().collect();
+    criteria.extend(crate::topic_changes::criteria(history));
     if announced.by_config {
         criteria.extend(partitions.in_use());
     }

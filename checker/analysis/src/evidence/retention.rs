@@ -66,6 +66,8 @@ impl Retention {
         let rates = history.config.get("clock-rates").and_then(Json::as_array);
         let rates = rates.into_iter().flatten().filter_map(Json::as_f64);
         let sent = history.config.get("size").and_then(|size| size[1].as_i64());
+        // Other applications' records in an existing topic may be of any size.
+        let sent = history.config.get("topic").map_or(sent, |_| Some(i64::MAX));
         let accepted = limit(&[("max.message.bytes", 1), ("message.max.bytes", 1)]).flatten();
         Some(Self {
             time: limit(&[
