@@ -88,6 +88,12 @@ pub fn encode(into: &mut Vec<u8>, identity: Identity, bytes: usize) {
     into[4..8].copy_from_slice(&crc.to_be_bytes());
 }
 
+/// Whether a payload carries the identity of `run`, even if it is otherwise damaged.
+#[must_use]
+pub fn is_of_run(payload: &[u8], run: u64) -> bool {
+    payload.get(CHECKED_FROM..).and_then(<[u8]>::first_chunk) == Some(&run.to_be_bytes())
+}
+
 /// Returns the value of a payload, if it is exactly what was sent to `partition` in `run`.
 pub fn decode(payload: &[u8], run: u64, partition: i32) -> Result<i64, Corrupt> {
     if payload.len() < MIN_BYTES {

@@ -103,6 +103,9 @@ pub struct ClientConfig {
     pub access: Access,
     pub secure: bool,
     pub prefix: String,
+    /// A topic that is never deleted, even if a killed run created it.
+    #[serde(default)]
+    pub spared_topic: Option<String>,
     /// The options of the simulation's client.
     pub options: ClientOptions,
 }
@@ -194,12 +197,17 @@ impl Config {
     /// The settings of the workload's clients.
     #[must_use]
     pub fn client_settings(&self, bootstrap: &str, access: &Access) -> ClientSettings {
+        let mut tuning = access.for_librdkafka();
+        if self.workload.existing_topic().is_some() {
+            let level = self.workload.isolation_level();
+            tuning.push(("isolation.level".to_owned(), level.to_owned()));
+        }
         ClientSettings {
             bootstrap: bootstrap.to_owned(),
             acks: self.workload.acks,
             idempotence: self.workload.idempotence,
             delivery_timeout: self.workload.delivery_timeout,
-            tuning: access.for_librdkafka(),
+            tuning,
             library: match self.is_simulated() {
                 true => Library::Own,
                 false => Library::Librdkafka,

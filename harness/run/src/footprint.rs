@@ -20,10 +20,11 @@ pub(crate) fn main_topics(config: &Config, name: impl Fn(&str) -> String) -> Vec
 
 /// All topics and groups that a run with these main topics may create.
 pub(crate) fn names(config: &Config, main: &[String]) -> Names {
-    let mut all = Names {
-        topics: main.to_vec(),
-        groups: Vec::new(),
-    };
+    let mut all = Names::default();
+    // With `--topic`, the main topic's name only begins the other names.
+    if config.workload.existing_topic().is_none() {
+        all.topics = main.to_vec();
+    }
     for activity in activities(&config.workload) {
         let Names { topics, groups } = activity.may_create(&main[0]);
         all.topics.extend(topics);
@@ -40,15 +41,19 @@ pub fn describe(config: &Config) -> String {
     let main = main_topics(config, |word| format!("{stem}{word}"));
     let Names { topics, groups } = names(config, &main);
     let first = &main[0];
-    let more = match topics.len() - 1 {
+    let more = match topics.len().saturating_sub(1) {
         0 => String::new(),
         more => format!(", and up to {more} more, to {}", topics[more]),
     };
+    let existing = config.workload.existing_topic();
     let mut steps = vec![
-        format!(
-            "create topic {first} ({} partitions, up to {} replicas){more}",
-            config.topic.partitions, config.topic.replication_factor
-        ),
+        match existing {
+            Some(name) => format!("append to the existing topic {name}, where its records stay"),
+            None => format!(
+                "create topic {first} ({} partitions, up to {} replicas){more}",
+                config.topic.partitions, config.topic.replication_factor
+            ),
+        },
         format!(
             "write and read at least {} messages of {} to {} bytes",
             config.workload.messages,
@@ -77,9 +82,10 @@ pub fn describe(config: &Config) -> String {
         }
     }
     steps.extend(crate::replicas::Method::of(config).footprint(config));
+    let own = existing.map_or("topics and groups", |_| "groups");
     steps.push(match config.keep {
-        true => "leave its topics and groups there (--keep)".to_owned(),
-        false => "remove its topics and groups".to_owned(),
+        true => format!("leave its {own} there (--keep)"),
+        false => format!("remove its {own}"),
     });
     steps.push(format!(
         "remove those that killed runs in {} left there, and touch no others",

@@ -239,11 +239,13 @@ impl<'a> RealCluster<'a> {
             }
             return;
         }
+        let mut created = summary.topics.clone();
+        created.retain(|topic| self.config.workload.existing_topic() != Some(topic));
         let note = match claim.remove(&self.testbed.brokers).await {
-            Ok(_) => json!({"removed": summary.topics}),
+            Ok(_) => json!({"removed": created}),
             Err(error) => {
                 notice!("{error:#}");
-                json!({"left": summary.topics, "why": error.to_string()})
+                json!({"left": created, "why": error.to_string()})
             }
         };
         summary.note("topics", note);
@@ -307,6 +309,7 @@ impl Backend for RealCluster<'_> {
 
     async fn query_settings(&self, settings: &mut Json, topic: &Topic) -> Vec<String> {
         let mut notes = settings::query(settings, self.config, &self.testbed, topic).await;
+        notes.extend(topic.notes.iter().cloned());
         notes.extend(self.testbed.driven.iter().flat_map(|it| it.notes()));
         notes
     }

@@ -8,7 +8,7 @@ use nemesis::{Leadership, NodeId, ReplicaSet, Roles};
 
 use harness_cluster::runtime::driver::Driven;
 use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest};
-use harness_workload::workload::{members, transactions};
+use harness_workload::workload::{Clients, members, transactions};
 
 const WITHIN: Duration = Duration::from_millis(1000);
 
@@ -16,6 +16,10 @@ const WITHIN: Duration = Duration::from_millis(1000);
 pub struct MetadataRoles {
     brokers: Arc<Brokers>,
     topic: Arc<str>,
+    /// What the names of the group and the transactional ids begin with.
+    stem: Arc<str>,
+    /// The topic's partitions, if they are known.
+    partitions: Option<u32>,
     /// The driver of an external cluster, which takes precedence over the metadata.
     driven: Option<Arc<Driven>>,
     /// The brokers' own topics that hold data of the run.
@@ -27,10 +31,27 @@ impl MetadataRoles {
     pub fn new(brokers: Arc<Brokers>, topic: Arc<str>) -> Self {
         Self {
             brokers,
+            stem: topic.clone(),
+            partitions: None,
             topic,
             driven: None,
             internal: Vec::new(),
         }
+    }
+
+    /// Uses the names and partitions of these clients.
+    pub(crate) fn of(self, clients: &Clients) -> Self {
+        Self {
+            stem: clients.stem().clone(),
+            partitions: u32::try_from(clients.partitions).ok(),
+            ..self
+        }
+    }
+
+    /// A schedule is drawn before it is known how many partitions an existing topic has.
+    fn existing(&self, partition: u32) -> u32 {
+        let wrapped = self.partitions.and_then(|all| partition.checked_rem(all));
+        wrapped.unwrap_or(partition)
     }
 
     /// Queries this driver before the brokers.
@@ -64,13 +85,13 @@ impl MetadataRoles {
 
     /// Returns `None` if the driver defers to the brokers.
     async fn ask_driver(&self, role: &str, partition: Option<u32>) -> Option<NodeId> {
-        let partition = partition.map(|partition| (&*self.topic, partition));
+        let partition = partition.map(|partition| (&*self.topic, self.existing(partition)));
         self.driven.as_ref()?.role_of(role, partition).await
     }
 
     async fn partition(&self, partition: u32) -> Option<PartitionView> {
         let views = self.brokers.views(Some(&self.topic), WITHIN).await;
-        newest(&views).remove(&i32::try_from(partition).ok()?)
+        newest(&views).remove(&i32::try_from(self.existing(partition)).ok()?)
     }
 }
 
@@ -81,7 +102,7 @@ fn node(id: i32) -> Option<NodeId> {
 #[async_trait]
 impl Roles for MetadataRoles {
     fn partition_name(&self, partition: u32) -> String {
-        format!("{}-{partition}", self.topic)
+        format!("{}-{}", self.topic, self.existing(partition))
     }
 
     async fn leader(&self, partition: u32) -> Option<Leadership> {
@@ -124,13 +145,13 @@ impl Roles for MetadataRoles {
     }
 
     async fn group_coordinator(&self) -> Option<NodeId> {
-        let group = members::group_of(&self.topic);
+        let group = members::group_of(&self.stem);
         let whose = CoordinatorKey::Group(&group);
         node(self.brokers.coordinator(whose, WITHIN).await?)
     }
 
     async fn transaction_coordinator(&self) -> Option<NodeId> {
-        let id = transactions::id_of(&self.topic, 0);
+        let id = transactions::id_of(&self.stem, 0);
         let whose = CoordinatorKey::Transactions(&id);
         node(self.brokers.coordinator(whose, WITHIN).await?)
     }

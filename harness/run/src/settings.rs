@@ -38,7 +38,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "seed": config.seed,
         "acks": spec.acks.to_string(),
         "idempotence": spec.idempotence,
-        "isolation": "read_committed",
+        "isolation": spec.isolation_level(),
         "min-isr": topic.min_insync_replicas,
         "replication-factor": topic.replication_factor,
         "sub-via": spec.sub_via.name(),
@@ -282,6 +282,7 @@ mod tests {
             partitions: 4,
             replicas: Some(1),
             auto_created,
+            ..Topic::default()
         };
         let mut settings = planned(config, None, 0);
         let notes = in_force(&mut settings, config, &topic, pairs(reported).collect());

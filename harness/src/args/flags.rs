@@ -9,6 +9,7 @@ use super::settings::Given;
 
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
+    workloads::TOPIC,
     workloads::NEW_PRODUCER_EVERY,
     super::requests::REQUESTS,
     workloads::DELETE_RECORDS,

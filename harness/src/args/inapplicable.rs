@@ -22,6 +22,8 @@ impl RunArgs {
             }
             "cut-clients" if self.bootstrap.is_some() => "with --bootstrap no link can be cut",
             "prefix" if !external => "it names topics on an external cluster only",
+            "topic" if !external => "a cluster that the harness starts has no topic yet",
+            _ if self.is_decided_by_topic(flag) => "--topic uses an existing topic as it is",
             "keep" if self.runtime() == RuntimeName::Sim => "a simulated cluster ends with its run",
             "repeat" if !large_batch && self.repeat != 1 => {
                 "it needs --workload large-batch; --seeds repeats other runs"
@@ -50,7 +52,7 @@ impl RunArgs {
         origins: &BTreeMap<String, Setting>,
     ) -> Result<(), String> {
         let mut applicable = Vec::new();
-        for (flag, values) in std::mem::take(&mut self.given) {
+        for (flag, values) in self.given.clone() {
             let origin = origins.get(&flag).map(|setting| &setting.origin);
             match (self.why_inapplicable(&flag), origin) {
                 (Some(why), Some(Origin::Flag)) => {

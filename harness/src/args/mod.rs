@@ -6,6 +6,7 @@
 mod ci_args;
 mod client_args;
 mod effective;
+mod existing_topic;
 mod flags;
 mod inapplicable;
 mod limits;

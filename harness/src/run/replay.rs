@@ -107,8 +107,9 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
     if let Some(file) = &args.client_config_file {
         words.push(format!("--client-config-file={}", file.display()));
     }
-    // The default differs between runtimes.
-    if let Some(partitions) = config["partitions"].as_u64() {
+    // The default differs between runtimes. An existing topic's number is not the schedule's.
+    let partitions = config["partitions"].as_u64();
+    if let Some(partitions) = partitions.filter(|_| config["topic"].is_null()) {
         words.push(format!("--partitions={partitions}"));
     }
     // A run that recorded no members had none, regardless of the default.

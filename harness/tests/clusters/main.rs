@@ -11,6 +11,7 @@ mod image;
 mod kernel;
 mod kubernetes;
 mod librdkafka;
+mod managed;
 #[path = "../project/mod.rs"]
 mod project;
 #[path = "../skipped/mod.rs"]

@@ -15,7 +15,7 @@ use crate::verdicts::{Broker, SMALL};
 /// Longer than a consumer waits for a broker that does not throttle it.
 const THROTTLED_FOR: Duration = Duration::from_secs(22);
 
-fn read_frame(from: &mut TcpStream) -> io::Result<Bytes> {
+pub fn read_frame(from: &mut TcpStream) -> io::Result<Bytes> {
     let mut length = [0; 4];
     from.read_exact(&mut length)?;
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
@@ -23,7 +23,7 @@ fn read_frame(from: &mut TcpStream) -> io::Result<Bytes> {
     Ok(frame.into())
 }
 
-fn write_frame(to: &mut TcpStream, frame: &[u8]) -> io::Result<()> {
+pub fn write_frame(to: &mut TcpStream, frame: &[u8]) -> io::Result<()> {
     let length = u32::try_from(frame.len()).expect("a frame").to_be_bytes();
     to.write_all(&[&length, frame].concat())
 }

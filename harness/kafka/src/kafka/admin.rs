@@ -205,11 +205,16 @@ pub(super) async fn create(
         .with_timeout_ms(millis(within));
     let what = "CreateTopics";
     let response = conn.request(what, &request, version, within).await?;
+    conn.throttle_time = duration(response.throttle_time_ms);
     let mut results = response.topics.into_iter();
     match results.find(|one| !good.contains(&&*name_of(one.error_code))) {
         None => Ok(()),
         Some(one) => Err(conn.refused(what, one.error_code, one.error_message)),
     }
+}
+
+fn duration(millis: i32) -> Duration {
+    Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
 pub(super) fn millis(time: Duration) -> i32 {
@@ -248,6 +253,7 @@ async fn delete(
         .with_timeout_ms(millis(within));
     let what = "DeleteTopics";
     let response = conn.request(what, &request, version, within).await?;
+    conn.throttle_time = duration(response.throttle_time_ms);
     let mut results = response.responses.into_iter();
     match results.find(|one| !good.contains(&&*name_of(one.error_code))) {
         None => Ok(()),

@@ -127,6 +127,8 @@ pub struct Conn {
     offered: BTreeMap<i16, VersionRange>,
     /// Set after a failure in mid-request: the next response may belong to an earlier request.
     broken: bool,
+    /// The throttle time of the last response to CreateTopics or DeleteTopics.
+    pub(super) throttle_time: Duration,
 }
 
 impl Conn {
@@ -166,6 +168,7 @@ impl Conn {
             client_id: StrBytes::from_static_str(CLIENT_ID),
             offered: BTreeMap::new(),
             broken: false,
+            throttle_time: Duration::ZERO,
         };
         // Apache Kafka disconnects on a second ApiVersions request before authentication.
         let response = match offered {

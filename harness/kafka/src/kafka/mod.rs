@@ -17,6 +17,7 @@ mod offsets;
 mod partitions;
 mod pool;
 mod quorum;
+mod quota;
 mod record;
 mod settings;
 

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::admin::{delete_groups, describe_topic};
 use super::offsets::list_offsets_in_epoch;
+use super::quota::QuotaWait;
 use super::settings::settings_of;
 use super::{
     ClusterView, Conn, CoordinatorKey, CreateTopic, DescribeQuorumUnsupported, PartitionOffsets,
@@ -21,6 +22,10 @@ use super::{
 
 /// The minimum timeout of each step of TLS and SASL.
 const LOGIN_STEP: Duration = Duration::from_secs(4);
+/// Amazon MSK Serverless counts partition changes over five minutes.
+const CREATION_QUOTA_WAIT: Duration = Duration::from_secs(330);
+/// Shorter, because a later run deletes what is left.
+const DELETION_QUOTA_WAIT: Duration = Duration::from_secs(60);
 
 /// The brokers of a cluster by id, each with its own connection.
 pub struct Brokers {
@@ -234,17 +239,24 @@ impl Brokers {
         BTreeMap::new()
     }
 
-    /// Creates a topic through the first broker that succeeds, or returns the last error.
+    /// Creates a topic through the first broker that succeeds, or returns the last error. Waits for
+    /// a quota.
     pub async fn create_topic(
         &self,
         topic: &CreateTopic<'_>,
         within: Duration,
     ) -> Result<(), RequestError> {
-        let mut last = None;
+        let (mut last, mut quota) = (None, QuotaWait::at_most(CREATION_QUOTA_WAIT));
         for slot in self.slots.values() {
-            let result = match self.opened(slot, within).await {
-                Ok(mut conn) => create_topic(&mut conn, topic, within).await,
-                Err(error) => Err(error),
+            let result = loop {
+                let mut conn = match self.opened(slot, within).await {
+                    Ok(conn) => conn,
+                    Err(error) => break Err(error),
+                };
+                let result = create_topic(&mut conn, topic, within).await;
+                if !quota.retries(&conn, &result).await {
+                    break result;
+                }
             };
             match result {
                 // An attempt whose response was lost may have created it: only this run uses the
@@ -259,17 +271,24 @@ impl Brokers {
         Err(last.unwrap_or_else(|| self.unknown(-1)))
     }
 
-    /// Deletes topics through the first broker that succeeds, or returns the last error.
+    /// Deletes topics through the first broker that succeeds, or returns the last error. Waits for
+    /// a quota.
     pub async fn delete_topics(
         &self,
         topics: &[String],
         within: Duration,
     ) -> Result<(), RequestError> {
-        let mut last = None;
+        let (mut last, mut quota) = (None, QuotaWait::at_most(DELETION_QUOTA_WAIT));
         for slot in self.slots.values() {
-            let result = match self.opened(slot, within).await {
-                Ok(mut conn) => delete_topics(&mut conn, topics, within).await,
-                Err(error) => Err(error),
+            let result = loop {
+                let mut conn = match self.opened(slot, within).await {
+                    Ok(conn) => conn,
+                    Err(error) => break Err(error),
+                };
+                let result = delete_topics(&mut conn, topics, within).await;
+                if !quota.retries(&conn, &result).await {
+                    break result;
+                }
             };
             match result {
                 Ok(()) => return Ok(()),

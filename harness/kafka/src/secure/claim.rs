@@ -117,6 +117,13 @@ impl Claim {
             .with_context(|| format!("{} cannot be written", self.path.display()))
     }
 
+    /// Forgets all names, none of which was created. No more may be added.
+    pub fn clear(&self) -> anyhow::Result<()> {
+        let head = serde_json::to_string(&self.head)?.len() + 1;
+        let cleared = self.file.set_len(head as u64);
+        cleared.with_context(|| format!("{} cannot be written", self.path.display()))
+    }
+
     fn append(&self, line: &impl Serialize) -> io::Result<()> {
         (&self.file).write_all(format!("{}\n", serde_json::to_string(line)?).as_bytes())?;
         self.file.sync_data()
@@ -150,7 +157,8 @@ impl Claim {
         };
         match of_topics.and(remove_groups(brokers, &groups).await) {
             Ok(()) => self.give_up().map(|()| self.to_string()),
-            Err(error @ RequestError::Unsupported { .. }) => {
+            // Later attempts would fail too, and each run would report all earlier ones.
+            Err(error) if is_permanent(&error) => {
                 self.give_up()?;
                 anyhow::bail!("left on the cluster, remove by hand: {self} ({error})")
             }
@@ -196,6 +204,11 @@ impl std::fmt::Display for Claim {
             self.bootstrap()
         )
     }
+}
+
+fn is_permanent(error: &RequestError) -> bool {
+    matches!(error, RequestError::Unsupported { .. })
+        || error.code().ends_with("_AUTHORIZATION_FAILED")
 }
 
 async fn remove_groups(brokers: &Brokers, groups: &[String]) -> Result<(), RequestError> {

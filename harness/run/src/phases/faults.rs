@@ -53,6 +53,7 @@ impl Run<'_> {
         let workload = &self.config.workload;
         let has_group = workload.members > 0 || workload.sub_via == SubVia::Subscribe;
         let roles = roles.with_internal_topics(has_group, workload.transactions);
+        let roles = roles.of(clients);
         let steps = StepRecorder(session.recorder.clone(), session.observer.clone());
         let executor = Executor {
             cluster: (backend.cluster().or(testbed.proxied.clone()))

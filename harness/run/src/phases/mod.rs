@@ -175,7 +175,10 @@ impl Run<'_> {
     async fn create_topics(&mut self) -> anyhow::Result<Context> {
         let (config, session) = (self.config, self.session);
         for name in self.backend.claim_topics()? {
-            let topic = self.testbed.create_topic(&name, config).await?;
+            let topic = self
+                .testbed
+                .provide_topic(&name, config, &session.shutdown)
+                .await?;
             let spec = self.plan_spec(self.topics.len(), topic.partitions);
             self.probes.push(Plan::new(&spec, spec.writers - 1));
             if let Some(first) = self.topics.first() {
@@ -194,7 +197,7 @@ impl Run<'_> {
             settings.manners.breaches = self.violations.clone();
             let (recorder, identity) = (session.recorder.clone(), self.backend.identity());
             let clients = Clients::new(recorder, settings, topic.name, topic.partitions, identity);
-            self.topics.push(clients);
+            self.topics.push(clients.sharing(topic.shared));
         }
         let clients = self.topics[0].clone().in_subprocesses(self.client_slots());
         let (brokers, shutdown) = (self.testbed.brokers.clone(), session.shutdown.clone());

@@ -79,7 +79,7 @@ impl Method {
 
 /// Whether the run did not create its topic, and so must not move its leaders.
 pub(crate) fn uses_existing_topic(config: &Config) -> bool {
-    config.workload.flags.0.contains_key("topic")
+    config.workload.existing_topic().is_some()
 }
 
 /// Partitions by number.

@@ -2,6 +2,8 @@
 
 mod access;
 mod broker_args;
+mod existing_topic;
+mod rights;
 mod startup;
 mod topic;
 
@@ -25,6 +27,7 @@ use harness_kafka::wire::Addresses;
 use crate::config::{ClientConfig, Config};
 use crate::source::{ManagedRuntime, journal_dir};
 pub use access::ClientAccess;
+use access::without_protocols;
 pub use broker_args::durability_args;
 pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
 pub(crate) use topic::Topic;
@@ -221,6 +224,8 @@ impl Testbed {
         let dir = journal_dir(out);
         let mut abandoned = Claim::abandoned(&dir);
         abandoned.retain(|claim| claim.bootstrap() == named);
+        let spared = clients.spared_topic.as_deref();
+        abandoned.retain(|claim| !spared.is_some_and(|it| it.starts_with(claim.stem())));
         for claim in abandoned {
             match claim.remove(&self.brokers).await {
                 Ok(what) => notice!("left by a killed run, removed: {what}"),
@@ -318,7 +323,7 @@ impl Testbed {
         out: &Path,
         proxied: bool,
     ) -> anyhow::Result<Self> {
-        let connector = &clients.access.connector;
+        let (named, connector) = (&without_protocols(named), &clients.access.connector);
         admission::check(&named.split(',').collect::<Vec<_>>(), connector.as_deref()).await?;
         let brokers = Brokers::discover_secured(named, connector.clone(), WITHIN)
             .await

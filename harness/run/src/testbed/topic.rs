@@ -3,15 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use tokio::time::Instant;
 
 use harness_kafka::kafka::{ClusterView, CreateTopic, RequestError, newest};
+use harness_workload::workload::shared::SharedTopic;
 
-use super::{Testbed, UP_WITHIN, WITHIN};
+use super::{Testbed, UP_WITHIN, WITHIN, rights};
 use crate::config::{Config, MIN_ISR};
+use crate::shutdown::{Shutdown, ShutdownSignal};
 
-/// A topic as the cluster reports it after its creation.
+/// The errors with which clusters refuse a setting of a topic.
+const REFUSED_SETTING: [&str; 3] = ["POLICY_VIOLATION", "INVALID_CONFIG", "INVALID_REQUEST"];
+
+/// A topic as the cluster reports it at the start of a run.
+#[derive(Default)]
 pub(crate) struct Topic {
     pub name: Arc<str>,
     pub partitions: i32,
@@ -19,12 +25,54 @@ pub(crate) struct Topic {
     pub replicas: Option<i64>,
     /// The cluster lacks CreateTopics, and auto-created the topic with its own defaults.
     pub auto_created: bool,
+    /// Set if the topic existed before the run.
+    pub shared: Option<SharedTopic>,
+    /// What the verdict is to mention.
+    pub notes: Vec<String>,
+}
+
+impl Topic {
+    pub(super) fn of(name: &str, partitions: i32, views: &BTreeMap<i32, ClusterView>) -> Self {
+        let all = views.values().flat_map(|view| view.partitions.values());
+        let replicas = all.map(|partition| partition.replicas.len() as i64).min();
+        Self {
+            name: Arc::from(name),
+            partitions,
+            replicas: replicas.filter(|replicas| *replicas > 0),
+            ..Self::default()
+        }
+    }
 }
 
 impl Testbed {
+    /// Creates the topic `name`, or opens the one of `--topic` in its place.
+    pub(crate) async fn provide_topic(
+        &self,
+        name: &str,
+        config: &Config,
+        shutdown: &ShutdownSignal,
+    ) -> anyhow::Result<Topic> {
+        let (asked, brokers) = (config.cluster.brokers, self.brokers.ids().len());
+        if config.explicit.contains("brokers") && asked as usize != brokers {
+            bail!("--brokers {asked} cannot be applied: the cluster has {brokers}");
+        }
+        match config.workload.existing_topic() {
+            Some(existing) => self.open_topic(existing, name, config).await,
+            // A quota can delay the creation for minutes.
+            None if config.is_external() => tokio::select! {
+                biased;
+                topic = self.create_topic(name, config) => topic,
+                () = shutdown.reached(Shutdown::Graceful) => {
+                    bail!("the run was interrupted before topic {name} was ready")
+                }
+            },
+            None => self.create_topic(name, config).await,
+        }
+    }
+
     /// Creates a topic, and waits until every broker reports a leader and a full ISR for each
     /// partition. Fails if that takes longer than [`UP_WITHIN`].
-    pub(crate) async fn create_topic(&self, name: &str, config: &Config) -> anyhow::Result<Topic> {
+    async fn create_topic(&self, name: &str, config: &Config) -> anyhow::Result<Topic> {
         // The size of an external cluster is known only after discovery.
         let brokers = i16::try_from(self.brokers.ids().len()).unwrap_or(i16::MAX);
         let (wanted, is_explicit) = (&config.topic, |flag| config.explicit.contains(flag));
@@ -39,10 +87,6 @@ impl Testbed {
                 "--min-insync-replicas {asked} can never be met: the cluster has {brokers} brokers"
             );
         }
-        let asked = config.cluster.brokers;
-        if is_explicit("brokers") && i64::from(asked) != i64::from(brokers) {
-            bail!("--brokers {asked} cannot be applied: the cluster has {brokers}");
-        }
         let topic = CreateTopic {
             name,
             partitions: config.topic.partitions,
@@ -52,11 +96,33 @@ impl Testbed {
                 .filter(|_| wanted.settings.iter().all(|(name, _)| name != MIN_ISR)),
             settings: &wanted.settings,
         };
-        let auto_create = match self.brokers.create_topic(&topic, WITHIN * 5).await {
+        let mut notes = Vec::new();
+        let mut created = self.brokers.create_topic(&topic, WITHIN * 5).await;
+        if config.is_external() {
+            if !is_explicit("min-insync-replicas") {
+                notes.extend(self.retry_without_min_isr(topic, &mut created).await);
+            }
+            let mut missing = rights::missing(&self.direct, config, name, name).await;
+            if created
+                .as_ref()
+                .is_err_and(|it| it.code().ends_with("_AUTHORIZATION_FAILED"))
+            {
+                missing = missing.and_create(name);
+                // If the first topic is denied, nothing is left to remove.
+                if let Some(claim) = self.claim.as_ref().filter(|_| name.ends_with(".0")) {
+                    claim.clear()?;
+                }
+            }
+            notes.extend(missing.into_notes(config)?);
+        }
+        let auto_create = match created {
             Ok(()) => false,
             // A broker without CreateTopics may auto-create a topic on request.
             Err(RequestError::Unsupported { .. }) => true,
-            Err(error) => return Err(error).context(format!("topic {name} cannot be created")),
+            Err(error) => bail!(
+                "topic {name} cannot be created: {error}{}",
+                advice(&error, config)
+            ),
         };
         let wanted = (!auto_create).then_some(config.topic.partitions);
         let deadline = Instant::now() + UP_WITHIN;
@@ -66,13 +132,10 @@ impl Testbed {
             }
             let views = self.brokers.views(Some(name), WITHIN).await;
             if let Some(partitions) = served(&views, self.brokers.ids().len(), wanted) {
-                let all = views.values().flat_map(|view| view.partitions.values());
-                let replicas = all.map(|partition| partition.replicas.len() as i64).min();
                 return Ok(Topic {
-                    name: Arc::from(name),
-                    partitions,
-                    replicas: replicas.filter(|replicas| *replicas > 0),
                     auto_created: auto_create,
+                    notes,
+                    ..Topic::of(name, partitions, &views)
                 });
             }
             if Instant::now() > deadline {
@@ -82,10 +145,47 @@ impl Testbed {
             tokio::time::sleep(self.pause()).await;
         }
     }
+
+    /// Creates the topic without `min.insync.replicas` if the cluster may have refused that
+    /// setting. Returns a note if it did.
+    async fn retry_without_min_isr(
+        &self,
+        mut topic: CreateTopic<'_>,
+        created: &mut Result<(), RequestError>,
+    ) -> Option<String> {
+        let refusal = created.as_ref().err();
+        let refusal = refusal.filter(|error| REFUSED_SETTING.contains(&error.code()))?;
+        let min = topic.min_insync_replicas.take()?;
+        let note = format!(
+            "The cluster refused {MIN_ISR}={min}, so the topic has the cluster's default ({refusal})."
+        );
+        *created = self.brokers.create_topic(&topic, WITHIN * 5).await;
+        created.is_ok().then_some(note)
+    }
+}
+
+/// How to avoid an external cluster's refusal to create a topic.
+fn advice(error: &RequestError, config: &Config) -> &'static str {
+    match error.code() {
+        _ if !config.is_external() => "",
+        "THROTTLING_QUOTA_EXCEEDED" => {
+            "; raise this user's controller_mutation_rate, or use fewer --partitions or an existing \
+             topic (--topic NAME)"
+        }
+        code if REFUSED_SETTING.contains(&code) || code.starts_with("INVALID_") => {
+            "; adapt --partitions, --replication-factor, --min-insync-replicas or --topic-config to \
+             the cluster's rules, or use an existing topic (--topic NAME)"
+        }
+        _ => "",
+    }
 }
 
 /// The number of partitions, once each broker sees a leader and a full ISR for each of them.
-fn served(views: &BTreeMap<i32, ClusterView>, brokers: usize, wanted: Option<i32>) -> Option<i32> {
+pub(super) fn served(
+    views: &BTreeMap<i32, ClusterView>,
+    brokers: usize,
+    wanted: Option<i32>,
+) -> Option<i32> {
     let count = i32::try_from(views.values().next()?.partitions.len()).ok()?;
     let full = |view: &ClusterView| {
         i32::try_from(view.partitions.len()) == Ok(count)

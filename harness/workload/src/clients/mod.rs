@@ -31,6 +31,7 @@ pub use options::{ClientOptions, OffsetReset, ProtocolViolation, ProtocolViolati
 pub use outcome::{BatchOutcome, DeliveryOutcome, ErrorSummary, code_name, code_text, conclude};
 pub use producer::{BatchProducer, Outgoing};
 pub use proof::WriteKind;
+pub(crate) use reader::FOREIGN;
 pub use reader::{LogReader, ReadError, ReadProblem, Received};
 pub use settings::{Acks, ClientIdentity, ClientSettings, Library};
 pub use subprocess::{ClientSlot, ClientSlots};

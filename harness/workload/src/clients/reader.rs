@@ -32,6 +32,8 @@ use harness_base::payload;
 
 /// Records taken from librdkafka at once.
 const BATCH: usize = 1000;
+/// Ends the error of a record that does not carry the run's identity.
+pub(crate) const FOREIGN: &str = ", without this run's identity";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
@@ -91,10 +93,15 @@ impl Received {
     pub(super) fn take(&mut self, record: Message<'_>, run: u64) {
         let (partition, payload) = (record.partition(), record.payload());
         self.bytes += payload.len() as u64;
+        let foreign = if payload::is_of_run(payload, run) {
+            ""
+        } else {
+            FOREIGN
+        };
         self.records.push(Polled {
             partition,
             offset: record.offset(),
-            value: payload::decode(payload, run, partition).map_err(|c| c.to_string()),
+            value: payload::decode(payload, run, partition).map_err(|c| format!("{c}{foreign}")),
         });
     }
 

@@ -23,7 +23,7 @@ const BACKOFF: Duration = Duration::from_millis(500);
 
 type Fetched = Result<Vec<(i32, Option<i64>)>, GroupError>;
 
-/// The name of a topic's group: the topic is new in each run, and so is the group.
+/// The name of a run's group, given [`Clients::stem`]. It is new in each run.
 #[must_use]
 pub fn group_of(topic: &str) -> String {
     format!("{topic}-group")
@@ -35,21 +35,23 @@ pub(super) fn value(clients: &Clients, offsets: &[(i32, impl serde::Serialize)])
         .iter()
         .map(|(partition, offset)| (clients.key(*partition), offset))
         .collect();
-    Value::Json(json!({"group": group_of(&clients.topic), "offsets": offsets}))
+    Value::Json(json!({"group": group_of(clients.stem()), "offsets": offsets}))
 }
 
-/// Commits offset 0 for every partition. Fails if the group cannot be reached.
+/// Commits the start offset of every partition. Fails if the group cannot be reached.
 pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
     let deadline = Instant::now() + BEGUN_WITHIN;
     let over = || Instant::now() >= deadline || enough();
     let refused = |error| {
         format!(
             "the group {} takes no offsets: {error}; has the cluster a coordinator?",
-            group_of(&clients.topic)
+            group_of(clients.stem())
         )
     };
     let mut coordinator = coordinator(clients);
-    let beginning: Vec<(i32, i64)> = (0..clients.partitions).map(|p| (p, 0)).collect();
+    let beginning: Vec<(i32, i64)> = (0..clients.partitions)
+        .map(|p| (p, clients.start_of(p)))
+        .collect();
     loop {
         // Fetch first: an indeterminate commit of offset 0 would excuse every later rewind to it.
         fetch_with_retries(clients, &mut coordinator, &over)
@@ -80,7 +82,7 @@ pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> R
         None => Ok(()),
         Some(error) => Err(format!(
             "the offsets of group {} cannot be read: {error}",
-            group_of(&clients.topic)
+            group_of(clients.stem())
         )),
     }
 }
@@ -107,7 +109,7 @@ pub(super) async fn fetch(
 fn coordinator(clients: &Clients) -> Coordinator {
     Coordinator::new(
         &clients.settings.bootstrap,
-        &group_of(&clients.topic),
+        &group_of(clients.stem()),
         &clients.topic,
         REQUEST_TIMEOUT,
     )

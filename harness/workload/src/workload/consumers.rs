@@ -63,7 +63,8 @@ pub async fn run(clients: &Clients, partitions: &[i32], pause: Duration) {
 /// One process, until it crashes or is stopped.
 async fn run_one(clients: &Clients, partitions: &[i32], pause: Duration) {
     let process = clients.new_process();
-    let from = Vec::from_iter(partitions.iter().map(|p| (*p, clients.first_kept(*p))));
+    let first = |p| clients.first_kept(p).max(clients.start_of(p));
+    let from = Vec::from_iter(partitions.iter().map(|&p| (p, first(p))));
     let Some(mut reader) = assign(clients, process, &from) else {
         return;
     };
@@ -112,18 +113,29 @@ pub(super) fn record_start<T>(
 
 /// Counts the corrupt records of a poll, and returns the event that completes it.
 pub(super) fn polled(clients: &Clients, process: Process, received: &Received) -> Event {
-    let corrupt = received.records.iter().filter(|r| r.value.is_err()).count();
+    let records = clients.without_foreign(received.clone()).records;
+    let corrupt = records.iter().filter(|r| r.value.is_err()).count();
     let counter = &clients.stats.corrupt;
     counter.fetch_add(corrupt as u64, Ordering::Relaxed);
     let failed = received.records.is_empty() && !received.problems.is_empty();
     let kind = if failed { Kind::Fail } else { Kind::Ok };
-    let value = Value::Polled(clients.topic.clone(), received.records.clone());
+    let value = Value::Polled(clients.topic.clone(), records);
     let error = received.problem().map(ReadProblem::to_json);
     Event::new(process, kind, "poll", value).with_error(error)
 }
 
 /// One poll as one recorded operation.
 pub async fn poll(
+    clients: &Clients,
+    process: Process,
+    reader: &mut Reader,
+    within: Duration,
+) -> Received {
+    clients.without_foreign(poll_with_foreign(clients, process, reader, within).await)
+}
+
+/// Like [`poll`], but also returns the foreign records of a shared topic, which are not recorded.
+pub(super) async fn poll_with_foreign(
     clients: &Clients,
     process: Process,
     reader: &mut Reader,

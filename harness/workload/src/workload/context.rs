@@ -51,7 +51,7 @@ impl Stats {
 pub struct Clients {
     pub recorder: Recorder,
     pub settings: ClientSettings,
-    /// The topic, fresh in this run.
+    /// The topic, fresh in this run unless it is shared.
     pub topic: Arc<str>,
     pub partitions: i32,
     /// Distinguishes this run's messages from another's.
@@ -76,6 +76,7 @@ pub struct Clients {
     /// By partition, the offset below which records may have been deleted on request.
     deleted_to: Arc<Vec<AtomicI64>>,
     control: Arc<Control>,
+    pub(super) shared: Option<Arc<super::shared::SharedTopic>>,
 }
 
 /// The stop signal of a set of clients.
@@ -134,6 +135,7 @@ impl Clients {
             acknowledged_to: from_zero(partitions),
             deleted_to: from_zero(partitions),
             control: Arc::new(Control::default()),
+            shared: None,
         }
     }
 

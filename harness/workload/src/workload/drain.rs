@@ -19,7 +19,7 @@ use serde_json::{Map, Value as Json, json};
 use tokio::time::Instant;
 
 use super::Clients;
-use super::consumers::{POLL, assign, poll};
+use super::consumers::{POLL, assign, poll_with_foreign};
 use super::throttling::Api;
 use crate::clients::{Library, OffsetReset, ReadProblem, Received, run_concurrently};
 use harness_base::history::{Event, Kind, Process, Value};
@@ -105,6 +105,8 @@ struct Position {
     overtaken: u32,
     /// The next consumer starts at the log start offset, which may be above `at`.
     from_log_start: bool,
+    /// Others write to the partition, so its end may never be signalled.
+    is_shared: bool,
 }
 
 /// What a consumer still waits for in a partition, in ascending order of importance.
@@ -130,8 +132,13 @@ impl Position {
         self.problem.as_ref().is_some_and(|problem| problem.ends)
     }
 
+    /// Whether only foreign records can follow.
+    fn is_past_the_run(&self) -> bool {
+        self.is_shared && self.at > self.named.1 && self.at >= self.acknowledged
+    }
+
     fn wanted(&self) -> Wanted {
-        if self.is_refused() {
+        if self.is_refused() || self.is_past_the_run() {
             Wanted::Nothing
         } else if self.is_short() {
             Wanted::Named
@@ -156,11 +163,12 @@ async fn drain_share(clients: &Clients, ranges: &Ranges, waits: Waits) -> Draine
             let position = Position {
                 named,
                 acknowledged: acknowledged.copied().unwrap_or(0),
-                at: 0,
+                at: clients.start_of(partition),
                 at_end: false,
                 problem: None,
                 overtaken: 0,
                 from_log_start: false,
+                is_shared: clients.shared.is_some(),
             };
             (partition, position)
         })
@@ -251,7 +259,7 @@ async fn read(
         if throttled_until.is_some() && last_progress.elapsed() > THROTTLED_AT_MOST {
             return true;
         }
-        let received = poll(clients, process, &mut reader, POLL).await;
+        let received = poll_with_foreign(clients, process, &mut reader, POLL).await;
         drained.records += received.records.len() as u64;
         drained.bytes += received.bytes;
         let count = received.records.len() as u64;
@@ -293,10 +301,10 @@ fn advance(positions: &mut BTreeMap<i32, Position>, received: &Received) -> bool
             continue;
         };
         if next > position.at {
+            moved |= !position.is_past_the_run();
             position.at = next;
             position.at_end = false;
             position.problem = None;
-            moved = true;
         }
         position.at_end |= at_end && next == position.at;
     }
@@ -324,7 +332,12 @@ fn record_end(
 ) {
     let ranges: Map<String, Json> = positions
         .iter()
-        .map(|(partition, position)| (clients.key(*partition), json!([0, position.at])))
+        .map(|(partition, position)| {
+            (
+                clients.key(*partition),
+                json!([clients.start_of(*partition), position.at]),
+            )
+        })
         .collect();
     let short = positions.iter().filter(|(_, at)| at.is_incomplete());
     let short: Vec<String> = short.map(|(one, at)| shortfall(*one, at)).collect();

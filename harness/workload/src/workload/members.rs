@@ -130,7 +130,7 @@ fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
         let event = Event::new(process, kind, "subscribe", Value::Json(json!(keys)));
         in_group(clients, None, event)
     };
-    let (topic, group) = (&clients.topic, group_of(&clients.topic));
+    let (topic, group) = (&clients.topic, group_of(clients.stem()));
     let (partitions, run) = (clients.partitions, clients.run);
     let join = || Member::join(&clients.settings, &group, topic, partitions, run);
     record_start(clients, event, join)
@@ -139,7 +139,7 @@ fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
 /// Adds the group to an event, and the member id and generation if they are known.
 fn in_group(clients: &Clients, membership: Option<&Membership>, mut event: Event) -> Event {
     let mut add = |name: &str, value| event.beside.insert(name.to_owned(), value);
-    add("group", json!(group_of(&clients.topic)));
+    add("group", json!(group_of(clients.stem())));
     if let Some(membership) = membership {
         add("member", json!(membership.member.as_str()));
         add("generation", json!(membership.generation));
@@ -152,6 +152,7 @@ fn in_group(clients: &Clients, membership: Option<&Membership>, mut event: Event
 async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<(i32, i64)>, bool) {
     clients.record(process, Kind::Invoke, "poll", Value::Polling);
     let (received, moved) = reader.poll(POLL).await;
+    let received = clients.without_foreign(received);
     let mut next = BTreeMap::new();
     for record in &received.records {
         clients.note_polled(record.partition, record.offset);

@@ -4,6 +4,7 @@
 //! * [`producers`], [`consumers`]: the clients of the main phase, a thread each ([`threads`]).
 //! * [`members`]: consumers in a group; [`committed`]: its offsets, initialized and read back.
 //! * [`topics`]: side topics that are created, altered and deleted.
+//! * [`shared`]: an existing topic, in which clients ignore foreign records.
 //! * [`drain`]: full reads by fresh consumers.
 //! * [`probe`]: one message to each partition, to see that the cluster accepts writes again.
 //!
@@ -20,6 +21,7 @@ pub mod pace;
 pub mod plan;
 pub mod probe;
 pub mod producers;
+pub mod shared;
 pub mod threads;
 pub mod throttling;
 pub mod topics;

@@ -89,7 +89,7 @@ pub fn id_of(topic: &str, number: u32) -> String {
 /// in a transaction.
 async fn run(clients: &Clients, writer: &Mutex<Writer>, start: Instant) {
     let lock = || writer.lock().unwrap_or_else(PoisonError::into_inner);
-    let id = id_of(&clients.topic, lock().number);
+    let id = id_of(clients.stem(), lock().number);
     let mut process = clients.new_process();
     let mut producer = None;
     let mut at_once = lock().next > 0;

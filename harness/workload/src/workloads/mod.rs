@@ -7,6 +7,7 @@ mod activity;
 mod builtin;
 mod context;
 mod deletions;
+mod existing_topic;
 mod spec;
 
 use clap::ValueEnum;
@@ -17,6 +18,7 @@ pub use activity::{Activity, Stage};
 pub use builtin::{CHANGE_TOPICS, activities};
 pub use context::{Context, Workers};
 pub use deletions::DELETE_RECORDS;
+pub use existing_topic::TOPIC;
 pub use spec::{NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, WorkloadSpec};
 
 /// Everything that the harness knows about a workload.

@@ -1,0 +1,99 @@
+//! Opens the topic that `--topic` names: checks that a run can use it, and finds where it ends.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::bail;
+use tokio::time::{Instant, sleep};
+
+use harness_kafka::kafka::newest;
+use harness_workload::workload::shared::SharedTopic;
+
+use super::topic::served;
+use super::{Testbed, Topic, WITHIN, rights};
+use crate::config::Config;
+
+const CLEANUP_POLICY: &str = "cleanup.policy";
+/// A topic that was created just now is known to every broker within this time.
+const KNOWN_WITHIN: Duration = Duration::from_secs(3);
+/// Brokers that a driver has just started rejoin the ISR within this time.
+const SERVED_WITHIN: Duration = Duration::from_secs(30);
+
+impl Testbed {
+    /// `stem` begins the names of the run's group and transactional ids.
+    pub(super) async fn open_topic(
+        &self,
+        name: &str,
+        stem: &str,
+        config: &Config,
+    ) -> anyhow::Result<Topic> {
+        let missing = rights::missing(&self.direct, config, name, stem).await;
+        let notes = missing.into_notes(config)?;
+        let mut topic = self.served_topic(name).await?;
+        let settings = self
+            .direct
+            .topic_settings(name, &[CLEANUP_POLICY], WITHIN * 2);
+        let policy = settings.await.remove(CLEANUP_POLICY).unwrap_or_default();
+        if policy.contains("compact") {
+            bail!(
+                "topic {name} is compacted ({CLEANUP_POLICY}={policy}): it takes only records \
+                 with keys, and would keep the run's for ever; name a topic with \
+                 {CLEANUP_POLICY}=delete"
+            );
+        }
+        let starts = self.high_watermarks(&topic).await?;
+        topic.shared = Some(SharedTopic::new(stem, starts));
+        topic.notes = notes;
+        topic.notes.push(format!(
+            "Topic {name} existed before the run. Only this run's records in it were checked, and \
+             they stay there."
+        ));
+        Ok(topic)
+    }
+
+    async fn served_topic(&self, name: &str) -> anyhow::Result<Topic> {
+        let (began, brokers) = (Instant::now(), self.brokers.ids().len());
+        loop {
+            let (views, unknown) = self.brokers.topic_views(name, 1, WITHIN).await;
+            if let Some(partitions) = served(&views, brokers, None) {
+                return Ok(Topic::of(name, partitions, &views));
+            }
+            if !unknown.is_empty() && began.elapsed() >= KNOWN_WITHIN {
+                bail!("topic {name} does not exist; create it, or omit --topic");
+            }
+            if began.elapsed() >= SERVED_WITHIN {
+                let mut degraded = newest(&views);
+                degraded.retain(|_, it| it.leader.is_none() || it.isr.len() < it.replicas.len());
+                bail!(
+                    "not every broker reports a leader and a full ISR for each partition of topic \
+                     {name} (partitions {:?}), so its recovery could not be checked; repair it first",
+                    Vec::from_iter(degraded.keys())
+                );
+            }
+            sleep(self.pause()).await;
+        }
+    }
+
+    async fn high_watermarks(&self, topic: &Topic) -> anyhow::Result<Vec<i64>> {
+        let deadline = Instant::now() + SERVED_WITHIN;
+        let mut ends = BTreeMap::new();
+        loop {
+            for id in self.brokers.ids() {
+                let offsets = self
+                    .brokers
+                    .offsets(id, &topic.name, topic.partitions, WITHIN);
+                for (partition, offsets) in offsets.await.unwrap_or_default() {
+                    let end = offsets.high_watermark.max(ends.get(&partition).copied());
+                    ends.extend(end.filter(|end| *end >= 0).map(|end| (partition, end)));
+                }
+            }
+            match (0..topic.partitions).find(|partition| !ends.contains_key(partition)) {
+                None => return Ok((0..topic.partitions).map(|one| ends[&one]).collect()),
+                Some(partition) if Instant::now() >= deadline => {
+                    bail!("no broker reports the end of {}-{partition}", topic.name)
+                }
+                Some(_) => sleep(self.pause()).await,
+            }
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The flags that `--topic` excludes, because they would change that topic or need others.
+
+use harness_run::TopicConfig;
+use harness_workload::workloads::TOPIC;
+
+use super::{RunArgs, Workload};
+
+/// Flags that describe a topic for the run to create.
+const OF_A_NEW_TOPIC: [&str; 4] = [
+    "partitions",
+    "replication-factor",
+    "min-insync-replicas",
+    "topic-config",
+];
+
+impl RunArgs {
+    /// Whether the run uses an existing topic.
+    fn has_existing_topic(&self) -> bool {
+        self.is_given(TOPIC.name) && self.runtime() == super::RuntimeName::External
+    }
+
+    /// Whether `--topic` leaves `flag` without effect.
+    pub(super) fn is_decided_by_topic(&self, flag: &str) -> bool {
+        self.has_existing_topic() && OF_A_NEW_TOPIC.contains(&flag)
+    }
+
+    /// Drops what a configuration file says about a new topic. The schedule keeps its partitions.
+    pub(super) fn leave_to_existing_topic(&self, config: &mut harness_run::Config) {
+        if self.has_existing_topic() {
+            config
+                .explicit
+                .retain(|flag| !self.is_decided_by_topic(flag));
+            config.clients.spared_topic = config.workload.existing_topic().map(str::to_owned);
+            config.topic = TopicConfig::default();
+        }
+    }
+
+    pub(super) fn validate_existing_topic(&self) -> Result<(), String> {
+        let (flag, why) = match () {
+            () if !self.has_existing_topic() => return Ok(()),
+            () if self.change_topics => ("--change-topics", "creates, changes and deletes topics"),
+            () if self.workload == Workload::LargeBatch => {
+                ("--workload large-batch", "needs a new topic for each batch")
+            }
+            () => return Ok(()),
+        };
+        Err(format!("--topic excludes {flag}, which {why}"))
+    }
+}

@@ -1,0 +1,65 @@
+//! An existing topic, which the run shares with other applications and with earlier runs.
+//!
+//! Consumers start where the topic ended when the run began. A *foreign* record is one without
+//! this run's identity, and the history omits it, so its offset is a gap like that of a transaction
+//! marker. A message of this run that is damaged beyond recognition is therefore reported as lost
+//! or skipped instead of corrupt.
+
+use std::sync::Arc;
+
+use harness_base::history::Polled;
+
+use super::Clients;
+use crate::clients::{FOREIGN, Received};
+
+/// What clients must know about an existing topic.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SharedTopic {
+    /// What the names of the run's group and transactional ids begin with.
+    pub stem: Arc<str>,
+    /// By partition, the high watermark before the run's first write.
+    pub starts: Vec<i64>,
+}
+
+impl SharedTopic {
+    #[must_use]
+    pub fn new(stem: &str, starts: Vec<i64>) -> Self {
+        let stem = stem.into();
+        Self { stem, starts }
+    }
+}
+
+impl Clients {
+    /// Clients of an existing topic, if `shared` is given.
+    #[must_use]
+    pub fn sharing(mut self, shared: Option<SharedTopic>) -> Self {
+        self.shared = shared.map(Arc::new);
+        self
+    }
+
+    /// What the names of the group and the transactional ids begin with. It is unique to the run.
+    #[must_use]
+    pub fn stem(&self) -> &Arc<str> {
+        self.shared.as_ref().map_or(&self.topic, |it| &it.stem)
+    }
+
+    /// The offset at which consumers of a partition start.
+    #[must_use]
+    pub fn start_of(&self, partition: i32) -> i64 {
+        let at = usize::try_from(partition).ok().zip(self.shared.as_ref());
+        let start = at.and_then(|(at, shared)| shared.starts.get(at));
+        start.copied().unwrap_or(0)
+    }
+
+    /// Whether another application or run wrote this record. In the run's own topic none did.
+    pub(crate) fn is_foreign(&self, record: &Polled) -> bool {
+        let why = record.value.as_ref().err();
+        self.shared.is_some() && why.is_some_and(|why| why.ends_with(FOREIGN))
+    }
+
+    pub(super) fn without_foreign(&self, mut received: Received) -> Received {
+        received.records.retain(|record| !self.is_foreign(record));
+        received
+    }
+}

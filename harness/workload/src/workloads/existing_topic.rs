@@ -1,0 +1,130 @@
+//! `--topic`, and the wait for other applications' transactions in that topic.
+//!
+//! A `read_committed` consumer stops at the first open transaction, whoever began it. Runs without
+//! transactions avoid that by reading uncommitted. Runs with them wait before the final reads, so
+//! that another application's transaction is not mistaken for a broker that withholds records.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use harness_base::flag::Flag;
+use tokio::time::{Instant, sleep};
+
+use super::{Activity, Context, Stage, WorkloadSpec};
+use crate::clients::{Reader, run_concurrently};
+use crate::workload::Clients;
+use crate::workload::consumers::POLL;
+
+/// `--topic`.
+pub const TOPIC: Flag = Flag::text(
+    "topic",
+    "NAME",
+    check_name,
+    "Uses this existing topic of an external cluster instead of creating one. The run's records \
+     stay in it (docs/managed-clusters.md)",
+);
+
+/// Kafka's limit.
+const NAME_BYTES_MAX: usize = 249;
+/// Twice the default of `transaction.timeout.ms`.
+const ENDED_WITHIN: Duration = Duration::from_secs(120);
+const WITHIN: Duration = Duration::from_secs(5);
+const AGAIN: Duration = Duration::from_secs(1);
+
+fn check_name(name: &str) -> Result<(), String> {
+    let legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_legal = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(legal);
+    let why =
+        || format!("a topic's name has 1 to {NAME_BYTES_MAX} letters, digits, `.`, `_` and `-`");
+    is_legal.then_some(()).ok_or_else(why)
+}
+
+impl WorkloadSpec {
+    /// The topic that `--topic` names.
+    #[must_use]
+    pub fn existing_topic(&self) -> Option<&str> {
+        self.flags.text(&TOPIC)
+    }
+
+    /// The consumers' `isolation.level`.
+    #[must_use]
+    pub fn isolation_level(&self) -> &'static str {
+        match self.existing_topic().is_some() && !self.transactions {
+            true => "read_uncommitted",
+            false => "read_committed",
+        }
+    }
+}
+
+pub(super) fn activity(spec: &WorkloadSpec) -> Option<Box<dyn Activity>> {
+    let is_needed = spec.existing_topic().is_some() && spec.transactions;
+    is_needed.then(|| Box::new(ForeignTransactions) as _)
+}
+
+struct ForeignTransactions;
+
+#[async_trait]
+impl Activity for ForeignTransactions {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        let deadline = Instant::now() + ENDED_WITHIN;
+        let mut reported = false;
+        while stage == Stage::Finish
+            && !context.is_interrupted()
+            && let Some((partition, offset)) = blocking_transaction(context).await
+        {
+            let key = context.clients.key(partition);
+            let what =
+                format!("another application's open transaction at offset {offset} of {key}");
+            if Instant::now() >= deadline {
+                anyhow::bail!(
+                    "{what} hid this run's records from read_committed consumers for \
+                     {ENDED_WITHIN:?}; end that transaction, or use another topic"
+                );
+            }
+            if !std::mem::replace(&mut reported, true) {
+                notice!("waiting for {what}");
+            }
+            sleep(AGAIN).await;
+        }
+        Ok(None)
+    }
+}
+
+/// A partition whose last stable offset is at a foreign record below an acknowledged message.
+async fn blocking_transaction(context: &Context) -> Option<(i32, i64)> {
+    let (clients, brokers) = (&context.clients, &context.brokers);
+    let acknowledged = clients.acknowledged_to();
+    for id in brokers.ids() {
+        let offsets = brokers.offsets(id, &clients.topic, clients.partitions, WITHIN);
+        let offsets = offsets.await.unwrap_or_default();
+        for (partition, &end) in (0..).zip(&acknowledged) {
+            let stable = offsets.get(&partition).and_then(|it| it.lso);
+            let Some(stable) = stable.filter(|stable| *stable < end) else {
+                continue;
+            };
+            let read = is_foreign_at(clients.clone(), partition, stable);
+            if run_concurrently(clients.settings.library, "open-transaction", read).await {
+                return Some((partition, stable));
+            }
+        }
+    }
+    None
+}
+
+/// Reads one uncommitted record. It is not recorded, since the history's reads are committed.
+async fn is_foreign_at(mut clients: Clients, partition: i32, offset: i64) -> bool {
+    let uncommitted = ("isolation.level".to_owned(), "read_uncommitted".to_owned());
+    clients.settings.tuning.push(uncommitted);
+    let from = [(partition, offset)];
+    let Ok(mut reader) = Reader::start(&clients.settings, &clients.topic, clients.run, &from)
+    else {
+        return false;
+    };
+    let deadline = Instant::now() + WITHIN * 3;
+    while Instant::now() < deadline {
+        if let Some(first) = reader.poll(POLL).await.records.first() {
+            return first.offset == offset && clients.is_foreign(first);
+        }
+    }
+    false
+}
