@@ -8,7 +8,7 @@ use crate::project::{ComposeProject, engine};
 use crate::support::{LIGHT, assert_exit, harness, healed_faults, run, schedule, until};
 
 /// A slow disk leaves acknowledged writes unsynced for long, if the broker does not wait for it.
-const POWER_LOSS: &str = "
+pub const POWER_LOSS: &str = "
 [run]
 time = 12
 [[fault]]

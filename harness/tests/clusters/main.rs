@@ -17,5 +17,8 @@ mod project;
 #[path = "../skipped/mod.rs"]
 mod skipped;
 mod support;
+mod target;
+#[path = "../target_file/mod.rs"]
+mod target_file;
 mod throttling;
 mod verdicts;

@@ -22,6 +22,9 @@ mod rows;
 #[path = "../skipped/mod.rs"]
 mod skipped;
 mod stage;
+mod target;
+#[path = "../target_file/mod.rs"]
+mod target_file;
 mod wire;
 
 use stage::Where::{Docker, DockerPublished, Local, Namespaces, NamespacesAsNobody};
@@ -62,6 +65,9 @@ tests! {
         on(Namespaces, foreign::one_port_and_a_service);
     faults_take_effect_and_heal_in_a_compose_project: on(Docker, compose::running_containers);
     disks_fail_and_heal_in_a_copy_of_a_compose_project: on(Docker, compose::disks_of_a_copy);
+    faults_take_effect_and_heal_on_a_target_in_docker: on(Docker, target::every_fault_on_a_target);
+    faults_take_effect_and_heal_on_a_target_in_namespaces:
+        on(Namespaces, target::every_fault_on_a_target);
     disks_fail_and_heal_in_docker: on(Docker, effects::every_disk_fault);
     disks_fail_and_heal_in_namespaces: on(Namespaces, effects::every_disk_fault);
     a_second_cluster_lives_beside_the_first_in_docker: on(Docker, effects::two_clusters);
