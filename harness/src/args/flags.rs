@@ -11,7 +11,7 @@ use super::settings::Given;
 const FLAGS: &[Flag] = &[
     workloads::TOPIC,
     workloads::NEW_PRODUCER_EVERY,
-    super::requests::REQUESTS,
+    super::requests_flag::REQUESTS,
     workloads::DELETE_RECORDS,
     harness_run::COMPARE_REPLICAS,
     workloads::CHANGE_TOPICS,

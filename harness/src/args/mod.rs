@@ -13,6 +13,7 @@ mod limits;
 mod names;
 mod odd_list;
 mod requests;
+mod requests_flag;
 mod resolve;
 mod run_args;
 mod schedule;

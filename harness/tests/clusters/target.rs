@@ -76,8 +76,15 @@ async fn what_does_not_start_is_reported_with_its_log() {
             continue;
         };
         target.assert_edited(("--data-dir=", "--dta-dir="), 5, "--dta-dir");
-        assert_eq!(stored(&target.out(), "run.json")["config"]["target"], "reference");
-        target.assert_edited(("'echo'", "'ecko'"), 5, "the service store exited with code");
+        assert_eq!(
+            stored(&target.out(), "run.json")["config"]["target"],
+            "reference"
+        );
+        target.assert_edited(
+            ("'echo'", "'ecko'"),
+            5,
+            "the service store exited with code",
+        );
         assert!(!target.out().join("latest/data").exists());
     }
 }
@@ -88,7 +95,11 @@ async fn mistakes_are_reported_before_anything_starts() {
         return;
     };
     let typo = ("{{ advertised }}", "{{ advertized }}");
-    target.assert_edited(typo, 65, "target.toml:12:27: unknown variable `advertized`; did you");
+    target.assert_edited(
+        typo,
+        65,
+        "target.toml:12:27: unknown variable `advertized`; did you",
+    );
     target.assert_run("--secure", 64, "uses `secure`");
     target.assert_run("--runtime docker", 64, "has no `image`");
     target.assert_run("--runtime sim", 64, "needs --runtime docker or namespaces");
@@ -113,7 +124,10 @@ async fn a_bug_that_needs_a_power_loss_is_caught() {
     let Some(target) = Target::slow(RuntimeKind::Namespaces).await else {
         return;
     };
-    let (flags, bug) = (target.power_loss(), "--broker-config seeded-bug=ack-before-fsync");
+    let (flags, bug) = (
+        target.power_loss(),
+        "--broker-config seeded-bug=ack-before-fsync",
+    );
     target.assert_run(&format!("{flags} {bug}"), 1, "Invalid");
     target.assert_run(&flags, 0, "Valid");
     assert_eq!(healed_faults(&target.out()).len(), 2);
@@ -133,9 +147,13 @@ async fn a_cluster_is_kept_with_its_records_after_disk_faults() {
     use rdkafka::consumer::{BaseConsumer, Consumer as _};
     let mut settings = rdkafka::ClientConfig::new();
     let consumer = settings.set("bootstrap.servers", bootstrap).create();
-    let (consumer, limit): (BaseConsumer, _) = (consumer.unwrap(), std::time::Duration::from_secs(9));
+    let (consumer, limit): (BaseConsumer, _) =
+        (consumer.unwrap(), std::time::Duration::from_secs(9));
     let metadata = consumer.fetch_metadata(None, limit).unwrap();
-    let topic = metadata.topics().iter().find(|it| it.name().starts_with("batch"));
+    let topic = metadata
+        .topics()
+        .iter()
+        .find(|it| it.name().starts_with("batch"));
     let ends = topic.map(|topic| consumer.fetch_watermarks(topic.name(), 0, limit));
     assert_exit(&run("heal", &target.out()), 0, "volume");
     assert!(matches!(ends, Some(Ok((0, 1..)))), "{ends:?}");

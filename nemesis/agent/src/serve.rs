@@ -69,7 +69,8 @@ enum Event {
 }
 
 pub(crate) fn run(args: &ServeArgs) -> io::Result<()> {
-    // Threads inherit the mask. The holder reads SIGTERM and SIGINT. A hangup also closes the input.
+    // Threads inherit the mask. The holder reads SIGTERM and SIGINT. A hangup also closes the
+    // input.
     let signals = [
         Signal::SIGTERM,
         Signal::SIGINT,

@@ -54,8 +54,8 @@ pub(crate) trait Effect: Send + Sync {
     /// Returns the nodes that it changes, for the journal.
     fn nodes(&self) -> Vec<NodeId>;
 
-    /// Whether it shows only in traffic that may be rare, or caused by a nested fault. It then lasts
-    /// for its full time before it is skipped, and [`Effect::verify_active`] must not wait.
+    /// Whether it shows only in traffic that may be rare, or caused by a nested fault. It then
+    /// lasts for its full time before it is skipped, and [`Effect::verify_active`] must not wait.
     fn waits_for_traffic(&self) -> bool {
         false
     }

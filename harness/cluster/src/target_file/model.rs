@@ -126,15 +126,15 @@ impl TargetFile {
     #[must_use]
     pub fn why_not(&self, kind: FaultKind) -> Option<String> {
         let restarts = ProcessCommand::needed(kind).contains(&ProcessCommand::Start);
+        let needs_disk = kind.is_of_disks() || kind == FaultKind::NewDisk;
         let file = &self.shown;
-        if !self.keeps_data && (restarts || kind.is_of_disks()) {
+        if !self.keeps_data && (restarts || needs_disk) {
             return Some(format!(
                 "{file} says that a restart loses the broker's data (`keeps-data = false`)"
             ));
         }
         let has_data = self.processes().any(|process| !process.data.is_empty());
-        (kind.is_of_disks() && !has_data)
-            .then(|| format!("{file} has no data directory (`data = []`)"))
+        (needs_disk && !has_data).then(|| format!("{file} has no data directory (`data = []`)"))
     }
 
     /// Whether brokers reach each other at the address that they advertise to clients. That

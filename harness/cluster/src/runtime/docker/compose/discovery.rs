@@ -1,8 +1,9 @@
 //! Finds the brokers among a project's containers.
 //!
-//! Metadata requests are sent to the published ports. A broker's container is the one that publishes
-//! its advertised port (or has its address), unless that is a proxy ([`traffic`]). Discovery waits
-//! for the cluster to form, because until then responses list only the registered brokers.
+//! Metadata requests are sent to the published ports. A broker's container is the one that
+//! publishes its advertised port (or has its address), unless that is a proxy ([`traffic`]).
+//! Discovery waits for the cluster to form, because until then responses list only the registered
+//! brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

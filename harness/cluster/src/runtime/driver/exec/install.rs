@@ -1,8 +1,8 @@
 //! Starts the agent in a shell on a node, and copies it there first if necessary.
 //!
 //! `exec` gets the single argument `sh`, and everything else goes to that shell's input. So it does
-//! not matter whether the transport parses its arguments again, as SSH does. A shell may read ahead,
-//! so each step waits for the output of the one before.
+//! not matter whether the transport parses its arguments again, as SSH does. A shell may read
+//! ahead, so each step waits for the output of the one before.
 
 use std::path::Path;
 use std::time::Duration;
