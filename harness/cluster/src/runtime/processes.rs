@@ -126,7 +126,20 @@ impl<N: Network> ProcessCluster<N> {
         let log = fs::File::options().create(true).append(true).open(log);
         let log = log.map_err(failed)?;
         command.stdout(log.try_clone().map_err(failed)?).stderr(log);
-        self.spawner.spawn(command, namespace).await.map_err(failed)
+        let process = self
+            .spawner
+            .spawn(command, namespace)
+            .await
+            .map_err(failed)?;
+        if self.program.is_none() {
+            // As in a container, nothing outlives the first process, even if that exits by itself.
+            let first = process.clone();
+            tokio::spawn(async move {
+                first.wait().await;
+                signal_group(&first, Signal::SIGKILL);
+            });
+        }
+        Ok(process)
     }
 
     /// Prepares a node of a target file for its start, and returns its command.
@@ -155,8 +168,7 @@ impl<N: Network> ProcessCluster<N> {
     /// Signals the children of a target file's command too, which may be a script.
     fn signal_children(&self, process: &Process, signal: Signal) {
         if self.program.is_none() {
-            // It fails only if no process of the group is left.
-            let _ = killpg(Pid::from_raw(process.pid() as i32), signal);
+            signal_group(process, signal);
         }
     }
 
@@ -178,12 +190,16 @@ impl<N: Network> ProcessCluster<N> {
         send(&broker, signal).map_err(|why| refused(format!("{signal} to the broker"), id, why))?;
         let has_ended = timeout(limit, broker.wait()).await.is_ok();
         if was_running && has_ended {
-            // As in a container, nothing outlives the first process.
             self.signal_children(&broker, Signal::SIGKILL);
             self.layout.note_end(id);
         }
         Ok(has_ended)
     }
+}
+
+fn signal_group(leader: &Process, signal: Signal) {
+    // It fails only if no process of the group is left.
+    let _ = killpg(Pid::from_raw(leader.pid() as i32), signal);
 }
 
 #[async_trait]

@@ -122,8 +122,8 @@ impl TargetCluster {
 
     pub(crate) fn render(&self, site: &Site<'_>) -> Result<Launch, SourceError> {
         let (file, process, variables) = (&self.file, site.process, self.variables(site));
-        let text = |template: &Template| {
-            let text = template.render(&file.source(), &variables, false)?;
+        let render = |template: &Template, is_script| {
+            let text = template.render(&file.source(), &variables, is_script)?;
             let why = "`arguments` is only for `command`, `entrypoint` and `init`; use `commas` \
                        or `lines`";
             match text.contains(NEXT_ARGUMENT) {
@@ -131,6 +131,7 @@ impl TargetCluster {
                 false => Ok(text),
             }
         };
+        let text = |template: &Template| render(template, false);
         let mut launch = Launch::default();
         let mut line = Vec::new();
         self.extend(&mut line, &process.entrypoint, site, &variables)?;
@@ -151,7 +152,9 @@ impl TargetCluster {
                 return Err(file.error_at(&template.at, why));
             }
             let path = Path::new(site.config).join(name).display().to_string();
-            launch.files.insert(path, text(template)?);
+            launch
+                .files
+                .insert(path, render(template, is_script(name, template))?);
         }
         let name = &process.name;
         if !site.in_container {
@@ -195,7 +198,7 @@ impl TargetCluster {
                 );
                 return Err(self.file.error_at(&template.at, why));
             }
-            if !text.is_empty() || template.is_empty() {
+            if !text.is_empty() || template.source().is_empty() {
                 line.extend(text.split(NEXT_ARGUMENT).map(str::to_owned));
             }
         }
@@ -214,6 +217,17 @@ impl TargetCluster {
         let text = |text: std::ffi::OsString| text.into_string().ok();
         let env = std::env::vars_os().filter_map(|(k, v)| Some((text(k)?, text(v)?)));
         let env = env.filter(|(name, _)| !name.starts_with(concealed::VARIABLES));
+        let env = BTreeMap::from_iter(env);
+        for (name, value) in &env {
+            // So that a secret which the file passes on is hidden in the logs.
+            if site
+                .process
+                .templates()
+                .any(|it| it.uses("env") && it.source().contains(name))
+            {
+                secrets::remember_setting(name, value);
+            }
+        }
         let mut all = json!({
             "id": id,
             "index": index,
@@ -234,7 +248,7 @@ impl TargetCluster {
             "settings": Vec::from_iter(settings),
             "secure": self.secure,
             "in_container": site.in_container,
-            "env": BTreeMap::from_iter(env),
+            "env": env,
         });
         if let Some(data) = site.data.first() {
             all["data"] = json!(data);
@@ -245,12 +259,29 @@ impl TargetCluster {
 
 /// Whether the next argument of this command line is the script of `sh -c`.
 fn expects_script(line: &[String]) -> bool {
-    let Some((last, before)) = line.split_last() else {
-        return false;
+    // The script is the first word that is neither an option nor the value of `-o`.
+    let is_option = |at: &usize| {
+        let follows_o = *at > 0 && line[at - 1].starts_with('-') && line[at - 1].ends_with('o');
+        line[*at].starts_with(['-', '+']) || follows_o
     };
-    let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or_default());
-    let flags = last.strip_prefix('-').filter(|it| !it.starts_with('-'));
+    let first = (0..line.len()).rev().take_while(is_option).last();
+    let (before, options) = line.split_at(first.unwrap_or(line.len()));
+    let is_c =
+        |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
     // A line that begins with `-c` follows an image's entrypoint, which may be a shell.
-    flags.is_some_and(|flags| flags.contains('c'))
-        && (before.iter().any(is_shell) || before.is_empty())
+    options.iter().any(is_c) && before.last().is_none_or(|program| is_shell(program))
+}
+
+fn is_shell(program: &str) -> bool {
+    SHELLS.contains(&program.rsplit('/').next().unwrap_or_default())
+}
+
+/// Whether a file is a shell script, by its name or its first line.
+fn is_script(name: &str, template: &Template) -> bool {
+    let interpreter = template
+        .source()
+        .lines()
+        .next()
+        .and_then(|it| it.strip_prefix("#!"));
+    name.ends_with(".sh") || interpreter.is_some_and(|it| it.split_whitespace().any(is_shell))
 }

@@ -1,7 +1,7 @@
 //! The strings of a target file, which are Jinja templates.
 //!
 //! Values stay text: a result is never rendered again or split at spaces, and a value that a shell
-//! would interpret is refused in the script of `sh -c`.
+//! would interpret is refused in a shell script.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -84,8 +84,8 @@ impl Template {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.source.is_empty()
+    pub fn source(&self) -> &str {
+        &self.source
     }
 
     pub fn uses(&self, variable: &str) -> bool {

@@ -113,6 +113,13 @@ fn values_stay_text() {
         why.contains("my.toml:2:") && why.contains("the shell would"),
         "{why}"
     );
+    for other in [
+        "command = ['bash', '-c', '-o', 'pipefail', '--', 'b {{ data }}']",
+        "command = ['b']\nfiles.start = \"#!/usr/bin/env bash\\nb {{ data }}\"",
+    ] {
+        let why = second(&parse(&format!("{PORTS}{other}")).unwrap(), &[]).unwrap_err();
+        assert!(why.contains("the shell would"), "{why}");
+    }
     let launch = second(&script(r#"'b {{ id }} "$0"', '{{ data }}'"#), &[]).unwrap();
     assert_eq!(launch.command[2..], ["b 2 \"$0\"", "/my data"]);
 }
