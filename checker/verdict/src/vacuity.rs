@@ -4,7 +4,7 @@
 //!
 //! * each fault that removes a leader changed the leader epoch, unless there is only one replica;
 //! * at least 10 % of the acknowledgements are of sends invoked inside fault windows, unless there
-//!   is only one broker or a fault hit a supporting service;
+//!   is only one broker or every effective fault hit a supporting service;
 //! * at least 95 % of the messages sent outside fault windows were acknowledged.
 //!
 //! For all kinds: every requested fault that had a target took effect, and at least one did; client
@@ -72,11 +72,22 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         .get("brokers")
         .is_some_and(|brokers| brokers == 1);
     // The same holds while a service is down that every broker depends on.
-    let mut steps = history.nemesis.iter();
-    let of_service = steps.any(|step| step.value.get("service").is_some());
-    criteria.extend((!alone && !of_service).then_some(inside));
+    let waived = alone || hit_only_services(history, faults);
+    criteria.extend((!waived).then_some(inside));
     criteria.extend(available(&tally));
     criteria
+}
+
+/// Whether some fault took effect, and each that did hit a supporting service.
+fn hit_only_services(history: &History, faults: &[Fault]) -> bool {
+    let hit_service = |fault: &Fault| {
+        history.nemesis.iter().any(|step| {
+            let is_its = step.id == fault.window.id && step.fault == fault.window.fault;
+            is_its && step.value.get("service").is_some()
+        })
+    };
+    let mut effective = faults.iter().filter(|it| it.effective.is_some()).peekable();
+    effective.peek().is_some() && effective.all(hit_service)
 }
 
 /// Whether failed sends could explain why this criterion is unmet.
@@ -312,6 +323,22 @@ mod tests {
         assert_eq!(unmet(&judged("5 ok send x-0=3@2", 3)), none);
         let alone = ["operations-in-faults", "acks-in-faults"];
         assert_eq!(unmet(&judged("", 4)), alone);
+    }
+
+    #[test]
+    fn a_fault_of_a_service_does_not_excuse_idle_faults_of_brokers() {
+        let fault = |more: &str| ["asked", "effective", "verified"].map(|it| step(it, more));
+        let of_service = fault(r#","service":"store""#).join("\n");
+        let of_broker = fault("").join("\n").replace(r#""id":1"#, r#""id":2"#);
+        let is_met = |more: &str| {
+            let history = script(&format!("0 ok send x=1@0\n{of_service}\n{more}"));
+            let watermarks = Watermarks::collect(&history);
+            let all = criteria(&history, &faults(&history, &watermarks), &watermarks);
+            let inside = all.iter().find(|it| it.name == "acks-in-faults");
+            inside.map(|it| it.met)
+        };
+        assert_eq!(is_met(""), None);
+        assert_eq!(is_met(&of_broker), Some(false));
     }
 
     #[test]
