@@ -100,14 +100,18 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         .filter(|(_, op)| op.outcome == Outcome::Ok)
         .last();
     let deletes = facts.history.deletes_records();
+    let last_deletions = last_deletions(facts);
     let mut unseen: BTreeMap<KeyId, Vec<Value>> = BTreeMap::new();
     for key in &facts.keys {
         let responses = watermarks.of(key.key);
         let requested = responses.requested_below(u32::MAX);
         let log_start = responses.log_start.filter(|_| deletes).max(requested);
         let deleted = |message: &Message| match key.last(message) {
-            // Without an offset, it may have been among the records to be deleted.
-            NONE => requested > Some(0),
+            // Without an offset, it may have been deleted unless it was sent after every request.
+            NONE => last_deletions.get(&key.key).is_some_and(|&end| {
+                let writer = message.writer();
+                writer.is_none_or(|id| facts.history.op(id).invoked.seq < end)
+            }),
             last => log_start.is_some_and(|start| key.log.offsets.at(last) < start),
         };
         let start = key
@@ -146,6 +150,19 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             .json("messages", messages)
             .finish()
     });
+}
+
+/// By key, the end of the last request that may have deleted records. An indeterminate request may
+/// take effect later, but only below the offset that it named, which later sends are not.
+fn last_deletions(facts: &Facts) -> BTreeMap<KeyId, u32> {
+    let mut ends: BTreeMap<KeyId, u32> = BTreeMap::new();
+    for deletion in facts.history.deletions() {
+        if deletion.op.outcome != Outcome::Fail && deletion.before > 0 {
+            let end = ends.entry(deletion.key).or_default();
+            *end = deletion.op.completed.seq.max(*end);
+        }
+    }
+    ends
 }
 
 fn detail(
@@ -299,6 +316,19 @@ mod tests {
             ["wrong-log-start", "unseen"],
             "nobody had asked for a deletion"
         );
+    }
+
+    #[test]
+    fn a_deletion_excuses_only_earlier_messages_without_an_offset() {
+        let value = json!({"key": "x", "before": 1});
+        let event = |it| json!({"process": 7, "type": it, "f": "delete-records", "value": value});
+        for (outcome, unseen) in [("ok", 1), ("info", 1), ("fail", 2)] {
+            let (invoked, completed) = (event("invoke"), event(outcome));
+            let findings = own(&format!(
+                "0 ok send x=1\n{invoked}\n{completed}\n0> send x=2\n0< ok send x=2"
+            ));
+            assert_eq!(findings.total(Kind::Unseen), unseen, "{outcome}");
+        }
     }
 
     #[test]
