@@ -88,6 +88,7 @@ impl Run<'_> {
 
     /// Reads every topic from its beginning with new consumers.
     async fn drain(&mut self, phase: &str, workload: &Context) -> anyhow::Result<()> {
+        workload.wait_for_foreign_transactions().await?;
         self.enter(phase)?;
         let began = Instant::now();
         let named = match self.is_interrupted() {

@@ -118,12 +118,21 @@ enum Wanted {
 }
 
 impl Position {
-    fn is_short(&self) -> bool {
-        self.at < self.named.1
+    /// The offset that a complete read reaches. In a shared partition, another application's open
+    /// transaction may hide whatever follows the run's last record.
+    fn required_end(&self) -> i64 {
+        match self.is_shared {
+            true => self.named.1.min(self.acknowledged),
+            false => self.named.1,
+        }
     }
 
-    /// Whether it stopped below the reported high watermark, or below an acknowledged record
-    /// without the broker signalling the end or a fatal error.
+    fn is_short(&self) -> bool {
+        self.at < self.required_end()
+    }
+
+    /// Whether it stopped below the required end, or below an acknowledged record without
+    /// the broker signalling the end or a fatal error.
     fn is_incomplete(&self) -> bool {
         self.is_short() || (self.at < self.acknowledged && !self.at_end && !self.is_refused())
     }
@@ -314,7 +323,7 @@ fn advance(positions: &mut BTreeMap<i32, Position>, received: &Received) -> bool
 /// How far a partition was read, and why no further.
 fn shortfall(partition: i32, position: &Position) -> String {
     let (at, to) = match position.is_short() {
-        true => (position.at, position.named.1),
+        true => (position.at, position.required_end()),
         false => (position.at, position.acknowledged),
     };
     let why = match &position.problem {
@@ -351,4 +360,27 @@ fn record_end(
     });
     let event = Event::new(process, Kind::Ok, "drain", Value::Json(ranges.into()));
     clients.recorder.record(event.with_error(error));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shared_partition_need_only_be_read_past_the_last_acknowledged_record() {
+        let position = |at, is_shared| Position {
+            named: (0, 20),
+            acknowledged: 10,
+            at,
+            at_end: true,
+            problem: None,
+            overtaken: 0,
+            from_log_start: false,
+            is_shared,
+        };
+        assert!(!position(10, true).is_incomplete());
+        assert!(position(10, true).wanted() == Wanted::Nothing);
+        assert!(position(9, true).is_incomplete());
+        assert!(position(10, false).is_incomplete());
+    }
 }

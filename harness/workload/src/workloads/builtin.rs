@@ -32,7 +32,6 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     if spec.flags.is_on(&DELETE_RECORDS) {
         all.push(Box::<Deletions>::default());
     }
-    all.extend(super::existing_topic::activity(spec));
     all.extend(spec.workload.definition().activity.map(|new| new()));
     all
 }

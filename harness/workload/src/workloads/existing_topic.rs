@@ -1,16 +1,15 @@
 //! `--topic`, and the wait for other applications' transactions in that topic.
 //!
 //! A `read_committed` consumer stops at the first open transaction, whoever began it. Runs without
-//! transactions avoid that by reading uncommitted. Runs with them wait before the final reads, so
+//! transactions avoid that by reading uncommitted. Runs with them wait before each final read, so
 //! that another application's transaction is not mistaken for a broker that withholds records.
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use harness_base::flag::Flag;
 use tokio::time::{Instant, sleep};
 
-use super::{Activity, Context, Stage, WorkloadSpec};
+use super::{Context, WorkloadSpec};
 use crate::clients::{Reader, run_concurrently};
 use crate::workload::Clients;
 use crate::workload::consumers::POLL;
@@ -56,23 +55,19 @@ impl WorkloadSpec {
     }
 }
 
-pub(super) fn activity(spec: &WorkloadSpec) -> Option<Box<dyn Activity>> {
-    let is_needed = spec.existing_topic().is_some() && spec.transactions;
-    is_needed.then(|| Box::new(ForeignTransactions) as _)
-}
-
-struct ForeignTransactions;
-
-#[async_trait]
-impl Activity for ForeignTransactions {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+impl Context {
+    /// Waits until no other application's open transaction hides an acknowledged message, and fails
+    /// if one stays open. Every full read needs this, since the run also writes between them.
+    pub async fn wait_for_foreign_transactions(&self) -> anyhow::Result<()> {
+        if self.spec.existing_topic().is_none() || !self.spec.transactions {
+            return Ok(());
+        }
         let deadline = Instant::now() + ENDED_WITHIN;
         let mut reported = false;
-        while stage == Stage::Finish
-            && !context.is_interrupted()
-            && let Some((partition, offset)) = blocking_transaction(context).await
+        while !self.is_interrupted()
+            && let Some((partition, offset)) = blocking_transaction(self).await
         {
-            let key = context.clients.key(partition);
+            let key = self.clients.key(partition);
             let what =
                 format!("another application's open transaction at offset {offset} of {key}");
             if Instant::now() >= deadline {
@@ -86,7 +81,7 @@ impl Activity for ForeignTransactions {
             }
             sleep(AGAIN).await;
         }
-        Ok(None)
+        Ok(())
     }
 }
 
