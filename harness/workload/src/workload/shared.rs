@@ -52,6 +52,16 @@ impl Clients {
         start.copied().unwrap_or(0)
     }
 
+    /// Fails on an existing topic, for which `flag` is not safe.
+    pub(crate) fn require_own_topic(&self, flag: &str) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self.shared.is_none(),
+            "--{flag} needs a topic that the run creates, and {} is an existing one (--topic)",
+            self.topic
+        );
+        Ok(())
+    }
+
     /// Whether another application or run wrote this record. In the run's own topic none did.
     pub(crate) fn is_foreign(&self, record: &Polled) -> bool {
         let why = record.value.as_ref().err();

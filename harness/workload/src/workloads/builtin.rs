@@ -72,6 +72,7 @@ impl Activity for TopicChanges {
     async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
         let (clients, brokers) = (context.producers.clone(), context.brokers.clone());
         match stage {
+            Stage::Setup if self.is_on => clients.require_own_topic(CHANGE_TOPICS.name)?,
             Stage::Start if self.is_on => {
                 let time = context.spec.time;
                 let change = async move { topics::change(&clients, &brokers, time).await };

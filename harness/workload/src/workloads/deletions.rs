@@ -52,6 +52,7 @@ impl Activity for Deletions {
     async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
         let (clients, brokers) = (context.producers.clone(), context.brokers.clone());
         if stage == Stage::Setup {
+            clients.require_own_topic(DELETE_RECORDS.name)?;
             check_support(&clients, &brokers).await?;
         } else if stage == Stage::Start {
             // No producer has this number.
