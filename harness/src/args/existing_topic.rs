@@ -15,7 +15,7 @@ const OF_A_NEW_TOPIC: [&str; 4] = [
 
 impl RunArgs {
     /// Whether the run uses an existing topic.
-    fn has_existing_topic(&self) -> bool {
+    pub(super) fn has_existing_topic(&self) -> bool {
         self.is_given(TOPIC.name) && self.runtime() == super::RuntimeName::External
     }
 

@@ -13,6 +13,8 @@ impl RunArgs {
         let external = self.runtime() == RuntimeName::External;
         let large_batch = self.workload == Workload::LargeBatch;
         let chosen = ![RuntimeName::Auto, RuntimeName::External].contains(&self.runtime);
+        let values = super::flags::values(&self.given);
+        let comparison = values.text(&harness_run::COMPARE_REPLICAS);
         Some(match flag {
             "durability" if external => {
                 "the brokers of an external cluster are configured by whoever runs them"
@@ -32,11 +34,16 @@ impl RunArgs {
                 "--workload large-batch sends one batch of --messages, and reads it at once"
             }
             "delete-records" if large_batch => "--workload large-batch reads every record back",
-            "delete-records" if self.is_given("topic") => {
+            "delete-records" if self.has_existing_topic() => {
                 "the records of an existing topic (--topic) are left alone"
             }
-            "compare-replicas" if self.is_given("topic") => {
+            "compare-replicas" if self.has_existing_topic() && comparison != Some("off") => {
                 "the leaders of an existing topic (--topic) are left alone"
+            }
+            "compare-replicas"
+                if external && !self.is_driven() && comparison == Some("restart") =>
+            {
+                "`restart` needs control of the brokers (--driver FILE, --compose FILE)"
             }
             "new-producer-every" if large_batch => {
                 "--workload large-batch starts a new producer for each batch anyway"

@@ -10,8 +10,8 @@ use std::time::Duration;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    DeleteGroupsRequest, FetchRequest, GroupId, HeartbeatRequest, InitProducerIdRequest,
-    MetadataRequest, TopicName, TransactionalId,
+    AlterPartitionReassignmentsRequest, DeleteGroupsRequest, FetchRequest, GroupId,
+    HeartbeatRequest, InitProducerIdRequest, MetadataRequest, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::Request;
 
@@ -20,6 +20,7 @@ use harness_workload::workload::{committed, transactions};
 use harness_workload::workloads::{CHANGE_TOPICS, DELETE_RECORDS};
 
 use crate::config::Config;
+use crate::replicas::{Method, uses_existing_topic};
 
 const WITHIN: Duration = Duration::from_secs(5);
 const MANUAL: &str = "docs/managed-clusters.md";
@@ -136,6 +137,13 @@ pub(super) async fn missing(
             .alternatives
             .push("--no-idempotence needs no IdempotentWrite");
     }
+    let elects = Method::of(config) == Method::Elect && !uses_existing_topic(config);
+    if elects && is_denied(reassignment_code(conn).await) {
+        missing.require("Alter", "the cluster".to_owned());
+        missing
+            .alternatives
+            .push("--compare-replicas off needs no Alter");
+    }
     missing
 }
 
@@ -214,6 +222,12 @@ async fn deletion_code(conn: &mut Conn, group: &str) -> Option<i16> {
     let names = vec![GroupId(group.to_owned().into())];
     let request = DeleteGroupsRequest::default().with_groups_names(names);
     Some(send(conn, &request, 2).await?.results.first()?.error_code)
+}
+
+/// Reassigns no partition.
+async fn reassignment_code(conn: &mut Conn) -> Option<i16> {
+    let request = AlterPartitionReassignmentsRequest::default();
+    Some(send(conn, &request, 0).await?.error_code)
 }
 
 async fn producer_code(conn: &mut Conn, transactional_id: Option<&str>) -> Option<i16> {
