@@ -18,7 +18,15 @@ impl Run<'_> {
     pub(super) async fn compare_replicas(&mut self) -> anyhow::Result<()> {
         let method = Method::of(self.config);
         let is_replicated = self.session.config_event.recorded()["replication-factor"] != 1;
-        if method == Method::Off || self.audits_disks() || self.is_interrupted() || !is_replicated {
+        if self.audits_disks() || self.is_interrupted() {
+            return Ok(());
+        }
+        if method == Method::Off || !is_replicated {
+            let why = match method {
+                Method::Off => "--compare-replicas is off",
+                _ => "each partition has one replica",
+            };
+            self.summary.note("audit", json!({"skipped": why}));
             return Ok(());
         }
         let cluster = self.backend.cluster();
