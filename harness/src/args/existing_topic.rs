@@ -1,5 +1,6 @@
 //! The flags that `--topic` excludes, because they would change that topic or need others.
 
+use harness_cluster::runtime::docker::ComposeDriver;
 use harness_run::TopicConfig;
 use harness_workload::workloads::TOPIC;
 
@@ -36,8 +37,18 @@ impl RunArgs {
     }
 
     pub(super) fn validate_existing_topic(&self) -> Result<(), String> {
+        if !self.has_existing_topic() {
+            return Ok(());
+        }
+        let mut kinds = self.nemesis().0.into_iter();
+        let on_copy = kinds.find(|kind| ComposeDriver::needs_copy(*kind));
+        if let Some(kind) = on_copy.filter(|_| self.compose.is_some()) {
+            return Err(format!(
+                "--topic excludes --nemesis {kind}, which with --compose runs on a copy of the \
+                 project, whose fresh volumes lack the topic; leave out one of them"
+            ));
+        }
         let (flag, why) = match () {
-            () if !self.has_existing_topic() => return Ok(()),
             () if self.change_topics => ("--change-topics", "creates, changes and deletes topics"),
             () if self.workload == Workload::LargeBatch => {
                 ("--workload large-batch", "needs a new topic for each batch")

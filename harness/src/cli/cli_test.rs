@@ -197,3 +197,10 @@ fn every_flag_is_explained() {
         }
     }
 }
+
+#[test]
+fn a_copy_of_a_compose_project_has_no_existing_topic() {
+    let words = "--compose c.yml --topic t --nemesis new-disk".split(' ');
+    let args = RunArgs::parsed(words.map(str::to_owned)).expect("flags");
+    assert_refused(&args, "fresh volumes");
+}
