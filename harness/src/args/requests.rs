@@ -1,10 +1,21 @@
 //! `--requests`: the Kafka requests that drawn request faults affect.
 
-use nemesis::FaultKind;
 use nemesis::wire::Request;
+use nemesis::{Action, FaultKind};
 
 use super::requests_flag::{ALL, BROKERS, REQUESTS};
-use super::{Choice, RunArgs, flags};
+use super::{Choice, RunArgs, RuntimeName, flags};
+
+/// The administrative requests of workloads, which bypass the proxy on a real cluster. A late or
+/// repeated one could undo a later change, or take effect after it was recorded as failed.
+const SENT_DIRECTLY: [Request; 6] = [
+    Request::CreateTopics,
+    Request::DeleteTopics,
+    Request::DeleteRecords,
+    Request::DescribeConfigs,
+    Request::AlterConfigs,
+    Request::IncrementalAlterConfigs,
+];
 
 impl RunArgs {
     /// The requests that `--requests` stands for; empty without the flag.
@@ -48,7 +59,26 @@ impl RunArgs {
         requests
     }
 
+    /// Rejects requests, from `--requests` or a schedule, that no fault could reach.
+    fn validate_proxied(&self) -> Result<(), String> {
+        let faults = self.faults.iter().flatten();
+        let scheduled = faults.filter_map(|fault| match &fault.action {
+            Action::Wire { wire, .. } => wire.share().map(|(request, _)| request),
+            _ => None,
+        });
+        let mut named = self.requests().into_iter().chain(scheduled);
+        match named.find(|request| SENT_DIRECTLY.contains(request)) {
+            Some(request) if self.runtime() != RuntimeName::Sim => Err(format!(
+                "request faults cannot affect {request}: the harness sends it directly to the \
+                 brokers, since a late copy could make a correct broker look wrong; choose \
+                 another request (docs/request-faults.md)"
+            )),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn validate_requests(&self) -> Result<(), String> {
+        self.validate_proxied()?;
         let requests = self.requests();
         if requests.is_empty() || self.faults.is_some() {
             return Ok(());

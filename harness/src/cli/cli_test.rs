@@ -204,3 +204,10 @@ fn a_copy_of_a_compose_project_has_no_existing_topic() {
     let args = RunArgs::parsed(words.map(str::to_owned)).expect("flags");
     assert_refused(&args, "fresh volumes");
 }
+
+#[test]
+fn requests_that_bypass_the_proxy_are_refused() {
+    let line = "--bootstrap h:9092 --nemesis delay-request --requests delete-records";
+    let args = RunArgs::parsed(line.split(' ').map(str::to_owned)).expect("flags");
+    assert_refused(&args, "cannot affect delete-records");
+}
