@@ -1,6 +1,6 @@
 //! What a cluster consists of, and which faults make sense in it.
 
-use crate::fault::{Action, FaultKind, Target};
+use crate::fault::{Action, Fault, FaultKind, Target};
 use crate::faults::Category;
 use crate::node::{Listener, Ports, join};
 
@@ -13,6 +13,8 @@ pub struct Layout {
     pub brokers: u32,
     /// The name of each instance of a supporting service, so a name may repeat.
     pub services: Vec<String>,
+    /// The services that have no fault-injecting disk.
+    pub without_disk: Vec<String>,
     /// The brokers' ports, if they are known.
     pub ports: Option<Ports>,
     /// The replication factor of the run's topic, if it is known.
@@ -25,6 +27,7 @@ impl Layout {
         Self {
             brokers,
             services: Vec::new(),
+            without_disk: Vec::new(),
             ports: None,
             replication_factor: None,
         }
@@ -37,6 +40,25 @@ impl Layout {
             instance: None,
         };
         self.service_names().into_iter().map(target).collect()
+    }
+
+    /// Aims the drawn disk faults of services without a disk at a leader instead. No other draw
+    /// of the seed changes.
+    pub fn aim_at_disks(&self, faults: &mut [Fault]) {
+        for fault in faults {
+            if self.misses_disk(&fault.action)
+                && let Some(target) = fault.action.target_mut()
+            {
+                *target = Target::Leader { partition: 0 };
+            }
+        }
+    }
+
+    fn misses_disk(&self, action: &Action) -> bool {
+        let Some(Target::Service { name, .. }) = action.target() else {
+            return false;
+        };
+        action.kind().is_of_disks() && self.without_disk.contains(name)
     }
 
     fn service_names(&self) -> Vec<&str> {
@@ -77,6 +99,12 @@ impl Layout {
     pub fn check(&self, action: &Action, partitions: u32) -> Result<(), String> {
         if let Some(Target::Service { name, instance }) = action.target() {
             self.check_service(name, *instance)?;
+            if self.misses_disk(action) {
+                return Err(format!(
+                    "service `{name}` has no fault-injecting disk; aim {} at a broker",
+                    action.kind()
+                ));
+            }
             if let Some(why) = action.why_not_on_a_service() {
                 return Err(why);
             }
@@ -206,5 +234,26 @@ mod tests {
             .map(FaultKind::name);
         let expected = ["delay-watermark", "port-partition", "chase", "new-disk"];
         assert_eq!(Vec::from_iter(names), expected);
+    }
+
+    #[test]
+    fn disk_faults_avoid_a_service_without_a_disk() {
+        let mut layout = with_zookeeper(3);
+        layout.without_disk = vec!["zookeeper".to_owned()];
+        let spec = ScheduleSpec {
+            kinds: vec![FaultKind::LoseUnsynced],
+            nodes: 3,
+            partitions: 2,
+            main_ms: 600_000,
+            clients: false,
+            overlap: false,
+            random: false,
+            coordinators: layout.service_targets(),
+        };
+        let mut faults = Schedule::generate(1, &spec).unwrap().faults;
+        let fits = |fault: &Fault| layout.check(&fault.action, 2).is_ok();
+        assert!(!faults.iter().all(fits));
+        layout.aim_at_disks(&mut faults);
+        assert!(faults.iter().all(fits));
     }
 }

@@ -27,6 +27,7 @@ pub fn schedule_of(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
         None => {
             let mut schedule = Schedule::generate(seed, &spec)?;
             schedule.aim_at(&args.requests());
+            args.layout().aim_at_disks(&mut schedule.faults);
             Ok(schedule)
         }
         Some(faults) => {

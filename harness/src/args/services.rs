@@ -36,6 +36,12 @@ impl RunArgs {
     pub fn layout(&self) -> Layout {
         let mut layout = Layout::new(self.brokers);
         layout.services = self.services();
+        layout.without_disk = match self.driver_services() {
+            Some(names) => names.clone(),
+            None => self
+                .target_file()
+                .map_or_else(Vec::new, |it| it.services_without_data()),
+        };
         layout.ports = self.target_file().map(|file| file.ports());
         layout.replication_factor = u32::try_from(self.replication_factor()).ok();
         layout

@@ -115,6 +115,13 @@ impl TargetFile {
         self.services.iter().flat_map(instances).collect()
     }
 
+    /// The names of the supporting services that have no data directory.
+    #[must_use]
+    pub fn services_without_data(&self) -> Vec<String> {
+        let those = self.services.iter().filter(|it| it.data.is_empty());
+        those.map(|it| it.name.clone()).collect()
+    }
+
     /// Whether any template reads this variable.
     #[must_use]
     pub fn uses(&self, variable: &str) -> bool {
