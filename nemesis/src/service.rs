@@ -14,6 +14,8 @@ pub struct Service {
     pub node: NodeId,
     /// A TCP port on which it accepts connections while it runs, if one is known.
     pub port: Option<u16>,
+    /// Whether drawn faults may aim at it. A schedule file can name it either way.
+    pub is_drawn: bool,
 }
 
 impl Service {
@@ -23,6 +25,11 @@ impl Service {
     /// Describes an instance.
     pub fn new(name: impl Into<String>, node: NodeId, port: Option<u16>) -> Self {
         let name = name.into();
-        Self { name, node, port }
+        Self {
+            name,
+            node,
+            port,
+            is_drawn: true,
+        }
     }
 }

@@ -1,18 +1,24 @@
 //! The supporting services of the cluster under test, and the faults that make sense in it.
 
 use harness_base::source::SourceError;
-use nemesis::{Fault, FaultKind, Layout, Target};
+use nemesis::{Fault, FaultKind, Layout, Service, Target};
 
 use super::run_args::RunArgs;
 use crate::schedule_file::ScheduleFile;
 
 /// The entry of [`RunArgs::given`] that holds a driver's services. It is not a flag.
 pub(crate) const DRIVER_SERVICES: &str = "driver-services";
+/// The same for those of them that drawn faults may aim at.
+pub(crate) const DRAWN_SERVICES: &str = "drawn-services";
 
 impl RunArgs {
     /// Records the services that the driver has found.
-    pub(crate) fn set_driver_services(&mut self, names: Vec<String>) {
-        self.given.push((DRIVER_SERVICES.to_owned(), names));
+    pub(crate) fn set_driver_services(&mut self, services: &[Service]) {
+        let name = |it: &Service| it.name.clone();
+        let all = services.iter().map(name).collect();
+        let drawn = services.iter().filter(|it| it.is_drawn).map(name).collect();
+        self.given.push((DRIVER_SERVICES.to_owned(), all));
+        self.given.push((DRAWN_SERVICES.to_owned(), drawn));
     }
 
     fn driver_services(&self) -> Option<&Vec<String>> {
@@ -31,11 +37,15 @@ impl RunArgs {
         }
     }
 
-    /// What is known about the cluster before it starts.
+    /// What is known about the cluster before it starts. If the faults are drawn, it has only the
+    /// services that they may aim at.
     #[must_use]
     pub fn layout(&self) -> Layout {
         let mut layout = Layout::new(self.brokers);
-        layout.services = self.services();
+        layout.services = match self.given.iter().find(|(key, _)| key == DRAWN_SERVICES) {
+            Some((_, names)) if self.faults.is_none() => names.clone(),
+            _ => self.services(),
+        };
         layout.without_disk = match self.driver_services() {
             Some(names) => names.clone(),
             None => self
@@ -57,7 +67,9 @@ impl RunArgs {
         {
             return Ok(());
         }
-        file.check_in(&self.limits(), &self.layout())
+        let mut layout = self.layout();
+        layout.services = self.services();
+        file.check_in(&self.limits(), &layout)
     }
 
     /// Rejects fault kinds that make no sense in this cluster.

@@ -31,7 +31,7 @@ pub fn open_with(args: &mut RunArgs, lock: bool) -> Result<Option<OpenDriver>, (
         return Err((Exit::Usage, why));
     }
     args.brokers = brokers;
-    args.set_driver_services(driver.services().into_iter().map(|it| it.name).collect());
+    args.set_driver_services(&driver.services());
     // Only now can a schedule file be checked against the cluster's brokers and services.
     let checked = args.read_schedule();
     checked.map_err(|error| (Exit::Usage, format!("{error:#}")))?;

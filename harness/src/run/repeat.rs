@@ -6,7 +6,7 @@
 use nemesis::Schedule;
 
 use crate::args::RunArgs;
-use crate::args::services::DRIVER_SERVICES;
+use crate::args::services::{DRAWN_SERVICES, DRIVER_SERVICES};
 use crate::args::settings::Given;
 use crate::schedule_file;
 use harness_base::invocation::called;
@@ -30,7 +30,8 @@ const OF_FAULTS: [&str; 3] = ["nemesis", "overlap", "schedule"];
 /// The flags that define the run, in `--help` order.
 fn lasting(args: &RunArgs) -> impl Iterator<Item = &Given> {
     let given = args.given.iter();
-    given.filter(|(flag, _)| !PASSING.contains(&flag.as_str()) && flag != DRIVER_SERVICES)
+    let flags = given.filter(|(key, _)| key != DRIVER_SERVICES && key != DRAWN_SERVICES);
+    flags.filter(|(flag, _)| !PASSING.contains(&flag.as_str()))
 }
 
 /// Returns the command that reproduces this run. If its faults were not generated from its seed,

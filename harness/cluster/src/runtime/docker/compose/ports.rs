@@ -75,6 +75,8 @@ pub struct PortRoles {
     pub ports: Vec<Ports>,
     /// If not, `replication` is only some port that is open.
     pub knows_replication: bool,
+    /// The services that a broker is connected to, and KRaft controllers.
+    pub supporting: BTreeSet<String>,
 }
 
 /// Assigns the roles. An unknown port is 0.
@@ -116,7 +118,12 @@ pub fn roles(all: &[Surveyed<'_>]) -> PortRoles {
             admin: 0,
         }
     };
+    let supporting = all
+        .iter()
+        .filter(|it| it.client.is_none())
+        .filter(|it| it.kraft_port().is_some() || !used(it).is_empty());
     PortRoles {
+        supporting: supporting.map(|it| it.container.service.clone()).collect(),
         ports: all.iter().map(ports).collect(),
         knows_replication,
     }
@@ -199,5 +206,32 @@ mod tests {
         let three = json!([[1, [0, 1, 55]], [2, [0, 1, 55]], [3, [0, 1, 55]]]);
         assert_eq!(two_brokers(three.clone(), &[]), (1, 0, false));
         assert_eq!(two_brokers(three, &[3]), (3, 0, true));
+    }
+
+    #[test]
+    fn only_controllers_and_what_a_broker_uses_are_supporting_services() {
+        let from = |host: u8| json!([["10.0.0.9:80", format!("10.0.0.{host}:50000")]]);
+        let project = [
+            ("broker", json!([0, 1]), json!([])),
+            ("grafana", json!([]), from(1)),
+            ("store", json!([]), from(2)),
+            ("controller", json!([1, 52]), json!([])),
+        ];
+        let containers = Vec::from_iter(project.iter().zip(2u8..).map(|(it, host)| Container {
+            service: it.0.to_owned(),
+            addresses: [(String::new(), std::net::Ipv4Addr::new(10, 0, 0, host))].into(),
+            ..Container::default()
+        }));
+        let mut all = Vec::new();
+        for ((name, keys, connections), container) in project.iter().zip(&containers) {
+            let survey = json!({"listeners": [[80, keys]], "connections": connections});
+            all.push(Surveyed {
+                container,
+                survey: serde_json::from_value(survey).unwrap(),
+                client: (*name == "broker").then_some(80),
+            });
+        }
+        let supporting = Vec::from_iter(roles(&all).supporting);
+        assert_eq!(supporting, ["controller", "store"]);
     }
 }

@@ -42,6 +42,11 @@ impl Project {
         !self.is_broker(container) && proxies.any(|name| *name == container.name)
     }
 
+    fn is_supporting(&self, container: &Container) -> bool {
+        let roles = self.roles.as_ref();
+        roles.is_some_and(|it| it.supporting.contains(&container.service))
+    }
+
     fn index_of(&self, name: &str) -> Option<usize> {
         self.containers.iter().position(|it| it.name == name)
     }
@@ -77,7 +82,9 @@ impl Project {
         let service = |(node, index): (NodeId, usize)| {
             let container = Some(&self.containers[index]).filter(|it| !self.is_broker(it))?;
             let port = self.ports(index).map(|it| it.client);
-            Some(Service::new(&container.service, node, port))
+            let mut service = Service::new(&container.service, node, port);
+            service.is_drawn = self.is_supporting(container);
+            Some(service)
         };
         self.nodes().into_iter().filter_map(service).collect()
     }
@@ -295,7 +302,14 @@ impl Project {
         };
         match (ports, &self.roles) {
             (Some(ports), _) if brokers.is_empty() => {
-                format!("service {}, port {}", container.service, ports.client)
+                let drawn = match self.is_supporting(container) {
+                    true => "drawn faults hit it",
+                    false => "no broker is connected to it, so only a schedule file can aim at it",
+                };
+                format!(
+                    "service {}, port {}; {drawn}",
+                    container.service, ports.client
+                )
             }
             (Some(ports), Some(roles)) => format!(
                 "{brokers}; ports: client {}, replication {}, controller {}",
