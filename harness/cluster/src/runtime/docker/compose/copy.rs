@@ -208,7 +208,9 @@ async fn subnets(docker: &Docker) -> Result<Vec<rewrite::Subnet>, String> {
     let networks = networks.map_err(|error| engine::message(&error))?;
     let ranges = networks.into_iter().filter_map(|it| it.ipam?.config);
     let subnets = ranges.flatten().filter_map(|it| it.subnet);
-    Ok(subnets.filter_map(|it| rewrite::subnet(&it)).collect())
+    let table = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
+    let subnets = subnets.filter_map(|it| rewrite::subnet(&it));
+    Ok(subnets.chain(rewrite::routes(&table)).collect())
 }
 
 /// The copy's containers, without agents. With `all`, stopped ones too.

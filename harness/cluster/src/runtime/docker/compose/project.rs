@@ -23,7 +23,7 @@ pub struct Project {
     pub roles: Option<PortRoles>,
     /// Whether connections from the harness reach the brokers from [`Self::client_addresses`].
     pub sees_clients: bool,
-    /// Brokers' connections that leave the project: a container, an address and a port.
+    /// Connections that leave the project: a container, an address and a port.
     pub outbound: Vec<(String, Ipv4Addr, u16)>,
 }
 
@@ -175,10 +175,11 @@ impl Project {
             connections.any(|(_, remote)| clients.contains(remote.ip()))
         });
         let mut outbound = Vec::new();
-        for broker in brokers() {
-            let is_inside = |ip| self.containers.iter().any(|it| it.has(ip));
-            let leaving = broker.outbound().filter(|to| !is_inside(*to.ip()));
-            outbound.extend(leaving.map(|to| (broker.container.name.clone(), *to.ip(), to.port())));
+        for one in &all {
+            let is_inside =
+                |ip: Ipv4Addr| ip.is_loopback() || self.containers.iter().any(|it| it.has(ip));
+            let leaving = one.outbound().filter(|to| !is_inside(*to.ip()));
+            outbound.extend(leaving.map(|to| (one.container.name.clone(), *to.ip(), to.port())));
         }
         self.roles = Some(ports::roles(&all));
         (self.sees_clients, self.outbound) = (sees_clients, outbound);
@@ -255,7 +256,9 @@ impl Project {
     pub fn why_not(&self, kind: FaultKind) -> Option<String> {
         let roles = self.roles.as_ref()?;
         let is_published = |port| self.containers.iter().any(|it| it.ports.contains_key(port));
-        let through_host = self.outbound.iter().find(|it| is_published(&it.2));
+        let is_broker = |name: &str| self.members.iter().any(|it| it.container == name);
+        let mut outbound = self.outbound.iter();
+        let through_host = outbound.find(|it| is_broker(&it.0) && is_published(&it.2));
         let indexes = self.members.iter().map(|it| self.index_of(&it.container));
         let ports = Vec::from_iter(indexes.flatten().filter_map(|at| self.ports(at)));
         let needs_replication = [FaultKind::PortPartition, FaultKind::DelayWatermark];

@@ -5,14 +5,23 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::Ipv4Addr;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value as Json, json};
 
+use super::storage::is_for_data;
+
+const ENGINE_SOCKETS: [&str; 2] = ["/run/docker.sock", "/var/run/docker.sock"];
 /// The settings of a service in which addresses may be written.
 const TEXTS: [&str; 4] = ["environment", "command", "entrypoint", "healthcheck"];
-/// Settings that reach outside the project. With `true`, only if they name a container.
-const OUTSIDE: [(&str, bool); 5] = [
+/// Settings that reach outside the project. With `true`, only if they name the host or a
+/// container.
+const OUTSIDE: [(&str, bool); 9] = [
+    ("privileged", false),
+    ("use_api_socket", false),
+    ("pid", true),
+    ("ipc", true),
     ("devices", false),
     ("external_links", false),
     ("provider", false),
@@ -37,7 +46,7 @@ pub struct Changes {
     pub advertised: BTreeMap<String, u16>,
     /// Host directories to mount, by service and path in its container.
     pub disks: BTreeMap<(String, String), PathBuf>,
-    /// The subnets that the engine has in use.
+    /// The subnets that the engine has in use, or that this machine has a route to.
     pub taken: Vec<Subnet>,
     /// The volume that replaces each bind-mounted directory. Other bind mounts become read-only.
     pub volumes: BTreeMap<PathBuf, String>,
@@ -120,6 +129,12 @@ pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
     config["volumes"] = volumes.into();
     let mut networks = Map::new();
     for (name, old) in entries(&mut config["networks"]) {
+        if let Some(driver) = old["driver"].as_str().filter(|it| *it != "bridge") {
+            return Err(format!(
+                "network {name} has `driver: {driver}`, and a copy can have only bridge networks; \
+                 remove it"
+            ));
+        }
         let mut network = json!({"labels": labels, "internal": old["internal"] == true});
         if let Some(subnets) = old["ipam"].get("config") {
             network["ipam"] = json!({"config": subnets});
@@ -132,8 +147,15 @@ pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
 }
 
 fn check_contained(name: &str, service: &Json) -> Result<(), String> {
+    if let Some(mount) = items(&service["volumes"]).find(|it| exposes_socket(it)) {
+        return Err(format!(
+            "`volumes` of service {name} mounts {}, which is or holds a Unix socket, so a copy \
+             could damage the original; remove it",
+            unescaped(&mount["source"])
+        ));
+    }
     let is_outside = |(key, if_container): &(&str, bool)| match &service[key] {
-        Json::Null => false,
+        Json::Null | Json::Bool(false) => false,
         value if *if_container => *value == "host" || value.to_string().contains("\"container:"),
         _ => true,
     };
@@ -144,6 +166,22 @@ fn check_contained(name: &str, service: &Json) -> Result<(), String> {
         )),
         None => Ok(()),
     }
+}
+
+/// A socket accepts connections even through a read-only mount.
+fn exposes_socket(mount: &Json) -> bool {
+    if mount["type"] != "bind" {
+        return false;
+    }
+    let source = PathBuf::from(unescaped(&mount["source"]));
+    let is_socket = |path: &Path| path.metadata().is_ok_and(|it| it.file_type().is_socket());
+    let is_replaced = mount["read_only"] != true && is_for_data(&unescaped(&mount["target"]));
+    let mut inside = source.read_dir().into_iter().flatten().flatten();
+    is_socket(&source)
+        || ENGINE_SOCKETS
+            .iter()
+            .any(|it| Path::new(it).starts_with(&source))
+        || (!is_replaced && inside.any(|it| is_socket(&it.path())))
 }
 
 /// Peers may know a container by its name, which the copy's container cannot have.
@@ -273,6 +311,17 @@ pub fn subnet(text: &str) -> Option<Subnet> {
     ))
 }
 
+/// The destinations in the text of `/proc/net/route`, without default routes. A VPN may split its
+/// default route in halves.
+pub fn routes(table: &str) -> Vec<Subnet> {
+    let route = |line: &str| {
+        let hex = |at: usize| u32::from_str_radix(line.split_whitespace().nth(at)?, 16).ok();
+        let (destination, length) = (hex(1)?, hex(7)?.count_ones());
+        (length > 1).then_some((Ipv4Addr::from(destination.to_ne_bytes()), length))
+    };
+    table.lines().filter_map(route).collect()
+}
+
 fn overlap((a, a_length): Subnet, (b, b_length): Subnet) -> bool {
     let differing = a.to_bits() ^ b.to_bits();
     differing.leading_zeros() >= a_length.min(b_length)
@@ -291,7 +340,8 @@ fn move_subnets(config: &mut Json, mut taken: Vec<Subnet>) -> Result<(), String>
         let mut candidates = (128..=255).map(|it| (Ipv4Addr::new(10, it, 0, 0), from.1));
         let to = candidates.find(|it| from.1 >= 16 && !is_taken(&taken, *it));
         let to = to.ok_or(format!(
-            "the subnet {}/{} is in use, and no other is free; stop the project with `down`",
+            "the subnet {}/{} is in use or routed, and no other is free; stop the project with \
+             `down`, or remove the subnet from the file",
             from.0, from.1
         ))?;
         taken.push(to);
@@ -374,5 +424,41 @@ mod tests {
         assert_eq!(moved(9092, "localhost:9092"), r#"9092 "localhost:20000""#);
         let apart = moved(1, "127.0.0.1:9092 10.5.0.7:9092 10.5.1.7");
         assert_eq!(apart, r#"1 "127.0.0.1:20000 10.128.0.7:9092 10.5.1.7""#);
+    }
+
+    #[test]
+    fn settings_that_reach_outside_are_refused() {
+        let changes = Changes::default();
+        let bind = |source: &str| json!([{"type": "bind", "source": source, "target": "/x"}]);
+        for (key, value) in [
+            ("privileged", json!(true)),
+            ("use_api_socket", json!(true)),
+            ("pid", json!("host")),
+            ("ipc", json!("container:db")),
+            ("volumes", bind("/var/run/docker.sock")),
+            ("volumes", bind("/run")),
+        ] {
+            let why = copied(json!({key: value}), &changes).unwrap_err();
+            assert!(why.contains(&format!("`{key}` of service a")), "{why}");
+        }
+        let inside = json!({"privileged": false, "pid": "service:format", "ipc": "shareable"});
+        assert!(copied(inside, &changes).is_ok());
+        let config = json!({"networks": {"lan": {"driver": "macvlan"}}});
+        let why = copy(config, &changes).unwrap_err();
+        assert!(why.contains("network lan has `driver: macvlan`"), "{why}");
+    }
+
+    #[test]
+    fn routes_are_read_without_the_default() {
+        let line = |ip: [u8; 4], mask: [u8; 4]| {
+            let (ip, mask) = (u32::from_ne_bytes(ip), u32::from_ne_bytes(mask));
+            format!("eth0 {ip:08X} 00000000 0001 0 0 0 {mask:08X} 0 0 0\n")
+        };
+        let (default, vpn) = (
+            line([0; 4], [0; 4]),
+            line([10, 200, 0, 0], [255, 255, 0, 0]),
+        );
+        let table = format!("Iface Destination\n{default}{vpn}");
+        assert_eq!(routes(&table), [subnet("10.200.0.0/16").unwrap()]);
     }
 }

@@ -28,7 +28,7 @@ const ANYBODY: u32 = 0o777;
 pub type DataDirs = BTreeMap<NodeId, Vec<String>>;
 
 /// Whether a path in a container is for data, as opposed to configuration or scripts.
-fn is_for_data(path: &str) -> bool {
+pub fn is_for_data(path: &str) -> bool {
     let last = path.trim_end_matches('/').rsplit('/').next();
     let mut words = last.unwrap_or_default().split(['-', '_', '.']);
     let is_data = |word: &str| {
