@@ -288,6 +288,9 @@ impl Driver for ComposeDriver {
             (_, Err(why)) if Self::needs_copy(kind) => {
                 format!("the project cannot be copied: {why}")
             }
+            (_, Ok(it)) if kind == FaultKind::NewDisk => {
+                it.definition.why_no_new_disk(&self.found, &it.data_dirs)?
+            }
             _ => self.found.why_not(kind)?,
         };
         Some(format!("{why} (see docs/compose.md)"))

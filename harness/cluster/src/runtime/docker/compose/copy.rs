@@ -23,7 +23,7 @@ use super::discovery::{self, RETRY_BACKOFF};
 use super::project::Project;
 use super::rewrite::{self, Changes};
 use super::sidecar::Launcher;
-use super::storage;
+use super::storage::{self, DataDirs};
 use crate::runtime::docker::{endpoint, engine};
 
 const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
@@ -114,6 +114,20 @@ impl Definition {
             )),
             None => Ok(()),
         }
+    }
+
+    /// Why a broker may not start on an empty disk.
+    pub fn why_no_new_disk(&self, original: &Project, data_dirs: &DataDirs) -> Option<String> {
+        data_dirs.iter().find_map(|(node, dirs)| {
+            let broker = &original.containers[original.index(*node)?].service;
+            dirs.iter().find_map(|dir| {
+                let other = rewrite::other_writer(&self.config, broker, dir)?;
+                Some(format!(
+                    "service {other} also mounts {dir} of service {broker}, and would not run \
+                     again to format a new disk; let the broker's own command format it"
+                ))
+            })
+        })
     }
 
     /// Starts a copy for the run in the launcher's labels. Without `original`, the brokers are not

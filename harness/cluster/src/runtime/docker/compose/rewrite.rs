@@ -84,6 +84,21 @@ pub fn writable_binds(config: &Json) -> Vec<(PathBuf, String)> {
     binds.map(ends).collect()
 }
 
+/// Another service that can write to what `owner` mounts at `target`.
+pub fn other_writer<'a>(config: &'a Json, owner: &str, target: &str) -> Option<&'a String> {
+    let mut mounts = items(&config["services"][owner]["volumes"]);
+    let mount = mounts.find(|it| Path::new(&unescaped(&it["target"])) == Path::new(target));
+    let source = mount.and_then(|it| it["source"].as_str());
+    let writes = |service: &Json| {
+        let mut writable = items(&service["volumes"]).filter(|it| it["read_only"] != true);
+        let mut inherited = items(&service["volumes_from"]).filter_map(Json::as_str);
+        writable.any(|it| source.is_some() && it["source"].as_str() == source)
+            || inherited.any(|it| it.trim_end_matches(":rw") == owner)
+    };
+    let found = services(config).find(|(name, service)| *name != owner && writes(service));
+    found.map(|(name, _)| name)
+}
+
 fn published(port: &Json) -> Option<u16> {
     let number = port["published"].to_string().trim_matches('"').parse();
     number.ok().filter(|_| port["protocol"] != "udp")
@@ -460,5 +475,17 @@ mod tests {
         );
         let table = format!("Iface Destination\n{default}{vpn}");
         assert_eq!(routes(&table), [subnet("10.200.0.0/16").unwrap()]);
+    }
+
+    #[test]
+    fn a_job_that_formats_a_volume_is_found() {
+        let mount = |from: &str, to: &str| json!({"source": from, "target": to});
+        let config = json!({"services": {
+            "a": {"volumes": [mount("data", "/data"), mount("wal", "/wal")]},
+            "exporter": {"volumes": [{"source": "wal", "target": "/wal", "read_only": true}]},
+            "format": {"volumes": [mount("data", "/mnt")]},
+        }});
+        assert_eq!(other_writer(&config, "a", "/data").unwrap(), "format");
+        assert_eq!(other_writer(&config, "a", "/wal"), None);
     }
 }

@@ -37,6 +37,13 @@ pub fn is_for_data(path: &str) -> bool {
     words.any(is_data) || path.starts_with("/var/lib/") || path.starts_with("/bitnami")
 }
 
+/// The path of a broker's own mount, if it gets a disk. A bind mount often holds configuration.
+fn data_dir(mount: &MountPoint) -> Option<String> {
+    let is_volume = mount.typ.iter().any(|typ| typ == "volume");
+    let path = mount.destination.clone();
+    path.filter(|path| is_volume || is_for_data(path))
+}
+
 /// Finds where the brokers of a running project keep their data.
 pub async fn data_dirs(docker: &Docker, project: &Project) -> Result<DataDirs, String> {
     let mut writable: Vec<Vec<MountPoint>> = Vec::new();
@@ -57,19 +64,13 @@ pub async fn data_dirs(docker: &Docker, project: &Project) -> Result<DataDirs, S
                 .filter(|it| it.source == of.source)
                 .count()
         };
-        let own = Vec::from_iter(mounts.iter().filter(|it| users(it) == 1));
-        let target = |it: &&MountPoint| it.destination.clone();
-        let mut dirs = BTreeSet::from_iter(own.iter().filter_map(target));
-        dirs.retain(|dir| is_for_data(dir));
+        let own = mounts.iter().filter(|it| users(it) == 1);
+        let mut dirs = BTreeSet::from_iter(own.filter_map(data_dir));
         // Kafka's images keep their logs in the container itself, unless they are told otherwise.
         let changes = docker.container_changes(&member.container).await;
         for change in changes.into_iter().flatten().flatten() {
             let dir = change.path.strip_suffix(KAFKA_MARKER);
             dirs.extend(dir.and_then(|it| it.strip_suffix('/')).map(str::to_owned));
-        }
-        if dirs.is_empty() {
-            let is_volume = |it: &&&MountPoint| it.typ.iter().any(|typ| typ == "volume");
-            dirs.extend(own.iter().filter(is_volume).filter_map(target));
         }
         if dirs.is_empty() {
             return Err(format!(
@@ -196,5 +197,15 @@ mod tests {
         assert!(data.into_iter().all(is_for_data));
         let other = ["/etc/kafka/secrets", "/data/certs", "/catalog"];
         assert!(!other.into_iter().any(is_for_data));
+    }
+
+    #[test]
+    fn only_a_bind_mount_is_judged_by_its_path() {
+        let has_disk = |kind: &str, path: &str| {
+            let mount = serde_json::json!({"Type": kind, "Destination": path});
+            data_dir(&serde_json::from_value(mount).unwrap()).is_some()
+        };
+        assert!(has_disk("volume", "/segments") && has_disk("bind", "/data"));
+        assert!(!has_disk("bind", "/segments"));
     }
 }
