@@ -49,6 +49,10 @@ impl AddressBook {
             AgentCommand::Delay(it) => &mut it.peers,
             AgentCommand::Impair(it) => &mut it.peers,
             AgentCommand::Reset(it) | AgentCommand::Strand(it) => &mut it.peers,
+            AgentCommand::Intercept(it) => {
+                it.at = sockets(&it.at)[0];
+                &mut it.peers
+            }
             AgentCommand::Probe(it) => {
                 it.to = it.to.iter().flat_map(sockets).collect();
                 return command;
@@ -87,6 +91,7 @@ impl AddressBook {
 
 #[cfg(test)]
 mod tests {
+    use nemesis::agent::intercept::Intercept;
     use nemesis::agent::{Probe, Silence};
 
     use super::*;
@@ -134,5 +139,17 @@ mod tests {
         let results = book().results(ip(1, 2), &to, results);
         assert_eq!(results.len(), 1);
         assert_eq!((results[0].to, results[0].is_too_late()), (to[0], false));
+    }
+
+    #[test]
+    fn the_proxy_gets_the_current_addresses() {
+        let intercept = |own, peers| {
+            let at = SocketAddrV4::new(own, 9093);
+            AgentCommand::Intercept(Intercept::new("f1".to_owned(), at, peers, String::new()))
+        };
+        assert_eq!(
+            book().translate(ip(1, 3), &intercept(ip(1, 3), vec![ip(1, 2)])),
+            intercept(ip(1, 7), vec![ip(1, 2), ip(2, 2)])
+        );
     }
 }

@@ -261,7 +261,10 @@ impl Agents {
         };
         for command in state.rules.values() {
             let response = self.send(node, &agent.name, command).await?;
-            response.error.map_or(Ok(()), Err)?;
+            // The proxy refuses a port that does not respond, as that of a stopped broker.
+            if !matches!(command, AgentCommand::Intercept(_)) {
+                response.error.map_or(Ok(()), Err)?;
+            }
         }
         Ok(())
     }
@@ -269,18 +272,35 @@ impl Agents {
     /// Removes all rules and agents.
     pub async fn close(&self) -> Result<(), String> {
         *self.closed.lock().await = true;
+        if !self.in_use.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let each = self.nodes.iter().map(|node| async move {
-            let Some(agent) = node.state.lock().await.agent.take() else {
-                return Ok(());
-            };
-            let heal = AgentCommand::Heal { tag: None };
-            let healed = self.launcher.execute(&agent.name, &heal).await;
-            self.launcher.remove(agent).await?;
-            let why = healed.map_or_else(Some, |response| response.error);
-            let container = &node.container;
-            why.map_or(Ok(()), |why| Err(format!("healing {container}: {why}")))
+            let closed = self.close_one(node).await;
+            closed.map_err(|why| format!("healing {}: {why}", node.container))
         });
         join_all(each).await.into_iter().collect()
+    }
+
+    async fn close_one(&self, node: &Node) -> Result<(), String> {
+        let launcher = &self.launcher;
+        let agent = node.state.lock().await.agent.take();
+        if let Some(agent) = agent {
+            let heal = AgentCommand::Heal { tag: None };
+            let healed = launcher.execute(&agent.name, &heal).await;
+            let removed = launcher.remove(agent).await;
+            if healed.is_ok_and(|response| response.error.is_none()) {
+                return removed;
+            }
+        }
+        // An agent that was removed by force leaves its rules. A new one removes them.
+        let found = inspect(&launcher.docker, &node.container).await?;
+        let is_restarting = found.state.iter().any(|it| it.restarting == Some(true));
+        if is_restarting || started_at(&found).is_none() {
+            return Ok(());
+        }
+        let agent = launcher.attach(Network::Of(&node.container)).await?;
+        launcher.remove(agent).await
     }
 }
 
@@ -307,6 +327,7 @@ fn remember(rules: &mut BTreeMap<String, AgentCommand>, command: &AgentCommand) 
         AgentCommand::Impair(it) => &it.tag,
         AgentCommand::Reset(it) => &it.tag,
         AgentCommand::Press(it) => &it.tag,
+        AgentCommand::Intercept(it) => &it.tag,
         AgentCommand::Heal { tag } => {
             return rules.retain(|own, _| tag.as_ref().is_some_and(|tag| tag != own));
         }
