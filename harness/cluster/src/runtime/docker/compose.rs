@@ -11,6 +11,7 @@ mod copy;
 mod discovery;
 mod ports;
 mod project;
+mod restarts;
 mod rewrite;
 mod session;
 mod sidecar;
@@ -36,6 +37,7 @@ use self::containers::{Container, FILES};
 use self::copy::Definition;
 use self::discovery::Member;
 use self::project::Project;
+use self::restarts::Restarts;
 use self::session::{Session, Template};
 use self::sidecar::{AgentImage, Launcher, Network};
 use super::engine::{self, Engine};
@@ -60,6 +62,7 @@ pub struct ComposeDriver {
     /// The error says why there are no disk faults.
     template: Result<Template, String>,
     session: Mutex<Option<Arc<Session>>>,
+    restarts: Arc<Restarts>,
     /// Set only by [`Self::restored`].
     left: Left,
 }
@@ -169,6 +172,7 @@ impl ComposeDriver {
             image: Err(NO_AGENT.to_owned()),
             template: Err(NO_AGENT.to_owned()),
             session: Mutex::default(),
+            restarts: Arc::default(),
             left: Left::default(),
         }
     }
@@ -205,10 +209,18 @@ impl ComposeDriver {
 
     async fn control(&self, node: NodeId, verb: Verb) -> Result<(), String> {
         let name = &self.container_of(node)?;
-        match (verb, self.session()) {
-            (Verb::Start, Some(session)) => session.agents.start(node, name).await,
-            _ => containers::act(&engine::connect().await?, name, verb).await,
+        if matches!(verb, Verb::Kill | Verb::Stop) {
+            self.restarts.forget(node).await;
         }
+        let agents = self.session().map(|it| it.agents.clone());
+        match (verb, &agents) {
+            (Verb::Start, Some(agents)) => agents.start(node, name).await?,
+            _ => containers::act(&engine::connect().await?, name, verb).await?,
+        }
+        if matches!(verb, Verb::Start) {
+            self.restarts.watch(node, name, agents).await;
+        }
+        Ok(())
     }
 
     fn disks(&self, node: NodeId) -> Result<Arc<Session>, ClusterError> {
@@ -344,6 +356,7 @@ impl Driver for ComposeDriver {
     }
 
     async fn tear_down(&self) -> Result<(), String> {
+        self.restarts.forget_all().await;
         let session = lock(&self.session).take();
         match session {
             Some(session) => session.close().await,
@@ -407,7 +420,8 @@ impl Driver for ComposeDriver {
     }
 
     fn notes(&self) -> Vec<String> {
-        [self.doubts.clone(), self.project().notes()].concat()
+        let restarts = self.restarts.notes();
+        [self.doubts.clone(), self.project().notes(), restarts].concat()
     }
 
     fn stored(&self) -> Json {
@@ -472,6 +486,9 @@ impl Driver for ComposeDriver {
         order: DiskOrder,
     ) -> Result<(), ClusterError> {
         let session = self.disks(node)?;
+        if restarts::may_stop_broker(&order) {
+            self.restarts.forget(node).await;
+        }
         if matches!(order, DiskOrder::LosePower { .. }) {
             // Until the kill arrives, a running broker would sync what it is about to lose. This
             // fails if it has exited already.
