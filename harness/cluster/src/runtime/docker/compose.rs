@@ -9,6 +9,7 @@ mod agents;
 mod containers;
 mod copy;
 mod discovery;
+mod interrupt;
 mod ports;
 mod project;
 mod restarts;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bollard::Docker;
 use harness_security::Connector;
@@ -13,6 +14,7 @@ use super::agents::Agents;
 use super::containers::Container;
 use super::copy::{self, Definition};
 use super::discovery;
+use super::interrupt::Deferred;
 use super::project::Project;
 use super::sidecar::{AgentImage, Launcher};
 use super::storage::{self, DataDirs};
@@ -22,6 +24,9 @@ use crate::runtime::docker::{engine, heal};
 use crate::runtime::driver::DriverRun;
 use crate::runtime::plan::Disks;
 use crate::runtime::{Healed, data};
+
+/// The engine completes the requests of an interrupted Compose CLI within this time.
+const SETTLE: Duration = Duration::from_secs(2);
 
 /// What is needed to copy a project.
 pub struct Template {
@@ -165,6 +170,8 @@ pub async fn trial<T>(
     connector: Option<&Connector>,
     examine: impl AsyncFnOnce(Vec<Container>) -> Result<T, String>,
 ) -> Result<T, String> {
+    // It is dropped last, so a signal ends the process only once the copy is gone.
+    let signals = Deferred::begin();
     // The journal's lock keeps other harnesses from removing the copy.
     let owner = Owner {
         run: format!("trial-{:08x}", rand::random::<u32>()),
@@ -186,7 +193,15 @@ pub async fn trial<T>(
             .await?;
         examine(copy::started(&launcher, 1, connector).await?).await
     };
-    let examined = examined.await;
+    let examined = tokio::select! {
+        biased;
+        () = signals.arrived() => Err("interrupted".to_owned()),
+        examined = examined => examined,
+    };
+    if signals.has_arrived() {
+        notice!("interrupted; removing the copy of the project");
+        tokio::time::sleep(SETTLE).await;
+    }
     let removed = heal::remove_run(docker, &owner.run).await;
     journal.close().map_err(unwritable)?;
     let examined = examined.map_err(|why| format!("the copy of the project: {why}"))?;
