@@ -78,7 +78,8 @@ async fn brokers(
             Err(Unformed::NoResponse) if late => {
                 return Err(
                     "no broker responds at any port that the containers publish; publish the port \
-                     of each broker, and advertise it at 127.0.0.1; TLS and SASL need --client-config-file"
+                     of each broker, and advertise it at 127.0.0.1; TLS and SASL need \
+                     --client-config-file"
                         .to_owned(),
                 );
             }
