@@ -58,7 +58,9 @@ pub async fn running_containers(_: RuntimeKind) {
         traffic.flows().await;
     }
     let names = ["isolate, clients too", "port partition", "reset"];
-    let actions = sample(every_action(RuntimeKind::Docker), &names);
+    let mut actions = sample(every_action(RuntimeKind::Docker), &names);
+    // It needs connections to node 2, which leads no partition after the other faults.
+    actions.sort_by_key(|(name, _)| *name != "half-open");
     eprintln!("{}", table_of(&stage, begun, actions).await);
     traffic.end();
     a_cut_outlasts_restarts(&project, driven.as_ref()).await;
