@@ -396,12 +396,12 @@ mod tests {
         let mount = |kind, from, to| json!({"type": kind, "source": from, "target": to});
         let service = json!({"container_name": "kafka", "networks": {"net": null}, "volumes": [
             mount("volume", "data", "/data"),
-            mount("bind", "/home/a$$b", "/conf"),
-            mount("bind", "/home/file", "/file"),
+            mount("bind", "/host/a$$b", "/conf"),
+            mount("bind", "/host/file", "/file"),
         ]});
         let changes = Changes {
             disks: [(("a".to_owned(), "/data".to_owned()), "/disk/$1".into())].into(),
-            volumes: [("/home/a$b".into(), "scratch".to_owned())].into(),
+            volumes: [("/host/a$b".into(), "scratch".to_owned())].into(),
             ..Changes::default()
         };
         let copy = copied(service, &changes).unwrap();
