@@ -135,6 +135,8 @@ struct RealCluster<'a> {
     testbed: Testbed,
     journal: Option<Arc<Journal>>,
     identity: u64,
+    /// A note for each kind of fault that was named, but is not in the schedule.
+    unscheduled: Vec<String>,
 }
 
 impl<'a> RealCluster<'a> {
@@ -219,6 +221,7 @@ impl<'a> RealCluster<'a> {
             folder: folder.clone(),
             testbed,
             journal,
+            unscheduled: unscheduled(config, schedule),
             identity: drawn ^ jiff::Timestamp::now().as_nanosecond() as u64,
         })
     }
@@ -275,6 +278,16 @@ impl<'a> RealCluster<'a> {
     }
 }
 
+fn unscheduled(config: &Config, schedule: &Schedule) -> Vec<String> {
+    let named = Vec::from_iter(config.nemesis.split(','));
+    let kinds = schedule.spec.kinds.iter();
+    let kinds = kinds.filter(|kind| named.contains(&kind.name()));
+    let missing = kinds.filter(|kind| schedule.faults.iter().all(|it| it.action.kind() != **kind));
+    let note =
+        |kind| format!("The schedule has no `{kind}` fault; a longer --time leaves room for one.");
+    missing.map(note).collect()
+}
+
 fn close(journal: Option<Arc<Journal>>) -> anyhow::Result<()> {
     let journal = journal.and_then(Arc::into_inner);
     let closed = journal.map_or(Ok(()), Journal::close);
@@ -309,7 +322,7 @@ impl Backend for RealCluster<'_> {
 
     async fn query_settings(&self, settings: &mut Json, topic: &Topic) -> Vec<String> {
         let mut notes = settings::query(settings, self.config, &self.testbed, topic).await;
-        notes.extend(topic.notes.iter().cloned());
+        notes.extend(topic.notes.iter().chain(&self.unscheduled).cloned());
         notes.extend(self.testbed.driven.iter().flat_map(|it| it.notes()));
         notes
     }

@@ -113,12 +113,12 @@ fn sizes_are_read() {
 }
 
 #[test]
-fn a_cluster_of_somebody_else_takes_no_faults() {
+fn a_cluster_known_only_by_address_has_no_process_faults() {
     let external = parse("--bootstrap h:9092 --nemesis none");
     assert_eq!(external.runtime(), RuntimeName::External);
     assert!(external.validate().is_ok());
     let faults = parse("--bootstrap h:9092 --nemesis kill");
-    assert_refused(&faults, "--nemesis none");
+    assert_refused(&faults, "needs control of the brokers");
     // Client faults remain possible, because the harness runs the clients.
     let all = parse("--bootstrap h:9092 --nemesis all");
     let kinds = [FaultKind::ClientCrash, FaultKind::ZombieClient];

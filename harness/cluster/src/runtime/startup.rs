@@ -73,12 +73,14 @@ async fn until_listening(cluster: &dyn Runtime, id: NodeId, port: u16) -> Result
         if size != logged {
             (logged, quiet_since) = (size, Instant::now());
         }
-        let what = || format!("{} has not opened port {port}", name(cluster, id));
+        let what = || {
+            let name = name(cluster, id);
+            format!("{name} has not opened port {port} on 0.0.0.0 or on `{{{{ ip }}}}`")
+        };
         let seconds = limit.as_secs();
         if began.elapsed() > limit {
-            let hint = "check the port, and that it listens on 0.0.0.0 or on `{{ ip }}`";
             let what = format!("{} within {seconds} s", what());
-            let why = format!("{hint}; {}", data::report_log(&log));
+            let why = data::report_log(&log);
             return Err(RuntimeError::failed(what, why));
         }
         if !warned && quiet_since.elapsed() > QUIET {

@@ -128,7 +128,7 @@ impl Template {
                 "env" => file.error_at(at, format!("the environment variable {name} is not set")),
                 _ if known.is_empty() => file.error_at(at, format!("`{parent}` has no `{name}`")),
                 _ => {
-                    let kind = format!("member of `{parent}`");
+                    let kind = format!("name after `{parent}.`:");
                     file.unknown(at, &kind, name, known.iter().map(String::as_str))
                 }
             };
@@ -145,6 +145,10 @@ impl Template {
         match error.kind() {
             ErrorKind::UnknownFilter => {
                 what += "; lists are formatted by `commas`, `lines` and `arguments`";
+            }
+            ErrorKind::UndefinedError => {
+                what += "; `services.NAME`, `brokers`, `peers` and `data_dirs` are lists that \
+                         count from 0, as in `services.NAME[0].ip`";
             }
             ErrorKind::SyntaxError => what += "; a variable is written `{{ id }}`",
             _ => {}

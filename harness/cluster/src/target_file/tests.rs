@@ -154,6 +154,8 @@ fn a_mistake_has_its_line_and_a_suggestion() {
         ("durability = 'fsnyc'", "3:14", "did you mean `fsync`?"),
         ("[[service]]\ncommand = ['z']", "3:1", "needs a `name`"),
         ("[[service]]\nname = 'zk'", "3:1", "neither an `image` nor a `command`"),
+        ("init = ['{{ brokers.ip }}']", "3:13", "`brokers` has no `ip`"),
+        ("init = ['{{ data_dirs[2] }}']", "3:10", "lists that count from 0"),
         ("init = ['{{ services.zk }}']", "3:13", "`services` has no `zk`"),
     ];
     for (rest, place, advice) in cases {

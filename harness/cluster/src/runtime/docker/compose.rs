@@ -315,7 +315,8 @@ impl Driver for ComposeDriver {
         let mut lines = vec![
             match template {
                 Some(_) => {
-                    "It runs on a copy of the project, on fresh volumes, with these services:"
+                    "All of this happens to a copy of the project, on fresh volumes and free ports. \
+                     The original is left alone. The copy has these services:"
                 }
                 None => "The project has these containers:",
             }

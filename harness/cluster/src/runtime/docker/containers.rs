@@ -204,7 +204,8 @@ impl Containers {
             // An earlier attempt may have been cancelled.
             self.remove(id, &name).await?;
             self.create_as(id, &name, &launch).await?;
-            self.start_logged(id, &name).await?;
+            let started = self.start_logged(id, &name).await;
+            started.map_err(|error| refused("the target file's `init`", id, error))?;
             let code = self.exit_code(id, &name).await?;
             self.remove(id, &name).await?;
             if code != Some(0) {

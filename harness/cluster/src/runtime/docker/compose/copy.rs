@@ -193,6 +193,8 @@ async fn run(program: &[&str], arguments: &[OsString], input: &[u8]) -> Result<V
     command.args(&program[1..]).args(arguments);
     command.env("DOCKER_HOST", endpoint::find()?);
     command.env_remove("DOCKER_CONTEXT").kill_on_drop(true);
+    // Ctrl-C must reach only the harness, which then removes the copy.
+    command.process_group(0);
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let child = command.stderr(Stdio::piped()).spawn();
     let mut child = child.map_err(|error| failed(error.to_string()))?;
