@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use harness_cluster::artifacts::{self, Executable, Wanted};
+use harness_cluster::artifacts::{Artifacts, Executable};
 use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind, docker};
 
 use crate::compose_faults::POWER_LOSS;
@@ -26,7 +26,7 @@ impl Target {
         let mut image = None;
         if kind == RuntimeKind::Docker {
             let harness = Executable::open(Path::new(HARNESS)).expect("it can be read");
-            let artifacts = artifacts::find(&harness, Wanted::default()).expect("it is a broker");
+            let artifacts = Artifacts::of_agent_alone(&harness);
             image = Some(docker::broker_image(&artifacts).await.expect("it is built"));
         }
         let dir = tempfile::tempdir().expect("temp dir");

@@ -68,16 +68,11 @@ fn a_missing_image_is_named_with_the_fix() {
     let out = tempfile::tempdir().expect("temp dir");
     let folder = out.path().to_str().expect("a plain path");
     let output = Command::new(env!("CARGO_BIN_EXE_harness"))
-        .args(["--target", "kafka", "--image", "no-such-image:1"])
+        .args(["--target", "kafka", "--image", "harness-kafka:9.9.9"])
         .args(["--out", folder])
         .output()
         .expect("the binary runs");
     let printed = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(5), "{printed}");
-    assert_contains(&printed, "no-such-image:1");
-    assert_contains(&printed, "targets/kafka/build-image.sh");
-    assert!(
-        printed.contains("targets/kafka/build-image.sh"),
-        "{printed}"
-    );
+    assert_contains(&printed, "targets/kafka/build-image.sh 9.9.9");
 }

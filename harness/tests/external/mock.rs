@@ -52,7 +52,7 @@ fn a_run_against_the_mock_is_valid_and_leaves_everything_behind() {
         .filter(|event| event["f"] == "phase")
         .filter_map(|event| event["value"].as_str())
         .collect();
-    assert_eq!(phases, ["setup", "main", "healed", "drain", "end"]);
+    assert_eq!(phases, ["setup", "main", "healed", "drain", "audit", "end"]);
     let acknowledged: usize = events
         .iter()
         .filter(|event| event["f"] == "send" && event["type"] == "ok")

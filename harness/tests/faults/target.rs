@@ -1,6 +1,5 @@
 //! The faults of a cluster that only a target file describes, on real brokers under traffic.
 
-use harness_cluster::artifacts::{self, Wanted};
 use harness_cluster::runtime::{self, ClusterSpec, Program, RuntimeKind, docker};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
 use nemesis::journal::Owner;
@@ -17,10 +16,7 @@ pub async fn every_fault_on_a_target(kind: RuntimeKind) {
     }
     let (dir, harness) = (tempfile::tempdir().unwrap(), stage::harness());
     let image = match kind {
-        RuntimeKind::Docker => {
-            let artifacts = artifacts::find(&harness, Wanted::default()).unwrap();
-            Some(docker::broker_image(&artifacts).await.unwrap())
-        }
+        RuntimeKind::Docker => Some(docker::broker_image(&stage::agent()).await.unwrap()),
         _ => None,
     };
     let path = crate::target_file::write(dir.path(), harness.path(), image.as_deref());
