@@ -3,11 +3,13 @@
 use checker::verdict::Conclusion;
 use serde_json::Value as Json;
 
-use super::{arguments, run};
+use super::{RunArgs, run};
 
 /// Runs a short valid seed, and returns its history and the values of its steps of this kind.
 fn steps(flags: &str, kind: &str) -> (Vec<u8>, Vec<Json>) {
-    let outcome = run(&arguments(&format!("--time 9 --messages 150 {flags}")), 1);
+    let line = format!("--runtime sim --time 9 --messages 150 {flags}");
+    let args = RunArgs::parsed(line.split(' ').map(str::to_owned)).expect("flags");
+    let outcome = run(&args.for_simulation(), 1);
     let verdict = &outcome.verdict;
     assert_ne!(verdict.verdict, Conclusion::Invalid, "{}", verdict.sentence);
     let history = outcome.history.expect("it is in memory");

@@ -76,7 +76,7 @@ pub struct Clients {
     /// By partition, the offset below which records may have been deleted on request.
     deleted_to: Arc<Vec<AtomicI64>>,
     control: Arc<Control>,
-    pub(super) shared: Option<Arc<super::shared::SharedTopic>>,
+    pub(super) shared: Option<Arc<super::shared_topic::SharedTopic>>,
 }
 
 /// The stop signal of a set of clients.

@@ -22,6 +22,7 @@ pub mod plan;
 pub mod probe;
 pub mod producers;
 pub mod shared;
+mod shared_topic;
 pub mod threads;
 pub mod throttling;
 pub mod topics;

@@ -10,25 +10,8 @@ use std::sync::Arc;
 use harness_base::history::Polled;
 
 use super::Clients;
+pub use super::shared_topic::SharedTopic;
 use crate::clients::{FOREIGN, Received};
-
-/// What clients must know about an existing topic.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct SharedTopic {
-    /// What the names of the run's group and transactional ids begin with.
-    pub stem: Arc<str>,
-    /// By partition, the high watermark before the run's first write.
-    pub starts: Vec<i64>,
-}
-
-impl SharedTopic {
-    #[must_use]
-    pub fn new(stem: &str, starts: Vec<i64>) -> Self {
-        let stem = stem.into();
-        Self { stem, starts }
-    }
-}
 
 impl Clients {
     /// Clients of an existing topic, if `shared` is given.
