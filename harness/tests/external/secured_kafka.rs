@@ -85,11 +85,7 @@ fn start(user: &mut Watched) -> (String, Container) {
         .arg(format!(
             "--label=com.docker.compose.project.config_files={dir}compose.yaml"
         ))
-        .args([
-            KAFKA_IMAGE,
-            "-c",
-            include_str!("../../../targets/kafka/start.sh"),
-        ])
+        .args([KAFKA_IMAGE, "-c", include_str!("start-kafka.sh")])
         .args(["start", "@/given/server", "format@/given/users"])
         .arg(format!(
             "advertised.listeners=CLIENT://{address},INNER://localhost:9093"
