@@ -8,13 +8,13 @@ use harness_kafka::secure::Access;
 use harness_kafka::wire::Addresses;
 use nemesis::agent::{AgentCommand, Cut, Probe};
 use nemesis::journal::Owner;
-use nemesis::{Action, Cluster, FaultKind, Journal, Listener, NodeId, Target, WireFault};
+use nemesis::{Cluster, FaultKind, Journal, Listener, NodeId};
 use tokio::time::Instant;
 
-use crate::effects::{executed, table_of};
+use crate::on_brokers;
 use crate::project::{ComposeProject, engine};
-use crate::stage::{self, Stage, every_action, every_disk_action, sample};
-use crate::wire::{Traffic, every_fault};
+use crate::stage::{self, Stage};
+use crate::wire::Traffic;
 
 /// Takes control of a project for a run with this kind of fault.
 async fn attach(project: &ComposeProject, kind: FaultKind) -> (Stage, Arc<Driven>) {
@@ -34,10 +34,6 @@ async fn attach(project: &ComposeProject, kind: FaultKind) -> (Stage, Arc<Driven
     (Stage::around(driven.clone(), journal, dir), driven)
 }
 
-fn all_faults() -> bool {
-    std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1")
-}
-
 pub async fn running_containers(_: RuntimeKind) {
     let Some(project) = ComposeProject::new("").await else {
         return;
@@ -49,19 +45,9 @@ pub async fn running_containers(_: RuntimeKind) {
     let bootstrap = proxies.begin(&driven.bootstrap()).await.unwrap();
     driven.use_proxies(proxies);
     let traffic = Traffic::through(&stage, bootstrap).await;
-    let wanted = if all_faults() { usize::MAX } else { 1 };
-    for wire in every_fault().into_iter().take(wanted) {
-        let target = (wire != WireFault::StaleMetadata).then_some(Target::Leader { partition: 0 });
-        let (name, action) = (format!("{wire:?}"), Action::Wire { target, wire });
-        let hit = &executed(&stage, &name, &action, 300).await.measured["effective"]["hit"];
-        assert!(hit.as_u64().unwrap() > 0, "{name}");
-        traffic.flows().await;
-    }
+    on_brokers::request_faults(&stage).await;
     let names = ["isolate, clients too", "port partition", "reset"];
-    let mut actions = sample(every_action(RuntimeKind::Docker), &names);
-    // It needs connections to node 2, which leads no partition after the other faults.
-    actions.sort_by_key(|(name, _)| *name != "half-open");
-    eprintln!("{}", table_of(&stage, begun, actions).await);
+    on_brokers::network_and_process_faults(&stage, begun, &names).await;
     traffic.end();
     a_cut_outlasts_restarts(&project, driven.as_ref()).await;
     stage.down().await;
@@ -117,16 +103,8 @@ pub async fn disks_of_a_copy(kind: RuntimeKind) {
     let started = engine(&inspect);
     let (stage, driven) = attach(&project, FaultKind::LoseUnsynced).await;
     let traffic = Traffic::through(&stage, driven.bootstrap()).await;
-    for (name, action) in sample(every_disk_action(), &["lose unsynced"]) {
-        let executed = executed(&stage, name, &action, 100).await;
-        assert!(executed.verified_ms.is_some(), "{name}: {executed:?}");
-        eprintln!("{name}: {}", executed.measured["effective"]);
-    }
+    on_brokers::disk_faults(&stage).await;
     traffic.end();
-    let node = NodeId(3);
-    driven.kill(node).await.unwrap();
-    assert!(driven.replace_disk(node).await.unwrap() > 0);
-    assert_eq!(driven.replace_disk(node).await.unwrap(), 0);
     stage.down().await;
     assert_eq!(project.leftovers(), [""; 0]);
     assert_eq!(engine(&inspect), started, "the original was restarted");

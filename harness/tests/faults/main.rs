@@ -16,6 +16,7 @@ mod compose;
 mod effects;
 mod foreign;
 mod killed;
+mod on_brokers;
 #[path = "../project/mod.rs"]
 mod project;
 mod rows;

@@ -2,13 +2,13 @@
 
 use harness_cluster::runtime::{self, ClusterSpec, Program, RuntimeKind, docker};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
+use nemesis::Journal;
 use nemesis::journal::Owner;
-use nemesis::{Action, Journal, NodeId, Target, WireFault};
 use tokio::time::Instant;
 
-use crate::effects::{executed, table_of};
-use crate::stage::{self, Stage, every_action, every_disk_action, sample};
-use crate::wire::{Traffic, every_fault};
+use crate::on_brokers;
+use crate::stage::{self, Stage};
+use crate::wire::Traffic;
 
 pub async fn every_fault_on_a_target(kind: RuntimeKind) {
     if !stage::fuse_available(kind, "faults of a target file") {
@@ -48,29 +48,9 @@ pub async fn every_fault_on_a_target(kind: RuntimeKind) {
     let stage = Stage::around(cluster.unwrap(), journal, dir.path());
     let traffic = Traffic::through(&stage, stage.cluster.bootstrap()).await;
 
-    let all_faults = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
-    let wanted = if all_faults { usize::MAX } else { 1 };
-    for wire in every_fault().into_iter().take(wanted) {
-        let target = (wire != WireFault::StaleMetadata).then_some(Target::Leader { partition: 0 });
-        let (name, action) = (format!("{wire:?}"), Action::Wire { target, wire });
-        let hit = &executed(&stage, &name, &action, 300).await.measured["effective"]["hit"];
-        assert!(hit.as_u64().unwrap() > 0, "{name}");
-    }
-    let mut actions = sample(every_action(kind), &["isolate, clients too", "pause"]);
-    let service = serde_json::json!({"role": "service", "name": "store"});
-    let target = serde_json::from_value(service).unwrap();
-    actions.push(("kill of a service", Action::Kill { target }));
-    eprintln!("{}", table_of(&stage, begun, actions).await);
-    for (name, action) in sample(every_disk_action(), &["lose unsynced"]) {
-        let executed = executed(&stage, name, &action, 100).await;
-        assert!(executed.verified_ms.is_some(), "{name}: {executed:?}");
-        eprintln!("{name}: {}", executed.measured["effective"]);
-    }
+    on_brokers::request_faults(&stage).await;
+    on_brokers::network_and_process_faults(&stage, begun, &["isolate, clients too", "pause"]).await;
+    on_brokers::disk_faults(&stage).await;
     traffic.end();
-
-    let (cluster, node) = (&stage.cluster, NodeId(3));
-    cluster.kill(node).await.unwrap();
-    assert!(cluster.replace_disk(node).await.unwrap() > 0);
-    assert_eq!(cluster.replace_disk(node).await.unwrap(), 0);
     stage.down().await;
 }
