@@ -263,8 +263,9 @@ impl<'a> RealCluster<'a> {
             }
             return close(self.journal);
         }
-        let closed = close(self.journal);
+        // While the journal is open, no other run takes this cluster for a leftover.
         let kept = testbed.keep().await;
+        let closed = close(self.journal);
         kept.context("the cluster could not be kept")?;
         match testbed.claim.as_ref().map(Claim::bootstrap) {
             Some(at) => notice!("the run's topics are left on the cluster at {at}"),

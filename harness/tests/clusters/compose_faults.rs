@@ -10,15 +10,15 @@ use crate::support::{LIGHT, assert_exit, harness, healed_faults, run, schedule, 
 /// A slow disk leaves acknowledged writes unsynced for long, if the broker does not wait for it.
 pub const POWER_LOSS: &str = "
 [run]
-time = 12
+time = 14
 [[fault]]
 at-ms = 1000
-for-ms = 6000
+for-ms = 10000
 kind = 'slow-disk'
 sync-ms = 6000
 target = { role = 'leader', partition = 0 }
 [[fault]]
-at-ms = 3000
+at-ms = 9000
 for-ms = 500
 kind = 'power-loss'
 torn = false
