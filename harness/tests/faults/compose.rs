@@ -45,7 +45,7 @@ pub async fn running_containers(_: RuntimeKind) {
     let bootstrap = proxies.begin(&driven.bootstrap()).await.unwrap();
     driven.use_proxies(proxies);
     let traffic = Traffic::through(&stage, bootstrap).await;
-    on_brokers::request_faults(&stage).await;
+    on_brokers::request_faults(&stage, &traffic).await;
     let names = ["isolate, clients too", "port partition", "reset"];
     on_brokers::network_and_process_faults(&stage, begun, &names).await;
     traffic.end();

@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 use crate::effects::{execute, executed, table_of};
 use crate::stage::{Stage, every_action, every_disk_action, sample};
-use crate::wire::every_fault;
+use crate::wire::{Traffic, every_fault};
 
-pub async fn request_faults(stage: &Stage) {
+pub async fn request_faults(stage: &Stage, traffic: &Traffic) {
     let all_faults = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
     let wanted = if all_faults { usize::MAX } else { 1 };
     for wire in every_fault().into_iter().take(wanted) {
@@ -16,6 +16,7 @@ pub async fn request_faults(stage: &Stage) {
         let (name, action) = (format!("{wire:?}"), Action::Wire { target, wire });
         let hit = &executed(stage, &name, &action, 300).await.measured["effective"]["hit"];
         assert!(hit.as_u64().unwrap() > 0, "{name}");
+        traffic.flows().await;
     }
 }
 

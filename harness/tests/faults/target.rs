@@ -48,7 +48,7 @@ pub async fn every_fault_on_a_target(kind: RuntimeKind) {
     let stage = Stage::around(cluster.unwrap(), journal, dir.path());
     let traffic = Traffic::through(&stage, stage.cluster.bootstrap()).await;
 
-    on_brokers::request_faults(&stage).await;
+    on_brokers::request_faults(&stage, &traffic).await;
     on_brokers::network_and_process_faults(&stage, begun, &["isolate, clients too", "pause"]).await;
     on_brokers::disk_faults(&stage).await;
     traffic.end();
