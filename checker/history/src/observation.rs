@@ -17,6 +17,8 @@ pub const RECOVERED: &str = "recovered";
 pub const BROKER_EXIT: &str = "broker-exit";
 /// A broker did not respond again after a fault was healed, or after a restart.
 pub const BROKER_UNAVAILABLE: &str = "broker-unavailable";
+/// No write was acknowledged within the failover limit, although only one broker was away.
+pub const WRITES_BLOCKED: &str = "writes-blocked";
 /// A response had the correlation id of another request.
 pub const ANSWERS_MIXED_UP: &str = "answers-mixed-up";
 /// A broker rejected a valid producer sequence number.

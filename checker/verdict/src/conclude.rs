@@ -71,8 +71,11 @@ pub fn conclude(
     let mut forbidden = findings.forbidden().map(|(kind, _)| kind);
     let throttled = forbidden.any(|kind| reasons::is_throttled(history, kind)) && own;
     let stalls = |kind: Kind| {
-        // A dead broker is a failure even if the run was interrupted.
-        let excusable = ![Kind::BrokerExit, Kind::BrokerUnavailable].contains(&kind);
+        // A dead broker or a missed failover is a failure even if the run was interrupted.
+        let excusable = !matches!(
+            kind,
+            Kind::BrokerExit | Kind::BrokerUnavailable | Kind::WritesBlocked
+        );
         !(excused && excusable || reasons::is_throttled(history, kind))
     };
     let too_slow = throttled.then(|| "the clients gave up waiting for the cluster".to_owned());

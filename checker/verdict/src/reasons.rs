@@ -122,6 +122,7 @@ pub(super) fn of_stall(facts: &Facts, findings: &Findings, evidence: &Evidence) 
         .or_else(|| observed(Kind::BrokerExit))
         .or_else(|| observed(Kind::NotWhole))
         .or_else(of_consumers)
+        .or_else(|| observed(Kind::WritesBlocked))
         .or_else(|| of_failed_sends(facts.history))
 }
 
@@ -241,6 +242,7 @@ pub(super) fn is_throttled(history: &History, kind: Kind) -> bool {
             let mut failed = all.filter(|one| one.op.outcome == Outcome::Fail);
             failed.all(|one| one.value["throttled"] == true) && for_long("Produce", 0)
         }
+        Kind::WritesBlocked => for_long("Produce", 0),
         Kind::NotRecovered => for_long("Produce", history.nemesis.last().map_or(0, |it| it.at.seq)),
         _ => false,
     }

@@ -1,0 +1,51 @@
+//! `writes-blocked`: the cluster did not fail over in time after it lost one broker.
+//!
+//! While a single fault took away one broker and enough in-sync replicas remained, no write was
+//! acknowledged within the run's `--failover-limit`. A correct cluster elects a new leader or
+//! shrinks the ISR, and accepts writes again before the fault is healed. Only the harness knows
+//! what a fault took away, so it records this as an observation.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::promise::{Allowed, rule};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "writes-blocked",
+    title: "Blocked writes",
+    meaning: "While a single fault took away one broker and enough in-sync replicas remained, no \
+              write was acknowledged within the failover limit.",
+    cause: "No new leader is elected, or a lagging follower is never removed from the ISR.",
+    sketch: "one broker down  ·  no ack",
+    rank: 347,
+    describe: Some(observed::describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "writes resume while enough in-sync replicas remain",
+        "this checker: stalled, not invalid",
+    ),
+    exceptions: &[],
+    // A history does not show whether failovers were timed, so a run without this observation is
+    // reported neither as having passed nor as "not checked".
+    guarantee: None,
+    tags: &[Tag::Liveness, Tag::Keyless],
+    needs: &[],
+    counted: Counted::Each(
+        "failover blocked writes for too long",
+        "failovers blocked writes for too long",
+    ),
+    picture: Picture::Recovery,
+    search: Search::Alone(find),
+    recheck: observed::recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::WritesBlocked, findings);
+}
