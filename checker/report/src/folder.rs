@@ -128,7 +128,8 @@ fn open(path: &Path) -> Result<Option<fs::File>, RenderError> {
     }
 }
 
-fn text(path: &Path) -> Result<Option<String>, RenderError> {
+/// Reads a file of bounded size, if it exists.
+pub(crate) fn text(path: &Path) -> Result<Option<String>, RenderError> {
     use io::Read as _;
     let Some(file) = open(path)? else {
         return Ok(None);

@@ -15,6 +15,7 @@
 //! This crate judges nothing. It only displays the checker's verdict, anomalies and stories.
 
 pub mod broker_log;
+mod cause;
 pub mod chart;
 pub mod ci;
 pub mod csp;
@@ -37,6 +38,7 @@ use checker_base::parallel;
 use checker_draw::{Scene, Theme, png};
 use checker_history::History;
 
+use cause::Cause;
 use chart::Picture;
 use facts::Facts;
 
@@ -82,9 +84,10 @@ pub enum RenderError {
 
 /// Renders the report of the run whose folder is `dir`.
 ///
-/// Reads `history.jsonl`, `verdict.json`, `schedule.json`, `run.json`, `metrics.jsonl` and
-/// `brokers/*.log`, of which any but the folder itself may be missing; writes `report.html` and
-/// the pictures beside them, and `digest.json`, `junit.xml` and `summary.md`.
+/// Reads `history.jsonl`, `verdict.json`, `schedule.json`, `run.json`, `metrics.jsonl`,
+/// `shrink.json`, `cause.json` and `brokers/*.log`, of which any but the folder itself may be
+/// missing; writes `report.html` and the pictures beside them, and `digest.json`, `junit.xml` and
+/// `summary.md`.
 ///
 /// # Errors
 /// When the folder does not exist, a file in it cannot be read, or nothing can be written to it.
@@ -111,10 +114,11 @@ pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderEr
     );
     brief?;
     let pictures = facts.pictures();
+    let cause = cause::read(dir);
     let html = dir.join("report.html");
     let (page, images) = parallel::both(
-        || view::page_within(&facts, &pictures, bytes),
-        || paint(dir, &facts, &pictures),
+        || view::page_within(&facts, &pictures, &cause, bytes),
+        || paint(dir, &facts, &pictures, &cause),
     );
     let (page, single) = page?;
     write(&html, &page)?;
@@ -154,8 +158,13 @@ struct Image {
 }
 
 /// Writes all PNG files, on up to four threads.
-fn paint(dir: &Path, facts: &Facts<'_>, pictures: &[Picture]) -> Result<Vec<PathBuf>, RenderError> {
-    let images = images(dir, facts, pictures);
+fn paint(
+    dir: &Path,
+    facts: &Facts<'_>,
+    pictures: &[Picture],
+    cause: &Cause,
+) -> Result<Vec<PathBuf>, RenderError> {
+    let images = images(dir, facts, pictures, cause);
     let workers = std::thread::available_parallelism().map_or(1, |n| n.get().min(4));
     let next = std::sync::atomic::AtomicUsize::new(0);
     let work = || -> Result<(), RenderError> {
@@ -199,7 +208,7 @@ const FILES: [(&str, &[&str]); 9] = [
     ("faults.png", &["faults"]),
 ];
 
-fn images(dir: &Path, facts: &Facts<'_>, pictures: &[Picture]) -> Vec<Image> {
+fn images(dir: &Path, facts: &Facts<'_>, pictures: &[Picture], cause: &Cause) -> Vec<Image> {
     let head = view::head(facts);
     let overview = chart::overview::overview(&head, pictures);
     // Largest first, to balance the threads.
@@ -215,6 +224,13 @@ fn images(dir: &Path, facts: &Facts<'_>, pictures: &[Picture]) -> Vec<Image> {
             theme: Theme::Dark,
         },
     ];
+    if let Some(experiments) = &cause.experiments {
+        images.push(Image {
+            path: dir.join("cause.png"),
+            scene: chart::cause::stacked(experiments),
+            theme: Theme::Light,
+        });
+    }
     for (name, ids) in FILES {
         let mut scene = Scene::default();
         for id in ids {

@@ -3,6 +3,7 @@
 
 pub mod availability;
 pub mod bands;
+pub(crate) mod cause;
 pub mod lanes;
 pub mod latency;
 pub mod leaders;

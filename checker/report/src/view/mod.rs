@@ -5,6 +5,7 @@
 
 mod attention;
 mod brokers;
+mod cause;
 pub(super) mod charts;
 mod guarantees;
 mod head;
@@ -20,6 +21,7 @@ use askama::Template;
 use checker_base::text::clip;
 use checker_draw::svg;
 
+use crate::cause::Cause;
 use crate::chart::{self, Picture};
 use crate::facts::Facts;
 use crate::operations::Operations;
@@ -48,6 +50,7 @@ struct Page {
     remarks: Vec<String>,
     notes: Vec<String>,
     attention: attention::Attention,
+    cause: cause::Section,
     charts: charts::Charts,
     availability: tables::AvailabilityTable,
     stories: stories::Stories,
@@ -70,18 +73,19 @@ struct Entry {
     picture: String,
 }
 
-/// Writes the page.
+/// Writes the page, without the section "Cause", whose files only [`crate::render`] reads.
 ///
 /// # Errors
 /// When the template cannot be rendered, which only a failing formatter can cause.
 pub fn page(facts: &Facts<'_>, pictures: &[Picture]) -> Result<String, askama::Error> {
-    page_within(facts, pictures, MOST_BYTES).map(|(page, _)| page)
+    page_within(facts, pictures, &Cause::default(), MOST_BYTES).map(|(page, _)| page)
 }
 
 /// Renders the page with as many operations as fit into `bytes`, and returns which those are.
 pub(super) fn page_within(
     facts: &Facts<'_>,
     pictures: &[Picture],
+    cause: &Cause,
     bytes: usize,
 ) -> Result<(String, Operations), askama::Error> {
     /// Room for the numbers in the sentence on embedded operations to grow.
@@ -104,6 +108,7 @@ pub(super) fn page_within(
         head: head(facts),
         remarks: remarks(facts),
         notes: notes(facts),
+        cause: cause::section(cause),
         charts: charts::charts(facts.end, &facts.faults, pictures),
         availability: tables::availability(facts),
         guarantees: guarantees::guarantees(facts),

@@ -1,6 +1,7 @@
 //! End-to-end tests of the report: renders synthetic runs, and checks the page and pictures.
 
 mod brief;
+mod cause;
 mod markup;
 mod operations;
 mod synthetic;
