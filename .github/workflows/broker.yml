@@ -1,4 +1,4 @@
-# A series of runs against the caller's broker, on several machines, with one verdict: docs/ci.md.
+# A hunt or a series against the caller's broker, on several machines, with one verdict: docs/ci.md.
 name: broker
 on:
   workflow_call:
@@ -23,12 +23,20 @@ on:
         description: Shell commands that build or start the broker, in the caller's checkout.
         type: string
         default: ""
+      hunt:
+        description: How long each shard hunts, such as 30m, up to 4h30m. If empty, the shards run a series.
+        type: string
+        default: ""
+      accepted:
+        description: A TOML file of known findings, which do not fail a hunt.
+        type: string
+        default: ""
       seeds:
-        description: Runs in all.
+        description: Runs in all of a series. A hunt ignores it.
         type: number
         default: 20
       shards:
-        description: Machines that share them.
+        description: Machines that share the runs.
         type: number
         default: 4
       fail-on:
@@ -69,6 +77,24 @@ jobs:
       seed: ${{ steps.plan.outputs.seed }}
       shards: ${{ steps.plan.outputs.shards }}
     steps:
+      - name: Check the inputs of a hunt
+        if: inputs.hunt != '' || inputs.accepted != ''
+        env:
+          HUNT: ${{ inputs.hunt }}
+        # A shard is stopped after five hours, and needs time to start and to finish its last run.
+        run: |
+          if [ -z "$HUNT" ]; then
+            echo "::error::the input accepted needs the input hunt"
+            exit 64
+          fi
+          seconds=0
+          if [[ $HUNT =~ ^(([0-9]{1,6})h)?(([0-9]{1,6})m)?(([0-9]{1,6})s)?$ ]]; then
+            seconds=$((10#0${BASH_REMATCH[2]} * 3600 + 10#0${BASH_REMATCH[4]} * 60 + 10#0${BASH_REMATCH[6]}))
+          fi
+          if ((seconds == 0 || seconds > 270 * 60)); then
+            echo "::error::hunt must be a time such as 90s, 30m or 1h30m, up to 4h30m; for more, add shards"
+            exit 64
+          fi
       # The harness of the commit that this file is of.
       - uses: actions/checkout@v6
         with:
@@ -92,7 +118,8 @@ jobs:
       - name: Other seeds each night, the same when a job is run again
         id: plan
         env:
-          SEEDS: ${{ inputs.seeds }}
+          # A hunt's number of runs is not known in advance, but is far below a billion.
+          SEEDS: ${{ inputs.hunt != '' && '1000000000' || inputs.seeds }}
           SHARDS: ${{ inputs.shards }}
         run: |
           echo "seed=$((GITHUB_RUN_NUMBER * SEEDS))" >> "$GITHUB_OUTPUT"
@@ -152,6 +179,8 @@ jobs:
           COMPOSE: ${{ inputs.compose }}
           DRIVER: ${{ inputs.driver }}
           FLAGS: ${{ inputs.flags }}
+          HUNT: ${{ inputs.hunt }}
+          ACCEPTED: ${{ inputs.accepted }}
           SEED: ${{ needs.build.outputs.seed }}
           SEEDS: ${{ inputs.seeds }}
           SHARD: ${{ matrix.shard }}/${{ inputs.shards }}
@@ -159,7 +188,12 @@ jobs:
         run: |
           read -ra flags <<< "${FLAGS//$'\n'/ }"
           flags+=(${TARGET:+"--target=$TARGET"} ${COMPOSE:+"--compose=$COMPOSE"} ${DRIVER:+"--driver=$DRIVER"})
-          GITHUB_STEP_SUMMARY=/dev/null harness "${flags[@]}" --seed "$SEED" --seeds "$SEEDS" \
+          if [ -n "$HUNT" ]; then
+            flags=(hunt "${flags[@]}" "--for=$HUNT" ${ACCEPTED:+"--accepted=$ACCEPTED"})
+          else
+            flags+=(--seeds "$SEEDS")
+          fi
+          GITHUB_STEP_SUMMARY=/dev/null harness "${flags[@]}" --seed "$SEED" \
             --shard "$SHARD" --fail-on none --out "$RUNNER_TEMP/results"
       - uses: actions/upload-artifact@v7
         if: always()

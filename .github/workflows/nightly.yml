@@ -1,5 +1,5 @@
 # Every nemesis for some minutes, each night with a seed of its own that can be run again: it is
-# derived from the date, the commit and the nemesis.
+# derived from the date, the commit and the nemesis. Hunts draw their own faults and settings.
 name: nightly
 on:
   schedule:
@@ -121,6 +121,22 @@ jobs:
       flags: --runtime sim --durability ${{ matrix.durability }} --nemesis ${{ matrix.nemesis }}
       seeds: 4000
       fail-on: invalid,stalled,infrastructure,unknown
+  hunt:
+    # Each run draws its own faults and settings. No finding is accepted: any is a bug of the broker
+    # or a false accusation.
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: simulated, flags: --runtime sim, time: 30m, shards: 4 }
+          - { name: odd, flags: --runtime sim --odd all, time: 30m, shards: 2 }
+          - { name: processes, flags: --runtime namespaces, time: 20m, shards: 2 }
+    uses: ./.github/workflows/broker.yml
+    with:
+      name: hunt-${{ matrix.name }}
+      flags: ${{ matrix.flags }}
+      hunt: ${{ matrix.time }}
+      shards: ${{ matrix.shards }}
   reports:
     # Pages in a browser, and files in the parsers and linters of build servers.
     needs: packages
