@@ -10,6 +10,7 @@ use std::future::Future;
 use std::net::Ipv4Addr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
@@ -88,6 +89,8 @@ pub struct Process {
     machine: Ipv4Addr,
     state: Mutex<State>,
     status: watch::Sender<ProcessStatus>,
+    /// Whether the status is `Lives`. Every poll asks, and the status is behind a lock.
+    is_alive: AtomicBool,
     /// Runs first when the process dies, before any destructor.
     at_death: Box<dyn Fn() + Send + Sync>,
 }
@@ -132,6 +135,7 @@ impl Process {
             machine,
             state: Mutex::default(),
             status: watch::Sender::new(ProcessStatus::Lives),
+            is_alive: AtomicBool::new(true),
             at_death: Box::new(at_death),
         });
         let own = process.clone();
@@ -155,7 +159,14 @@ impl Process {
     }
 
     fn is_alive(&self) -> bool {
-        *self.status.borrow() == ProcessStatus::Lives
+        self.is_alive.load(Ordering::Relaxed)
+    }
+
+    fn context(self: &Arc<Self>) -> ExecContext {
+        ExecContext {
+            machine: self.machine,
+            process: Some(self.clone()),
+        }
     }
 
     /// Starts a task of this process. In a dead process it never runs.
@@ -190,6 +201,7 @@ impl Process {
         if !self.is_alive() {
             return;
         }
+        self.is_alive.store(false, Ordering::Relaxed);
         self.status.send_replace(status);
         (self.at_death)();
         let tasks = {
@@ -248,11 +260,7 @@ impl<F: Future + Send + 'static> Future for Hosted<F> {
         let Some(mut future) = locked(&self.slot.0).take() else {
             return Poll::Pending;
         };
-        let here = ExecContext {
-            machine: process.machine,
-            process: Some(process.clone()),
-        };
-        let polled = within(here.clone(), || {
+        let polled = within(process.context(), || {
             catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)))
         });
         match polled {
@@ -261,15 +269,23 @@ impl<F: Future + Send + 'static> Future for Hosted<F> {
                 return Poll::Pending;
             }
             Ok(Poll::Ready(output)) if process.is_alive() => {
-                locked(&process.state).tasks.remove(&self.number);
-                within(here, || drop(future));
+                within(process.context(), || drop(future));
                 return Poll::Ready(output);
             }
             Ok(_) => {}
             Err(panic) => process.die(ProcessStatus::Panicked(contain::message(&*panic))),
         }
-        within(here, || drop(future));
+        within(process.context(), || drop(future));
         Poll::Pending
+    }
+}
+
+/// An aborted task releases what it holds, its connections for example, as in a real process.
+impl<F> Drop for Hosted<F> {
+    fn drop(&mut self) {
+        locked(&self.process.state).tasks.remove(&self.number);
+        let future = locked(&self.slot.0).take();
+        within(self.process.context(), || drop(future));
     }
 }
 
@@ -288,5 +304,26 @@ impl Process {
     #[deprecated = "renamed to `watch_status`"]
     pub fn watch_fate(&self) -> watch::Receiver<ProcessStatus> {
         self.watch_status()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_aborted_task_releases_what_it_holds() {
+        let process = Process::start(OUTSIDE, || {}, std::future::pending());
+        let resource = Arc::new(());
+        let held = resource.clone();
+        let task = process.spawn(async move {
+            std::future::pending::<()>().await;
+            drop(held);
+        });
+        tokio::task::yield_now().await;
+        task.abort();
+        assert!(task.await.is_err_and(|error| error.is_cancelled()));
+        assert_eq!(Arc::strong_count(&resource), 1);
+        assert_eq!(process.status(), ProcessStatus::Lives);
     }
 }
