@@ -351,7 +351,7 @@ impl DiskState {
 impl File for MemoryFile {
     fn write_at(&self, position: u64, buffers: &[IoSlice<'_>]) -> io::Result<()> {
         let at = usize::try_from(position).map_err(io::Error::other)?;
-        let mut bytes: Vec<u8> = Vec::new();
+        let mut bytes = Vec::with_capacity(buffers.iter().map(|buffer| buffer.len()).sum());
         buffers
             .iter()
             .for_each(|buffer| bytes.extend_from_slice(buffer));

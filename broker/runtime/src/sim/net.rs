@@ -252,7 +252,8 @@ impl SimWriteHalf {
             pipe.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let mut bytes = BytesMut::new();
+        let offered: usize = buffers.iter().map(|buffer| buffer.len()).sum();
+        let mut bytes = BytesMut::with_capacity(offered.min(room));
         for buffer in buffers {
             let some = buffer.len().min(room - bytes.len());
             bytes.extend_from_slice(&buffer[..some]);

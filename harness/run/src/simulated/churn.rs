@@ -16,9 +16,10 @@ use harness_kafka::kafka::{Brokers, Conn, CreateTopic, batch_of, newest};
 
 const TOPIC: &str = "churn";
 const PARTITIONS: i32 = 2;
-const SETTINGS: [(&str, &str); 2] = [("segment.bytes", "32768"), ("retention.bytes", "65536")];
+const SETTINGS: [(&str, &str); 2] = [("segment.bytes", "16384"), ("retention.bytes", "32768")];
 const BATCH_BYTES: usize = 12 << 10;
-const PAUSE: Duration = Duration::from_millis(100);
+/// These writes cost as much CPU time as the checked ones, so they are few.
+const PAUSE: Duration = Duration::from_millis(600);
 const WITHIN: Duration = Duration::from_secs(2);
 const PRODUCE_VERSION_MAX: i16 = 9;
 

@@ -13,10 +13,10 @@ use crate::testbed::LAG_MAX_MS;
 use harness_cluster::target::DurabilityName;
 
 /// Small WAL files, so that they roll in every run.
-const WAL_ROLL_BYTES: u64 = 256 << 10;
+const WAL_ROLL_BYTES: u64 = 128 << 10;
 /// Checkpoints and retention checks are frequent too.
-const CHECKPOINT_BYTES: u64 = 512 << 10;
-const RETENTION_CHECK: Duration = Duration::from_millis(500);
+const CHECKPOINT_BYTES: u64 = 256 << 10;
+const RETENTION_CHECK: Duration = Duration::from_secs(1);
 
 /// The configuration that all brokers share: the defaults, as in containers, and `--broker-config`.
 /// Fails on a setting that is unknown, invalid, or controlled by the simulation.
