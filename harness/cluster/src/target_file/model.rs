@@ -1,7 +1,7 @@
 //! The contents of a target file, and the faults that follow from them.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -33,6 +33,7 @@ pub struct TargetFile {
     pub(super) keeps_data: bool,
     pub(crate) start_timeout: Duration,
     pub(crate) restart_delay: Duration,
+    pub(super) timers: Vec<(String, RangeInclusive<u64>)>,
 }
 
 /// How to run the broker, or one supporting service.
@@ -70,6 +71,12 @@ impl TargetFile {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The broker settings that a hunt may draw, with their ranges.
+    #[must_use]
+    pub fn timers(&self) -> &[(String, RangeInclusive<u64>)] {
+        &self.timers
     }
 
     /// The default number of brokers, if the file has one.

@@ -30,7 +30,7 @@ const PROCESS_KEYS: [&str; 8] = [
     "data",
     "user",
 ];
-const CLUSTER_KEYS: [&str; 9] = [
+const CLUSTER_KEYS: [&str; 10] = [
     "name",
     "ports",
     "brokers",
@@ -40,6 +40,7 @@ const CLUSTER_KEYS: [&str; 9] = [
     "start-timeout-seconds",
     "restart-delay-seconds",
     "service",
+    "timers",
 ];
 const SERVICE_KEYS: [&str; 3] = ["name", "count", "port"];
 const ROLES: [&str; 4] = ["client", "replication", "controller", "admin"];
@@ -98,6 +99,7 @@ impl TargetFile {
                 .seconds("start-timeout-seconds")?
                 .unwrap_or(START_TIMEOUT),
             restart_delay: top.seconds("restart-delay-seconds")?.unwrap_or_default(),
+            timers: top.timers()?,
             shown: shown.clone(),
             text: text.clone(),
         })
@@ -186,6 +188,28 @@ impl<'a> Table<'a> {
             let seconds = seconds.ok_or_else(|| self.file.error_at(value.span(), why))?;
             Ok(Duration::from_secs_f64(seconds))
         })
+    }
+
+    fn timers(&self) -> Parsed<Vec<(String, RangeInclusive<u64>)>> {
+        let example = r#"[timers] with lines of `"SETTING" = [LEAST, MOST]`"#;
+        let entries = self.get("timers", |value| self.table(value, example))?;
+        let timer = |(name, value): (&Spanned<std::borrow::Cow<'_, str>>, &'a Value<'a>)| {
+            let bounds = self
+                .list(value, "[2000, 10000], after a name in quotes")?
+                .iter();
+            let bounds: Option<Vec<u64>> =
+                bounds.map(|it| source::word(it)?.parse().ok()).collect();
+            match bounds.as_deref() {
+                Some(&[least, most]) if (1..=most).contains(&least) => {
+                    Ok((name.get_ref().to_string(), least..=most))
+                }
+                _ => {
+                    let why = "a timer needs two whole numbers from 1 up, the smaller one first";
+                    Err(self.file.error_at(value.span(), why))
+                }
+            }
+        };
+        entries.into_iter().flatten().map(timer).collect()
     }
 
     /// Numbers and switches are accepted too, as in `["--port", 9092]`.

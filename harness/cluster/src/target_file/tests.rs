@@ -151,6 +151,8 @@ fn a_mistake_has_its_line_and_a_suggestion() {
         ("files.'/etc/a' = 'x'", "3:18", "needs a container"),
         ("[env]\ndata = ['/d']", "4:1", "move it above"),
         ("data = ['d']", "3:9", "absolute path"),
+        ("timers.lag = [9, 1]", "3:14", "the smaller one first"),
+        ("timers.lag.ms = [1, 9]", "3:8", "a name in quotes"),
         ("durability = 'fsnyc'", "3:14", "did you mean `fsync`?"),
         ("[[service]]\ncommand = ['z']", "3:1", "needs a `name`"),
         ("[[service]]\nname = 'zk'", "3:1", "neither an `image` nor a `command`"),
