@@ -16,17 +16,19 @@ pub(crate) fn by_transaction(facts: &Facts, message: &Message) -> bool {
 ///
 /// Without `acks=all`, records that only the leader had are truncated along with everything after
 /// them, and the next leader reuses the offsets. So an election does not explain a hole: an offset
-/// at which nothing is read, below offsets at which something is.
+/// at which nothing is read, below offsets at which something is. In a log with other gaps,
+/// the next leader may simply have skipped that offset.
 pub(crate) fn about(facts: &Facts, key: KeyId, message: &Message) -> About {
     let log = &facts.key(key).log;
     let alone = |index: u32| {
         let from = log.conflicts.partition_point(|&(at, _)| at < index);
         log.conflicts.get(from).is_none_or(|&(at, _)| at != index)
     };
+    let is_dense = |last: u32| log.offsets.at(last).abs_diff(log.offsets.at(0)) == u64::from(last);
     let is_hole = message.index != NONE
         && facts
             .last_read(key)
-            .is_some_and(|last| message.index < last)
+            .is_some_and(|last| message.index < last && is_dense(last))
         && !facts.in_transactions(key)
         && alone(message.index);
     let writer = message.writer().map(|writer| facts.history.op(writer));
