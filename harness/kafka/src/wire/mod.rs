@@ -221,6 +221,11 @@ impl Wire {
             let Some((request, percent)) = share.filter(|(it, _)| self.carries(*it, head)) else {
                 continue;
             };
+            // Nothing deduplicates a request with acks=0, since no client ever repeats one.
+            let is_duplicate = matches!(active.fault, WireFault::DuplicateRequest { .. });
+            if is_duplicate && !response::expects_response(head, frame) {
+                continue;
+            }
             active.seen += 1;
             if rng.random_range(0..100) >= percent {
                 continue;
