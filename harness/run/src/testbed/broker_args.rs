@@ -24,14 +24,16 @@ pub fn broker_args(config: &Config) -> Vec<String> {
             format!("--seed={}", config.seed),
         ]);
         // Members should consume and commit before the first fault.
-        let delay = "group-initial-rebalance-delay-ms";
-        let is_set = cluster.broker_config.iter().any(|(name, _)| name == delay);
-        if config.workload.has_group() && !is_set {
-            arguments.push(format!("--{delay}=0"));
+        if config.workload.has_group() {
+            arguments.push("--group-initial-rebalance-delay-ms=0".to_owned());
         }
         arguments.extend((cluster.seeded_bug).map(|bug| format!("--seeded-bug={}", bug.name())));
     }
-    arguments.extend(cluster.target.arguments(&cluster.broker_config));
+    // A broker refuses a flag that comes twice, so `--broker-config` replaces these.
+    let given = cluster.target.arguments(&cluster.broker_config);
+    let name = |argument: &str| argument.split('=').next().map(str::to_owned);
+    arguments.retain(|default| given.iter().all(|it| name(it) != name(default)));
+    arguments.extend(given);
     arguments
 }
 
