@@ -4,11 +4,13 @@
 //! An effect that cannot be verified is an error: the fault is healed and the run ends as an
 //! infrastructure failure. A fault whose target role is vacant is reported as `skipped`.
 
+mod chained;
 #[cfg(test)]
 mod foreign_test;
 mod halt;
-
 mod hold;
+mod observed;
+mod order;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -21,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::chain::Chain;
 use crate::clients::ClientControl;
 use crate::cluster::{Cluster, ClusterError};
 use crate::effect::process::restart_exited;
@@ -31,6 +34,7 @@ use crate::node::NodeId;
 use crate::roles::Roles;
 use crate::schedule::Schedule;
 use halt::Halt;
+use order::{Order, Progress};
 
 /// A fault is skipped if its target role stays vacant for this long.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -189,7 +193,7 @@ impl Executor {
         start: Instant,
         stop: watch::Receiver<bool>,
     ) -> Execution {
-        self.execute(schedule, start, stop, false).await
+        self.run_chains(schedule, &[], start, stop, false).await
     }
 
     /// Like [`Executor::run`], for brokers that need not keep the reference broker's promises. They
@@ -201,12 +205,15 @@ impl Executor {
         start: Instant,
         stop: watch::Receiver<bool>,
     ) -> Execution {
-        self.execute(schedule, start, stop, true).await
+        self.run_chains(schedule, &[], start, stop, true).await
     }
 
-    async fn execute(
+    /// Like [`Executor::run`], or [`Executor::run_foreign`] if `foreign`, for a schedule in which
+    /// some faults form `chains`. Nothing overlaps a chain.
+    pub async fn run_chains(
         &self,
         schedule: &Schedule,
+        chains: &[Chain],
         start: Instant,
         stop: watch::Receiver<bool>,
         foreign: bool,
@@ -218,77 +225,59 @@ impl Executor {
             foreign,
         };
         let (halt, halted) = watch::channel(false);
-        let (marks, _) = watch::channel(BTreeSet::new());
-        let marks = Arc::new(marks);
+        let halt = Arc::new(halt);
+        let marks = Arc::new(watch::Sender::new(BTreeSet::new()));
+        let task = |fault: &Fault| FaultTask {
+            executor: self.clone(),
+            context: context.clone(),
+            fault: fault.clone(),
+            tag: format!("f{}", fault.id),
+            start,
+            halt: Halt {
+                asked: stop.clone(),
+                failed: halted.clone(),
+            },
+            order: Order::of(fault, &schedule.faults, chains),
+            marks: marks.clone(),
+            times_ms: BTreeMap::new(),
+            measured: Map::new(),
+        };
         let mut tasks = JoinSet::new();
         for fault in &schedule.faults {
-            let ends = |other: &&Fault| other.at_ms + other.for_ms <= fault.at_ms;
-            let begins_when = schedule.faults.iter().filter_map(|other| {
-                if other.holds_around(fault) {
-                    Some((Progress::Active, other.id))
-                } else if ends(&other) && schedule.faults.iter().any(|f| both(f, fault, other)) {
-                    Some((Progress::Healed, other.id))
-                } else {
-                    ends(&other).then_some((Progress::Done, other.id))
-                }
-            });
-            let outer = schedule.faults.iter().filter(|f| f.holds_around(fault));
-            let nested = schedule.faults.iter().filter(|f| fault.holds_around(f));
-            let healed = |fault: &Fault| (Progress::Healed, fault.id);
-            let course = FaultTask {
-                executor: self.clone(),
-                context: context.clone(),
-                fault: fault.clone(),
-                tag: format!("f{}", fault.id),
-                start,
-                halt: Halt {
-                    asked: stop.clone(),
-                    failed: halted.clone(),
-                },
-                begins_when: begins_when.collect(),
-                outer: outer.map(healed).collect(),
-                nested: nested.map(healed).collect(),
-                marks: marks.clone(),
-                times_ms: BTreeMap::new(),
-                measured: Map::new(),
-            };
-            tasks.spawn(course.run());
+            if !order::is_chained(fault, chains) {
+                let task = task(fault);
+                tasks.spawn(async move { vec![task.run().await] });
+            }
+        }
+        for chain in chains {
+            let find = |id| schedule.faults.iter().find(|fault| fault.id == id);
+            let mut chain = chain.clone();
+            chain.faults.retain(|timing| find(timing.fault).is_some());
+            let faults = chain.faults.iter().filter_map(|it| find(it.fault));
+            let faults = faults.map(task).collect();
+            tasks.spawn(chained::run(chain, faults, halt.clone()));
         }
         let mut execution = Execution {
             faults: Vec::new(),
             error: None,
         };
         while let Some(ended) = tasks.join_next().await {
-            let (executed, error) = match ended {
-                Ok(outcome) => outcome,
+            let outcomes = match ended {
+                Ok(outcomes) => outcomes,
                 Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
             };
-            execution.faults.extend(executed);
-            if let Some(error) = error {
-                // Makes the other faults heal and end.
-                let _ = halt.send(true);
-                execution.error.get_or_insert(error);
+            for (executed, error) in outcomes {
+                execution.faults.extend(executed);
+                if let Some(error) = error {
+                    // Makes the other faults heal and end.
+                    let _ = halt.send(true);
+                    execution.error.get_or_insert(error);
+                }
             }
         }
         execution.faults.sort_by_key(|executed| executed.fault.id);
         execution
     }
-}
-
-/// The progress of a fault, which other faults wait for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Progress {
-    /// It has taken effect, or never will.
-    Active,
-    /// It has been healed.
-    Healed,
-    /// Its healing has been verified.
-    Done,
-}
-
-/// Whether both are nested in `outer`.
-fn both(outer: &Fault, one: &Fault, other: &Fault) -> bool {
-    outer.holds_around(one) && outer.holds_around(other)
 }
 
 /// The task that takes one fault through its steps.
@@ -299,12 +288,7 @@ struct FaultTask {
     tag: String,
     start: Instant,
     halt: Halt,
-    /// The preconditions for starting: earlier faults have ended, and outer ones have taken effect.
-    begins_when: BTreeSet<(Progress, u32)>,
-    /// The outer faults, which must be healed before this one's healing can be verified.
-    outer: BTreeSet<(Progress, u32)>,
-    /// The nested faults, which are healed before this one.
-    nested: BTreeSet<(Progress, u32)>,
+    order: Order,
     marks: Arc<watch::Sender<BTreeSet<(Progress, u32)>>>,
     times_ms: BTreeMap<StepKind, u64>,
     measured: Map<String, Value>,
@@ -336,8 +320,7 @@ impl FaultTask {
                 self.fault.action.describe(),
                 RESOLVE_TIMEOUT.as_secs()
             );
-            let about = Map::from_iter([("why".to_owned(), json!(why))]);
-            self.report(StepKind::Skipped, &[], &about, None);
+            self.report_skipped(&why);
             return (Some(self.executed(Vec::new(), Some(why))), None);
         };
         let (skipped, error) = match self.execute(&context, &resolved).await {
@@ -359,17 +342,13 @@ impl FaultTask {
         let _ = marks.wait_for(|marks| marks.is_superset(wanted)).await;
     }
 
-    fn is_alone(&self) -> bool {
-        self.outer.is_empty() && self.nested.is_empty()
-    }
-
     /// Waits for the start time and for earlier faults. Returns false if the run ends first.
     async fn due(&mut self) -> bool {
         let at = self.start + Duration::from_millis(self.fault.at_ms);
         if !self.halt.sleep_until(at).await {
             return false;
         }
-        self.until(&self.begins_when).await;
+        self.until(&self.order.begins_when).await;
         !self.halt.now()
     }
 
@@ -377,7 +356,7 @@ impl FaultTask {
         let deadline = Instant::now() + RESOLVE_TIMEOUT;
         loop {
             if let Some(mut resolved) = self.fault.resolve(context, &self.tag).await {
-                if !self.is_alone() {
+                if !self.order.is_alone() {
                     // An overlapping fault may prevent what this one would require.
                     resolved.about.insert("requires".to_owned(), json!(NOTHING));
                 }
@@ -402,14 +381,7 @@ impl FaultTask {
             about,
             effect,
         } = resolved;
-        let journal = self.executor.journal.clone();
-        let unwritten = |reason| NemesisError::Journal {
-            path: journal.path().to_owned(),
-            reason,
-        };
-        journal
-            .lease(&self.lease(effect.as_ref()))
-            .map_err(unwritten)?;
+        self.take_lease(effect.as_ref())?;
         self.report(StepKind::Asked, targets, about, None);
         let (applied, until) = match effect.waits_for_traffic() {
             true => self.apply_and_wait(context, effect.as_ref()).await,
@@ -428,16 +400,8 @@ impl FaultTask {
         self.report(StepKind::Healed, targets, about, None);
         self.mark(Progress::Healed);
         // A restarted broker need not respond while an outer fault cuts it off.
-        self.until(&self.outer).await;
-        let gone = self.verify_healed(context, effect.as_ref()).await;
-        if let Err(Failure::Unavailable(node, _)) = &gone
-            && !context.is_service(*node)
-        {
-            self.measured.insert(UNAVAILABLE.to_owned(), json!(node));
-        }
-        let gone = gone.map_err(|failure| self.not_healed(failure))?;
-        self.report(StepKind::Verified, targets, about, Some(&gone));
-        journal.release(self.fault.id).map_err(unwritten)?;
+        self.until(&self.order.outer).await;
+        self.finish(context, resolved).await?;
         match applied {
             Ok(_) => Ok(None),
             Err(Failure::NoTarget(why)) => Ok(Some(context.with_names(&why))),
@@ -445,8 +409,23 @@ impl FaultTask {
         }
     }
 
+    /// Verifies that the healed fault is gone, and releases its lease.
+    async fn finish(&mut self, context: &Context, resolved: &Resolved) -> Result<(), NemesisError> {
+        let gone = self.verify_healed(context, resolved.effect.as_ref()).await;
+        if let Err(Failure::Unavailable(node, _)) = &gone
+            && !context.is_service(*node)
+        {
+            self.measured.insert(UNAVAILABLE.to_owned(), json!(node));
+        }
+        let gone = gone.map_err(|failure| self.not_healed(failure))?;
+        let (targets, about) = (&resolved.targets, &resolved.about);
+        self.report(StepKind::Verified, targets, about, Some(&gone));
+        let released = self.executor.journal.release(self.fault.id);
+        released.map_err(|reason| self.unwritten(reason))
+    }
+
     async fn verify_healed(&self, context: &Context, effect: &dyn Effect) -> Measured {
-        let mut gone = match self.outer.is_empty() {
+        let mut gone = match self.order.outer.is_empty() && !self.order.is_chained {
             true => context.until_healed(effect).await?,
             false => context.until_healed_nested(effect).await?,
         };
@@ -474,15 +453,27 @@ impl FaultTask {
         }
     }
 
-    fn lease(&self, effect: &dyn Effect) -> Lease {
+    fn take_lease(&self, effect: &dyn Effect) -> Result<(), NemesisError> {
         let lasting = self.fault.for_ms + LEASE_MARGIN.as_millis() as u64;
-        Lease {
+        let lease = Lease {
             fault: self.fault.id,
             kind: self.kind().to_owned(),
             nodes: effect.nodes(),
             tag: self.tag.clone(),
             deadline_ms: unix_ms() + lasting,
-        }
+        };
+        let written = self.executor.journal.lease(&lease);
+        written.map_err(|reason| self.unwritten(reason))
+    }
+
+    fn unwritten(&self, reason: std::io::Error) -> NemesisError {
+        let path = self.executor.journal.path().to_owned();
+        NemesisError::Journal { path, reason }
+    }
+
+    fn report_skipped(&mut self, why: &str) {
+        let about = Map::from_iter([("why".to_owned(), json!(why))]);
+        self.report(StepKind::Skipped, &[], &about, None);
     }
 
     fn kind(&self) -> &'static str {

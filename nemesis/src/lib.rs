@@ -4,6 +4,7 @@
 //! # Layout
 //! * `faults/`: the definition of each fault kind. [`kind`] and [`fault`] are their public API.
 //! * [`schedule`]: faults in time, as a pure function of a seed.
+//! * [`Chain`]: faults that wait for what a client can see.
 //! * [`cluster`], [`roles`] and [`clients`]: the traits that the harness implements.
 //! * [`Layout`]: which faults make sense in a cluster.
 //! * [`executor`]: runs a schedule, and verifies each effect and each healing.
@@ -13,11 +14,13 @@
 //!
 //! # Invariants
 //! * A schedule depends only on its seed and spec, never on the broker under test.
-//! * A fault counts as applied, or as healed, only after a measurement has shown it.
+//! * A fault counts as applied, or as healed, only after a measurement has shown it. In a chain
+//!   only the healing is measured.
 //! * A fault is written to the journal before it is applied.
 //!
 //! This crate knows nothing about Kafka's protocol, the checker or Docker.
 
+mod chain;
 pub mod clients;
 pub mod clock;
 pub mod cluster;
@@ -36,6 +39,7 @@ mod service;
 pub mod shape;
 pub mod wire;
 
+pub use chain::{Chain, PartitionState, Replica, Timing, Trigger};
 pub use clients::{Client, ClientControl, ClientFault, FaultedClient};
 pub use clock::{ClockReading, Skew};
 pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, Firewall, NodeState};

@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 
+use crate::chain::{PartitionState, Replica};
 use crate::node::NodeId;
 
 /// A partition's leader, according to one response from the cluster.
@@ -53,6 +54,21 @@ pub trait Roles: Send + Sync {
     /// The replicas of every partition that holds data of the run.
     async fn replica_sets(&self) -> Option<Vec<ReplicaSet>> {
         None
+    }
+
+    /// A partition as one broker describes it. Chains call this many times a second.
+    async fn partition_state(&self, _partition: u32, _broker: NodeId) -> Option<PartitionState> {
+        None
+    }
+
+    /// The replica that has this role in the running chain.
+    fn replica(&self, _which: Replica) -> Option<NodeId> {
+        None
+    }
+
+    /// A number that changes whenever a write to the partition is acknowledged.
+    fn acknowledged(&self, _partition: u32) -> i64 {
+        0
     }
 
     /// The leader of the metadata quorum.

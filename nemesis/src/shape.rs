@@ -7,6 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::chain::Replica;
 use crate::node::{NodeId, join};
 
 /// The target of a fault. A role is resolved to a node when the fault starts.
@@ -47,6 +48,11 @@ pub enum Target {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         instance: Option<u32>,
     },
+    /// A replica of a chain's partition. Outside a chain nobody has this role.
+    Replica {
+        /// Which one.
+        which: Replica,
+    },
 }
 
 impl fmt::Display for Target {
@@ -55,6 +61,7 @@ impl fmt::Display for Target {
             Self::Leader { partition } => write!(f, "leader of partition {partition}"),
             Self::Follower { partition } => write!(f, "a follower of partition {partition}"),
             Self::InSync { partition } => write!(f, "an in-sync member of partition {partition}"),
+            Self::Replica { which } => which.fmt(f),
             Self::Controller => f.write_str("controller"),
             Self::GroupCoordinator => f.write_str("group coordinator"),
             Self::TransactionCoordinator => f.write_str("transaction coordinator"),

@@ -72,6 +72,10 @@ impl Context {
                 let pick = fault_id as usize % members.len().max(1);
                 *members.get(pick)?
             }
+            Target::Replica { which } => {
+                about.insert("role".to_owned(), json!(which));
+                self.roles.replica(*which)?
+            }
             Target::Controller => {
                 record_role("controller");
                 self.roles.controller().await?

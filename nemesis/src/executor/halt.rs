@@ -17,11 +17,16 @@ impl Halt {
 
     /// Returns false if the sleep was interrupted.
     pub async fn sleep_until(&mut self, until: Instant) -> bool {
+        self.unless(sleep_until(until)).await.is_some()
+    }
+
+    /// Returns `None` if the wait was interrupted.
+    pub async fn unless<T>(&mut self, wait: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
-            () = turns_true(&mut self.asked) => false,
-            () = turns_true(&mut self.failed) => false,
-            () = sleep_until(until) => true,
+            () = turns_true(&mut self.asked) => None,
+            () = turns_true(&mut self.failed) => None,
+            output = wait => Some(output),
         }
     }
 }

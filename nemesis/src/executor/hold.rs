@@ -18,7 +18,7 @@ impl FaultTask {
 
     pub(super) async fn hold(&mut self, until: Instant) {
         self.halt.sleep_until(until).await;
-        self.until(&self.nested).await;
+        self.until(&self.order.nested).await;
     }
 
     /// Applies a fault, lets nested ones begin, and waits until it has affected traffic or is over.

@@ -32,17 +32,25 @@ impl Schedule {
         rng.set_stream(1);
         let mut deck = Deck::new(requests.to_vec());
         for fault in &mut self.faults {
-            let Action::Wire { target, wire } = &mut fault.action else {
-                continue;
-            };
-            let kind = wire.kind();
+            let kind = fault.action.kind();
             if !requests.iter().any(|request| kind.can_affect(*request)) {
                 continue;
             }
             let mut cards = std::iter::from_fn(|| deck.draw(&mut rng));
             let request = cards.find(|request| kind.can_affect(*request));
             let request = request.expect("the deck has a request that fits");
-            *wire = aimed(*wire, request, &mut rng);
+            fault.action.aim_at(request, &mut rng);
+        }
+    }
+}
+
+impl Action {
+    /// Makes a drawn request fault affect this type of request, if its kind can.
+    pub fn aim_at(&mut self, request: Request, rng: &mut impl Rng) {
+        if let Self::Wire { target, wire } = self
+            && wire.kind().can_affect(request)
+        {
+            *wire = aimed(*wire, request, rng);
             *target = receiver(request, target.take());
         }
     }

@@ -1,0 +1,367 @@
+//! Executes a chain: each fault waits for its trigger, and none waits for a measurement.
+//!
+//! A probe takes longer than many of these faults last, and an overlapping fault would spoil it.
+//! So a fault counts as effective once the runtime has carried out its commands, and the history
+//! records how many packets its rules matched. Healing is verified as usual, after the whole chain.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::observed::{Counts, Observed, ObservedRoles, observe};
+use super::{FaultTask, NemesisError, Outcome, Progress, StepKind};
+use crate::chain::{Chain, Timing, Trigger};
+use crate::cluster::NodeState;
+use crate::effect::process::state;
+use crate::effect::{Context, Effect, Failure, NOTHING};
+use crate::fault::{Action, Resolved};
+use crate::node::NodeId;
+
+/// The cluster has recovered if two looks this far apart show full ISRs. Right after a restart,
+/// the metadata may still list a broker on the strength of its previous process.
+const RECOVERY_POLL: Duration = Duration::from_millis(300);
+const CONTROLLER_POLL: Duration = Duration::from_millis(50);
+const ACKNOWLEDGEMENT_POLL: Duration = Duration::from_millis(1);
+
+/// How far one fault of the chain has come.
+#[derive(Clone, Default)]
+struct Stage {
+    /// The counts when it was applied or skipped.
+    started: Option<Counts>,
+    healed: bool,
+    /// Its action and nodes while it is active.
+    active: Option<(Action, Vec<NodeId>)>,
+}
+
+/// What the faults of a running chain share.
+struct Running<'a> {
+    chain: &'a Chain,
+    context: Context,
+    observed: &'a watch::Sender<Observed>,
+    stages: watch::Sender<Vec<Stage>>,
+    /// Stops all other faults after an error.
+    failed: &'a watch::Sender<bool>,
+}
+
+/// A fault that has been healed, but not verified.
+enum Applied {
+    /// The run ended before its turn.
+    Never,
+    Skipped(String),
+    Healed(Resolved),
+    Failed(Vec<NodeId>, NemesisError),
+}
+
+/// Runs `tasks`, which are the faults of `chain` in its order.
+pub(super) async fn run(
+    chain: Chain,
+    mut tasks: Vec<FaultTask>,
+    failed: Arc<watch::Sender<bool>>,
+) -> Vec<Outcome> {
+    let outcomes = steps(&chain, &mut tasks, &failed).await;
+    for task in &tasks {
+        for mark in [Progress::Active, Progress::Healed, Progress::Done] {
+            task.mark(mark);
+        }
+    }
+    outcomes
+}
+
+async fn steps(
+    chain: &Chain,
+    tasks: &mut [FaultTask],
+    failed: &watch::Sender<bool>,
+) -> Vec<Outcome> {
+    let Some(first) = tasks.first_mut() else {
+        return Vec::new();
+    };
+    if !first.due().await {
+        return Vec::new();
+    }
+    let (context, start) = (first.context.clone(), first.start);
+    let recovered = first.until_recovered().await;
+    let (observed, seen) = watch::channel(Observed::default());
+    let running = Running {
+        chain,
+        context: Context {
+            roles: Arc::new(ObservedRoles {
+                cluster: context.roles.clone(),
+                partition: chain.partition,
+                observed: seen,
+            }),
+            ..context.clone()
+        },
+        observed: &observed,
+        stages: watch::Sender::new(vec![Stage::default(); tasks.len()]),
+        failed,
+    };
+    let faults = async {
+        if !recovered {
+            let why = "the ISRs were not complete, and a chain starts only from a healthy cluster";
+            return Vec::from_iter(tasks.iter_mut().map(|task| task.skip(why.to_owned())));
+        }
+        let mut seen = observed.subscribe();
+        // A broker that has no Metadata leaves the roles to the cluster's own lookup.
+        let _ = timeout(RECOVERY_POLL, seen.wait_for(|it| !it.states.is_empty())).await;
+        let each = tasks.iter_mut().enumerate();
+        join_all(each.map(|(at, task)| running.fault(at, task))).await
+    };
+    let watched = (chain.partition, context.cluster.nodes());
+    let applied = tokio::select! {
+        biased;
+        applied = faults => applied,
+        () = observe(&*context.roles, watched, &observed, start) => Vec::new(),
+    };
+    let mut states = Some(json!(observed.borrow().states));
+    let mut outcomes = Vec::new();
+    for (task, applied) in tasks.iter_mut().zip(applied) {
+        outcomes.push(match applied {
+            Applied::Never => (None, None),
+            Applied::Skipped(why) => (Some(task.executed(Vec::new(), Some(why))), None),
+            Applied::Failed(targets, error) => (Some(task.executed(targets, None)), Some(error)),
+            Applied::Healed(mut resolved) => {
+                let states = states.take().map(|it| ("partition-states".to_owned(), it));
+                task.measured.extend(states.clone());
+                resolved.about.extend(states);
+                let error = task.finish(&context, &resolved).await.err();
+                (Some(task.executed(resolved.targets, None)), error)
+            }
+        });
+    }
+    outcomes
+}
+
+impl Running<'_> {
+    async fn fault(&self, at: usize, task: &mut FaultTask) -> Applied {
+        let applied = self.apply_and_heal(at, task).await;
+        if matches!(applied, Applied::Failed(..)) {
+            self.failed.send_replace(true);
+        }
+        let counts = self.observed.borrow().counts;
+        self.stages.send_modify(|stages| {
+            stages[at].started.get_or_insert(counts);
+            (stages[at].healed, stages[at].active) = (true, None);
+        });
+        applied
+    }
+
+    async fn apply_and_heal(&self, at: usize, task: &mut FaultTask) -> Applied {
+        let (timing, context) = (self.chain.faults[at], &self.context);
+        let Some(triggered) = task.halt.unless(self.start_of(at, timing)).await else {
+            return Applied::Never;
+        };
+        let Some(mut resolved) = task.fault.resolve(context, &task.tag).await else {
+            return task.skip(format!("no {}", task.fault.action.describe()));
+        };
+        if let Some(why) = self.obstacle(&task.fault.action, &*resolved.effect).await {
+            return task.skip(why);
+        }
+        let name = context.roles.partition_name(self.chain.partition);
+        let state = self.observed.borrow().state.clone();
+        let chain = json!({
+            "first": self.chain.faults[0].fault,
+            "partition": name,
+            "when": timing.when,
+            "triggered": triggered,
+            "leader": state.leader,
+            "isr": state.isr,
+        });
+        resolved.about.insert("chain".to_owned(), chain);
+        resolved.about.insert("requires".to_owned(), json!(NOTHING));
+        match self.hold(at, task, &resolved).await {
+            Ok(()) => Applied::Healed(resolved),
+            Err(error) => Applied::Failed(resolved.targets, error),
+        }
+    }
+
+    /// Applies the fault, waits for its end, and heals it.
+    async fn hold(
+        &self,
+        at: usize,
+        task: &mut FaultTask,
+        resolved: &Resolved,
+    ) -> Result<(), NemesisError> {
+        let (context, effect) = (&self.context, &*resolved.effect);
+        let (targets, about) = (&resolved.targets, &resolved.about);
+        task.take_lease(effect)?;
+        task.report(StepKind::Asked, targets, about, None);
+        let counts = self.observed.borrow().counts;
+        let applied = effect.apply(context).await;
+        let active = Some((task.fault.action.clone(), effect.nodes()));
+        self.stages.send_modify(|stages| {
+            (stages[at].started, stages[at].active) = (Some(counts), active);
+        });
+        let mut about = about.clone();
+        let mut error = None;
+        match applied {
+            Err(Failure::NoTarget(why)) => {
+                about.insert("why".to_owned(), json!(context.with_names(&why)));
+                task.report(StepKind::Skipped, targets, &about, None);
+            }
+            Err(failure @ Failure::Cluster(_)) => error = Some(task.no_effect(failure)),
+            // A broker that was still starting may not shut down gracefully, but it is down.
+            Ok(()) | Err(Failure::Measured(_) | Failure::Unavailable(..)) => {
+                let measured = json!({"commands": "carried out"});
+                task.report(StepKind::Effective, targets, &about, Some(&measured));
+                let end = self.end_of(at, counts, task.fault.for_ms);
+                task.halt.unless(end).await;
+                about.extend(
+                    self.packets(task, effect)
+                        .await
+                        .map(|it| ("packets".to_owned(), json!(it))),
+                );
+            }
+        }
+        let healed = effect.heal(context).await;
+        healed.map_err(|failure| task.not_healed(failure))?;
+        task.report(StepKind::Healed, targets, &about, None);
+        error.map_or(Ok(()), Err)
+    }
+
+    /// The packets that the rules of a network fault have matched.
+    async fn packets(&self, task: &FaultTask, effect: &dyn Effect) -> Option<u64> {
+        let context = &self.context;
+        if !task.fault.action.kind().is_of_links() || context.cluster.firewall().is_some() {
+            return None;
+        }
+        let each = effect.nodes().into_iter();
+        let each = join_all(each.map(|node| context.packets(node, &task.tag))).await;
+        Some(each.into_iter().flatten().sum())
+    }
+
+    /// Returns the reason why the fault cannot be applied now, if there is one.
+    async fn obstacle(&self, action: &Action, effect: &dyn Effect) -> Option<String> {
+        for node in effect.nodes() {
+            let is_held = |stage: &Stage| {
+                let mut active = stage.active.iter();
+                active.any(|(other, nodes)| nodes.contains(&node) && action.excludes(other))
+            };
+            if self.stages.borrow().iter().any(is_held) {
+                return Some(format!("{node} already has such a fault"));
+            }
+            if action.kind().stops_brokers()
+                && let Ok(NodeState::Stopped { .. }) = state(&self.context, node).await
+            {
+                // Healing would start it, and hide that it has exited.
+                return Some(format!("{node} is down"));
+            }
+        }
+        None
+    }
+
+    /// Waits until the fault is due. Returns whether its trigger came in time.
+    async fn start_of(&self, at: usize, timing: Timing) -> bool {
+        let mut since = Counts::default();
+        if let Some(previous) = at.checked_sub(1) {
+            self.until_stage(|it| it[previous].started.is_some()).await;
+            since = self.stages.borrow()[previous].started.unwrap_or_default();
+        }
+        let triggered = self.until(timing.when, at, since).await;
+        if timing.wait_ms > 0 {
+            sleep(Duration::from_millis(timing.wait_ms)).await;
+        }
+        triggered
+    }
+
+    async fn end_of(&self, at: usize, since: Counts, for_ms: u64) {
+        if let Some(until) = self.chain.faults[at].until {
+            self.until(until, at, since).await;
+        }
+        sleep(Duration::from_millis(for_ms)).await;
+    }
+
+    async fn until_stage(&self, reached: impl FnMut(&Vec<Stage>) -> bool) {
+        // This holds the sender, so waiting cannot fail.
+        let _ = self.stages.subscribe().wait_for(reached).await;
+    }
+
+    /// Waits for the trigger of the fault `at`. Returns false after the chain's timeout.
+    async fn until(&self, trigger: Trigger, at: usize, since: Counts) -> bool {
+        let last = self.chain.faults.len() - 1;
+        let is_seen = |observed: &Observed| match trigger {
+            Trigger::NewLeader => observed.counts.elections > since.elections,
+            Trigger::IsrShrunk => observed.counts.shrinks > since.shrinks,
+            Trigger::IsrExpanded => observed.counts.expansions > since.expansions,
+            Trigger::BrokerBack => observed.counts.returns > since.returns,
+            _ => observed.state.leader.is_some() && observed.state.isr.len() == 1,
+        };
+        let event = async {
+            match trigger {
+                Trigger::NewController => self.until_new_controller().await,
+                Trigger::Acknowledgement => self.until_acknowledged().await,
+                _ => drop(self.observed.subscribe().wait_for(is_seen).await),
+            }
+        };
+        let limit = Duration::from_millis(self.chain.timeout_ms);
+        match trigger {
+            Trigger::PreviousFault => {}
+            // The previous fault may be waiting for this one, and then nothing else ends the wait.
+            Trigger::PreviousHealed => {
+                let healed = self.until_stage(|it| at == 0 || it[at - 1].healed);
+                return timeout(limit * 2, healed).await.is_ok();
+            }
+            Trigger::NextFault => {
+                let next = last.min(at + 1);
+                self.until_stage(|it| it[next].started.is_some()).await;
+            }
+            Trigger::LastFault => self.until_stage(|it| it[last].started.is_some()).await,
+            _ => return timeout(limit, event).await.is_ok(),
+        }
+        true
+    }
+
+    async fn until_new_controller(&self) {
+        let roles = &self.context.roles;
+        let before = roles.controller().await;
+        while roles
+            .controller()
+            .await
+            .is_none_or(|now| Some(now) == before)
+        {
+            sleep(CONTROLLER_POLL).await;
+        }
+    }
+
+    async fn until_acknowledged(&self) {
+        let acknowledged = || self.context.roles.acknowledged(self.chain.partition);
+        let before = acknowledged();
+        while acknowledged() == before {
+            sleep(ACKNOWLEDGEMENT_POLL).await;
+        }
+    }
+}
+
+impl FaultTask {
+    fn skip(&mut self, why: String) -> Applied {
+        if self.halt.now() {
+            return Applied::Never;
+        }
+        self.report_skipped(&why);
+        Applied::Skipped(why)
+    }
+
+    /// Waits until every ISR is complete. Otherwise two chains could together destroy more copies
+    /// than either does.
+    async fn until_recovered(&mut self) -> bool {
+        let deadline = Instant::now() + self.context.cluster.healing_limit();
+        let mut was_complete = false;
+        loop {
+            let sets = self.context.roles.replica_sets().await;
+            let mut sets = sets.iter().flatten().peekable();
+            let is_complete =
+                sets.peek().is_some() && sets.all(|set| set.in_sync.len() >= set.replicas.len());
+            if is_complete && was_complete {
+                return true;
+            }
+            was_complete = is_complete;
+            let again = Instant::now() + RECOVERY_POLL;
+            if again > deadline || !self.halt.sleep_until(again).await {
+                return false;
+            }
+        }
+    }
+}
