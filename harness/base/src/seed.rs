@@ -32,6 +32,14 @@ pub fn stream(seed: u64, purpose: Use, number: u32) -> ChaCha8Rng {
     rng
 }
 
+/// The generator for stream `number` of a drawn plan.
+#[must_use]
+pub fn plan_stream(seed: u64, number: u32) -> ChaCha8Rng {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    rng.set_stream(8 << 32 | u64::from(number));
+    rng
+}
+
 /// A seed from the clock, short enough to type, for a run that was given none.
 #[must_use]
 pub fn fresh() -> u64 {

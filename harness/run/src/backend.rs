@@ -53,6 +53,9 @@ pub(crate) trait Backend {
         None
     }
 
+    /// Gives the network and the disks of a simulation another seed.
+    fn reseed(&self, _seed: u64) {}
+
     /// Every unexpected exit so far, even of a broker that a fault has restarted since. Processes
     /// keep no such list.
     fn crashes(&self) -> Vec<Ended> {

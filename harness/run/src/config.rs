@@ -16,7 +16,7 @@ use harness_kafka::secure::{Access, concealed};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 use harness_workload::workloads::WorkloadSpec;
-use nemesis::FaultKind;
+use nemesis::{Chain, FaultKind};
 use serde::{Deserialize, Serialize};
 
 use crate::driver::OpenDriver;
@@ -39,7 +39,12 @@ pub struct Config {
     pub topic: TopicConfig,
     pub clients: ClientConfig,
     pub workload: WorkloadSpec,
+    /// Which faults of the schedule wait for triggers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chains: Vec<Chain>,
     pub ambush: Option<Ambush>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub branch: Option<Branch>,
     /// The simulation's flags as text, for the history.
     pub simulation: String,
     pub fail_fast: bool,
@@ -50,6 +55,19 @@ pub struct Config {
     pub out: PathBuf,
     /// The run's folder, if the caller has created it. Otherwise it is created in `out`.
     pub folder: Option<PathBuf>,
+}
+
+/// The point at which a simulation stops following its seed.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct Branch {
+    /// The time in the main phase, in milliseconds.
+    pub at_ms: u64,
+    /// The seed of the network and the disks from then on.
+    pub seed: u64,
+    /// Whether all faults end then.
+    pub heals: bool,
 }
 
 /// The cluster under test.

@@ -4,6 +4,7 @@
 //! * `phases`: the run loop, for real and simulated clusters alike. **Start here**
 //! * `backend`: what differs between the two; `real` and `simulated` implement it
 //! * `source`, `testbed`: which cluster is under test, and the connections to it
+//! * `reuse`: many runs on one real cluster
 //! * `recovery`, `audit`: whether the cluster has recovered, and what its disks hold
 //! * `replicas`: what each replica holds, where disks cannot be read
 //! * `settings`, `setup`: the history's `config` event, and which runs are comparable
@@ -24,6 +25,7 @@ mod phases;
 mod real;
 mod recovery;
 mod replicas;
+mod reuse;
 pub mod roles;
 mod settings;
 mod setup;
@@ -35,11 +37,13 @@ pub mod testbed;
 use harness_base::notice::{self, Scope};
 use nemesis::Schedule;
 
-pub use config::{ClientConfig, ClusterConfig, Config, MIN_ISR, TopicConfig};
+pub use config::{Branch, ClientConfig, ClusterConfig, Config, MIN_ISR, TopicConfig};
 pub use driver::OpenDriver;
 pub use event::{Event, Observer};
 pub use outcome::{MemoryHistory, Outcome, Summary};
+pub use phases::{FAILOVER_LIMIT, NO_RESTART};
 pub use replicas::COMPARE_REPLICAS;
+pub use reuse::{Features, ReusedCluster};
 pub use setup::setup;
 pub use shutdown::{Shutdown, ShutdownSignal};
 pub use simulated::IS_DETERMINISTIC;

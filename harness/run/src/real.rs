@@ -42,24 +42,35 @@ use crate::{footprint, setup};
 pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::Result<Outcome> {
     let source = ClusterSource::of(config, &schedule.spec.kinds)?;
     concealed::wipe_command_line();
-    let mut tokio = tokio::runtime::Builder::new_multi_thread();
-    let tokio = tokio.worker_threads(2).enable_all().build();
-    let tokio = tokio.context("no asynchronous runtime")?;
-    let outcome = tokio.block_on(record(config, schedule, &source, observer));
+    let tokio = runtime()?;
+    let outcome = tokio.block_on(async {
+        let shutdown = listen(observer.clone()).await?;
+        record(config, schedule, (&source, None), observer, shutdown).await
+    });
     // A request to a broker that never responds must not keep the process alive.
     tokio.shutdown_background();
     outcome
 }
 
-async fn record(
+pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
+    let mut tokio = tokio::runtime::Builder::new_multi_thread();
+    let tokio = tokio.worker_threads(2).enable_all().build();
+    tokio.context("no asynchronous runtime")
+}
+
+pub async fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
+    let shutdown = ShutdownSignal::listen(move |level| observer(Event::Interrupted(level)));
+    shutdown.context("signals cannot be handled")
+}
+
+/// Runs on the `reused` cluster, or else on one of its own.
+pub async fn record(
     config: &Config,
     schedule: &Schedule,
-    source: &ClusterSource,
+    (source, reused): (&ClusterSource, Option<&RealCluster>),
     observer: Observer,
+    shutdown: ShutdownSignal,
 ) -> anyhow::Result<Outcome> {
-    let forward = observer.clone();
-    let shutdown = ShutdownSignal::listen(move |level| forward(Event::Interrupted(level)));
-    let shutdown = shutdown.context("signals cannot be handled")?;
     let (folder, began) = (config.open_folder()?, Instant::now());
     let reason = match source {
         ClusterSource::Managed(managed) => Some(managed.why.clone()),
@@ -92,9 +103,13 @@ async fn record(
     };
     let (mut summary, mut cluster) = (Summary::default(), None);
     let work = async {
-        let started = cluster.insert(RealCluster::start(config, schedule, source, &folder).await?);
-        summary = session.run(&started.testbed, started, began).await;
-        started.tidy_up(&mut summary).await;
+        let cluster = match reused {
+            Some(reused) => reused,
+            None => cluster.insert(RealCluster::start(config, schedule, source, &folder).await?),
+        };
+        let run = RealRun::new(config, schedule, cluster, &folder);
+        summary = session.run(&cluster.testbed, &run, began).await;
+        run.tidy_up(&mut summary).await;
         anyhow::Ok(())
     };
     let result = session.supervise(work, || violation.borrow().clone()).await;
@@ -111,7 +126,7 @@ async fn record(
         summary.testbed_failures.push(error.to_string());
     }
     (session.observer)(Event::Checking(&summary.testbed_failures));
-    let leave = futures_util::future::OptionFuture::from(cluster.map(RealCluster::leave));
+    let leave = futures_util::future::OptionFuture::from(cluster.map(|it| it.leave(config.keep)));
     let (verdict, left) = tokio::join!(on_thread("check", move || outcome::check(&path)), leave);
     // The history has ended, so a failure to clean up is only a warning.
     if let Some(Err(error)) = left {
@@ -129,20 +144,27 @@ async fn record(
     Ok(Outcome::in_folder(verdict?, folder, summary))
 }
 
-struct RealCluster<'a> {
+/// A running cluster.
+pub struct RealCluster {
+    pub testbed: Testbed,
+    journal: Option<Arc<Journal>>,
+}
+
+/// One run on it.
+struct RealRun<'a> {
     config: &'a Config,
-    folder: Folder,
-    testbed: Testbed,
+    folder: &'a Folder,
+    testbed: &'a Testbed,
     journal: Option<Arc<Journal>>,
     identity: u64,
     /// A note for each kind of fault that was named, but is not in the schedule.
     unscheduled: Vec<String>,
 }
 
-impl<'a> RealCluster<'a> {
+impl RealCluster {
     /// Starts a managed cluster, or joins an external one.
-    async fn start(
-        config: &'a Config,
+    pub async fn start(
+        config: &Config,
         schedule: &Schedule,
         source: &ClusterSource,
         folder: &Folder,
@@ -214,16 +236,51 @@ impl<'a> RealCluster<'a> {
             }
         };
         testbed.client_access.access.report();
+        Ok(Self { testbed, journal })
+    }
+
+    /// Takes the cluster down, or leaves it running for the user.
+    pub async fn leave(self, keep: bool) -> anyhow::Result<()> {
+        let testbed = &self.testbed;
+        if !keep {
+            if let Err(error) = testbed.down().await {
+                bail!("the cluster could not be taken down: {error:#}; `harness heal` tries again");
+            }
+            return close(self.journal);
+        }
+        // While the journal is open, no other run takes this cluster for a leftover.
+        let kept = testbed.keep().await;
+        let closed = close(self.journal);
+        kept.context("the cluster could not be kept")?;
+        match testbed.claim.as_ref().map(Claim::bootstrap) {
+            Some(at) => notice!("the run's topics are left on the cluster at {at}"),
+            None => {
+                let at = testbed.runtime.as_ref().map(|it| it.bootstrap());
+                let at = at.unwrap_or_default();
+                notice!("the cluster is left running at {at}; `harness heal` removes it");
+            }
+        }
+        closed
+    }
+}
+
+impl<'a> RealRun<'a> {
+    fn new(
+        config: &'a Config,
+        schedule: &Schedule,
+        on: &'a RealCluster,
+        folder: &'a Folder,
+    ) -> Self {
         // Not from the seed alone: a replay on a kept cluster must not accept old messages.
         let drawn: u64 = rand::Rng::random(&mut seed::stream(config.seed, Use::Identity, 0));
-        Ok(Self {
+        Self {
             config,
-            folder: folder.clone(),
-            testbed,
-            journal,
+            folder,
+            testbed: &on.testbed,
+            journal: on.journal.clone(),
             unscheduled: unscheduled(config, schedule),
             identity: drawn ^ jiff::Timestamp::now().as_nanosecond() as u64,
-        })
+        }
     }
 
     /// On an external cluster, stores the brokers' logs and removes the run's topics and groups.
@@ -253,30 +310,6 @@ impl<'a> RealCluster<'a> {
         };
         summary.note("topics", note);
     }
-
-    /// Takes the cluster down, or leaves it running for the user.
-    async fn leave(self) -> anyhow::Result<()> {
-        let testbed = &self.testbed;
-        if !self.config.keep {
-            if let Err(error) = testbed.down().await {
-                bail!("the cluster could not be taken down: {error:#}; `harness heal` tries again");
-            }
-            return close(self.journal);
-        }
-        // While the journal is open, no other run takes this cluster for a leftover.
-        let kept = testbed.keep().await;
-        let closed = close(self.journal);
-        kept.context("the cluster could not be kept")?;
-        match testbed.claim.as_ref().map(Claim::bootstrap) {
-            Some(at) => notice!("the run's topics are left on the cluster at {at}"),
-            None => {
-                let at = testbed.runtime.as_ref().map(|it| it.bootstrap());
-                let at = at.unwrap_or_default();
-                notice!("the cluster is left running at {at}; `harness heal` removes it");
-            }
-        }
-        closed
-    }
 }
 
 fn unscheduled(config: &Config, schedule: &Schedule) -> Vec<String> {
@@ -296,7 +329,7 @@ fn close(journal: Option<Arc<Journal>>) -> anyhow::Result<()> {
 }
 
 #[async_trait(?Send)]
-impl Backend for RealCluster<'_> {
+impl Backend for RealRun<'_> {
     fn cluster(&self) -> Option<Arc<dyn Cluster>> {
         Some(self.testbed.runtime.clone()?)
     }
@@ -322,7 +355,7 @@ impl Backend for RealCluster<'_> {
     }
 
     async fn query_settings(&self, settings: &mut Json, topic: &Topic) -> Vec<String> {
-        let mut notes = settings::query(settings, self.config, &self.testbed, topic).await;
+        let mut notes = settings::query(settings, self.config, self.testbed, topic).await;
         notes.extend(topic.notes.iter().chain(&self.unscheduled).cloned());
         notes.extend(self.testbed.driven.iter().flat_map(|it| it.notes()));
         notes

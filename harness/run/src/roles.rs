@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis::{Leadership, NodeId, ReplicaSet, Roles};
+use nemesis::{Leadership, NodeId, PartitionState, ReplicaSet, Roles};
 
 use harness_cluster::runtime::driver::Driven;
 use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest};
+use harness_security::Connector;
 use harness_workload::workload::{Clients, members, transactions};
 
 const WITHIN: Duration = Duration::from_millis(1000);
@@ -24,6 +25,8 @@ pub struct MetadataRoles {
     driven: Option<Arc<Driven>>,
     /// The brokers' own topics that hold data of the run.
     internal: Vec<&'static str>,
+    /// What chains watch: the clients, and the brokers over connections that nobody else waits for.
+    watched: Option<(Clients, Brokers)>,
 }
 
 impl MetadataRoles {
@@ -36,12 +39,15 @@ impl MetadataRoles {
             topic,
             driven: None,
             internal: Vec::new(),
+            watched: None,
         }
     }
 
     /// Uses the names and partitions of these clients.
-    pub(crate) fn of(self, clients: &Clients) -> Self {
+    pub(crate) fn of(self, clients: &Clients, connector: Option<Arc<Connector>>) -> Self {
+        let addresses = self.brokers.addresses().map(|(id, at)| (id, at.to_owned()));
         Self {
+            watched: Some((clients.clone(), Brokers::new(addresses).secured(connector))),
             stem: clients.stem().clone(),
             partitions: u32::try_from(clients.partitions).ok(),
             ..self
@@ -117,6 +123,27 @@ impl Roles for MetadataRoles {
     async fn in_sync(&self, partition: u32) -> Option<Vec<NodeId>> {
         let view = self.partition(partition).await?;
         view.isr.into_iter().map(node).collect()
+    }
+
+    async fn partition_state(&self, partition: u32, broker: NodeId) -> Option<PartitionState> {
+        let (_, brokers) = self.watched.as_ref()?;
+        let view = brokers.view(broker.0.cast_signed(), Some(&self.topic), WITHIN);
+        let number = self.existing(partition).cast_signed();
+        let view = view.await.ok()?.partitions.remove(&number)?;
+        let mut state = PartitionState::default();
+        (state.leader, state.epoch) = (view.leader.and_then(node), view.epoch);
+        state.replicas = view.replicas.into_iter().filter_map(node).collect();
+        state.isr = view.isr.into_iter().filter_map(node).collect();
+        state.isr.sort_unstable();
+        Some(state)
+    }
+
+    fn acknowledged(&self, partition: u32) -> i64 {
+        let offsets = self.watched.iter().flat_map(|(it, _)| it.acknowledged_to());
+        offsets
+            .into_iter()
+            .nth(self.existing(partition) as usize)
+            .unwrap_or(0)
     }
 
     async fn replica_sets(&self) -> Option<Vec<ReplicaSet>> {

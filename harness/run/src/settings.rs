@@ -14,6 +14,7 @@ use harness_kafka::secure::concealed;
 use harness_workload::workloads::{SLOW_CONSUMERS, Workload};
 
 use crate::config::{Config, MIN_ISR};
+use crate::phases::NO_RESTART;
 use crate::source::ClusterSource;
 use crate::testbed::{Testbed, Topic};
 
@@ -26,6 +27,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     let (cluster, topic, spec) = (&config.cluster, &config.topic, &config.workload);
     let simulated = config.is_simulated();
     let runtime = if simulated { "sim" } else { "external" };
+    let can_restart = simulated || source.is_some_and(ClusterSource::can_restart);
     let mut all = json!({
         "profile": config.profile(),
         "final-phase": FINAL_PHASE,
@@ -33,7 +35,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "nemesis": config.nemesis,
         // The checker reports a run as vacuous if it falls short of these two.
         "faults": faults,
-        "passes": if simulated || source.is_some_and(ClusterSource::can_restart) { 2 } else { 1 },
+        "passes": if can_restart && !spec.flags.is_on(&NO_RESTART) { 2 } else { 1 },
         "runtime": source.map_or(runtime, ClusterSource::runtime_name),
         "seed": config.seed,
         "acks": spec.acks.to_string(),

@@ -20,7 +20,13 @@ pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Opti
     // A schedule that equals the one drawn from the seed is no different setup.
     let drawn = Schedule::generate(schedule.seed, &schedule.spec);
     let is_written = !drawn.is_ok_and(|drawn| drawn.faults == schedule.faults);
-    let faults = || checksum(&serde_json::to_vec(&schedule.faults).unwrap_or_default());
+    // The chains of an ambush follow from the seed too.
+    let is_written = is_written && config.ambush.is_none();
+    let faults = || {
+        let mut bytes = serde_json::to_vec(&schedule.faults).unwrap_or_default();
+        bytes.extend(config.chains.iter().flat_map(serde_json::to_vec).flatten());
+        checksum(&bytes)
+    };
     json!({
         "settings": compared(config, schedule, settings),
         "faults": is_written.then(faults),

@@ -147,6 +147,17 @@ impl Claim {
             .with_context(|| format!("{} cannot be removed", self.path.display()))
     }
 
+    /// Deletes the file if it names nothing.
+    pub fn give_up_if_unused(&self) {
+        if self
+            .names()
+            .is_ok_and(|it| it.topics.is_empty() && it.groups.is_empty())
+        {
+            // The next run removes a file that stays.
+            let _ = self.give_up();
+        }
+    }
+
     /// Deletes the topics and groups, then the file, and describes them. The error says what is
     /// left, why, and how to delete it.
     pub async fn remove(&self, brokers: &Brokers) -> anyhow::Result<String> {

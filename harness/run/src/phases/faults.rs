@@ -1,8 +1,8 @@
 //! Runs the nemesis beside the clients, records its steps, and attributes its failures.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE};
+use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOCKED};
 use harness_base::history::{self, Kind, Process, Recorder, Value};
 use harness_cluster::runtime::NoCluster;
 use harness_workload::workload::Clients;
@@ -15,11 +15,12 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::Run;
+use super::failover::FailoverWatch;
 use crate::event::{Event, Observer};
 use crate::roles::MetadataRoles;
 
 /// Records each step of a fault as it happens.
-struct StepRecorder(Recorder, Observer);
+struct StepRecorder(Recorder, Observer, Arc<Mutex<FailoverWatch>>);
 
 impl nemesis::Observer for StepRecorder {
     fn step(&self, step: &Step) {
@@ -28,6 +29,7 @@ impl nemesis::Observer for StepRecorder {
         let event = history::Event::new(Process::Nemesis, Kind::Info, name, value);
         self.0.record(event);
         self.1(Event::Fault(step));
+        (self.2.lock().unwrap_or_else(PoisonError::into_inner)).step(step);
     }
 }
 
@@ -36,12 +38,26 @@ pub(super) struct Nemesis {
     executor: JoinHandle<Execution>,
     ambush: Option<JoinHandle<()>>,
     stop: watch::Sender<bool>,
+    failover: Arc<Mutex<FailoverWatch>>,
 }
 
 impl Nemesis {
     /// Whether the schedule has ended.
     pub fn is_over(&self) -> bool {
         self.executor.is_finished()
+    }
+
+    /// Heals the active faults, and starts no more.
+    pub fn stop(&self) {
+        self.stop.send_replace(true);
+    }
+
+    /// Records that the cluster has not failed over in time, if so.
+    pub fn check_failover(&self, recorder: &Recorder, invoked: u64, acknowledged: u64) {
+        let mut watch = self.failover.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(what) = watch.check(invoked, acknowledged) {
+            recorder.observe(WRITES_BLOCKED, what);
+        }
     }
 }
 
@@ -53,8 +69,11 @@ impl Run<'_> {
         let workload = &self.config.workload;
         let has_group = workload.members > 0 || workload.sub_via == SubVia::Subscribe;
         let roles = roles.with_internal_topics(has_group, workload.transactions);
-        let roles = roles.of(clients);
-        let steps = StepRecorder(session.recorder.clone(), session.observer.clone());
+        let roles = roles.of(clients, testbed.client_access.access.connector.clone());
+        let failover = FailoverWatch::new(self.config, session.config_event.recorded());
+        let failover = Arc::new(Mutex::new(failover));
+        let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
+        let steps = StepRecorder(recorder, observer, failover.clone());
         let executor = Executor {
             cluster: (backend.cluster().or(testbed.proxied.clone()))
                 .unwrap_or_else(|| Arc::new(NoCluster)),
@@ -69,17 +88,19 @@ impl Run<'_> {
         };
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
-        let is_reference = self.config.is_reference_broker();
+        let (chains, foreign) = (
+            self.config.chains.clone(),
+            !self.config.is_reference_broker(),
+        );
         let execution = async move {
-            match is_reference {
-                true => executor.run(&schedule, start, stopping).await,
-                false => executor.run_foreign(&schedule, start, stopping).await,
-            }
+            let execution = executor.run_chains(&schedule, &chains, start, stopping, foreign);
+            execution.await
         };
         Nemesis {
             executor: tokio::spawn(execution),
             ambush: backend.spawn_ambush(clients, start, stopped),
             stop,
+            failover,
         }
     }
 
@@ -87,7 +108,7 @@ impl Run<'_> {
     pub(super) async fn end_nemesis(&mut self, nemesis: Nemesis) {
         // In a run that ends normally, an ambush finishes its round.
         if !nemesis.is_over() || self.is_interrupted() {
-            nemesis.stop.send_replace(true);
+            nemesis.stop();
         }
         let mut execution = nemesis.executor.await;
         if let Some(ambush) = nemesis.ambush {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use harness_base::flag::Flag;
 use harness_workload::clients::Library;
 use harness_workload::workload::drain::{Waits, drain};
 use harness_workload::workloads::{Context, Stage};
@@ -16,6 +17,12 @@ use crate::audit::{self, Topics};
 use crate::event::Event;
 use crate::recovery;
 use crate::testbed::NotReady;
+
+/// `--no-restart`.
+pub const NO_RESTART: Flag = Flag::switch(
+    "no-restart",
+    "Leaves out the restart of all brokers at the end, and the second final read",
+);
 
 /// A consumer that receives nothing new for this long gives up.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(15);
@@ -37,7 +44,8 @@ impl Run<'_> {
             return Ok(());
         }
         self.drain("drain", workload).await?;
-        if self.backend.can_restart() && self.is_healthy() {
+        let restarts = !self.config.workload.flags.is_on(&NO_RESTART);
+        if restarts && self.backend.can_restart() && self.is_healthy() {
             self.restart().await?;
             if !self.nothing_to_read {
                 self.drain("drain-again", workload).await?;

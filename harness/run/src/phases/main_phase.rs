@@ -9,12 +9,14 @@ use harness_workload::clients::{ClientSlots, finished};
 use harness_workload::workload::plan::{Plan, PlanSpec};
 use harness_workload::workload::{Clients, large_batch};
 use harness_workload::workloads::{Context, Stage, Workers};
+use nemesis::Fault;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::faults::Nemesis;
 use super::final_reads::READ_TIMEOUT;
 use super::{Run, TICK};
+use crate::config::Branch;
 use crate::event::Event;
 use crate::shutdown::Shutdown;
 
@@ -117,15 +119,39 @@ impl Run<'_> {
         let per_fault = self.backend.cluster().map(|it| it.healing_limit());
         let faults = u32::try_from(self.session.schedule.faults.len()).unwrap_or(u32::MAX);
         let healing = per_fault.unwrap_or_default().saturating_mul(faults);
+        // `--time` does not cover the triggers and the faults of chains.
+        let chained = |fault: &Fault| {
+            let mut chains = self.config.chains.iter();
+            let (chain, timing) = chains.find_map(|it| Some((it, it.timing(fault.id)?)))?;
+            Some(chain.timeout_ms * 3 + timing.wait_ms + fault.for_ms)
+        };
+        let chained_ms = self
+            .session
+            .schedule
+            .faults
+            .iter()
+            .filter_map(chained)
+            .sum();
+        let healing = healing + Duration::from_millis(chained_ms);
         let (mut known, mut silent_since) = (0, Instant::now());
+        let mut branch = self.config.branch;
+        let due = |branch: &Branch| start + Duration::from_millis(branch.at_ms);
         loop {
+            if let Some(branch) = branch.take_if(|it| due(it) <= Instant::now()) {
+                self.backend.reseed(branch.seed);
+                if branch.heals {
+                    nemesis.stop();
+                }
+            }
             let (acknowledged, healed) = (count(&clients.stats.acknowledged), nemesis.is_over());
             if acknowledged > known || !healed {
                 (known, silent_since) = (acknowledged, Instant::now());
             }
             let is_due = start.elapsed() >= spec.time;
             // With no send outstanding, silence only means that the rate is low.
-            let outstanding = count(&clients.stats.invoked) > acknowledged;
+            let invoked = count(&clients.stats.invoked);
+            let outstanding = invoked > acknowledged;
+            nemesis.check_failover(&self.session.recorder, invoked, acknowledged);
             if is_due && outstanding && silent_since.elapsed() >= spec.recovery_limit {
                 let seconds = spec.recovery_limit.as_secs();
                 let what = format!("nothing was acknowledged for {seconds} s; the main phase ends");
@@ -139,7 +165,9 @@ impl Run<'_> {
             {
                 return;
             }
-            sleep(TICK).await;
+            // A task or timer of its own would change the run before the branch.
+            let next = Instant::now() + TICK;
+            sleep_until(branch.as_ref().map_or(next, |it| next.min(due(it)))).await;
         }
     }
 

@@ -3,6 +3,7 @@
 //! In a simulation, the order in which this code spawns tasks and sends requests decides what every
 //! seed's history is. Prefer `biased` selects, which draw no random number.
 
+mod failover;
 mod failures;
 mod faults;
 mod final_reads;
@@ -31,6 +32,9 @@ use crate::outcome::Summary;
 use crate::settings::ConfigEvent;
 use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::testbed::Testbed;
+
+pub use failover::FAILOVER_LIMIT;
+pub use final_reads::NO_RESTART;
 
 /// How often the loop polls a condition.
 pub(crate) const TICK: Duration = Duration::from_millis(100);

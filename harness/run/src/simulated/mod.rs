@@ -228,7 +228,7 @@ impl Backend for Simulation<'_> {
         start: Instant,
         stop: Stop,
     ) -> Option<JoinHandle<()>> {
-        let ambush = self.config.ambush?;
+        let ambush = self.config.ambush.filter(|it| it.watches_brokers())?;
         let ambusher = ambush::Ambusher {
             cluster: self.cluster.clone(),
             // Its own connections, so that it never waits for the sampler.
@@ -240,6 +240,10 @@ impl Backend for Simulation<'_> {
             until: start + self.config.workload.time,
         };
         Some(tokio::spawn(ambusher.run(ambush, stop)))
+    }
+
+    fn reseed(&self, seed: u64) {
+        self.cluster.reseed(seed);
     }
 
     fn crashes(&self) -> Vec<Ended> {

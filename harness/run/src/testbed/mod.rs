@@ -8,7 +8,7 @@ mod startup;
 mod topic;
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,6 +71,8 @@ pub struct Testbed {
     pub client_access: ClientAccess,
     /// The topics and groups that the run creates on an external cluster.
     pub claim: Option<Claim>,
+    /// The directory of the claim.
+    claim_dir: PathBuf,
     /// What request faults act on, for an external cluster without a driver.
     pub(crate) proxied: Option<Arc<dyn Cluster>>,
 }
@@ -88,6 +90,7 @@ impl Testbed {
             driven: None,
             client_access: ClientAccess::default(),
             claim: None,
+            claim_dir: PathBuf::new(),
             proxied: None,
         }
     }
@@ -232,9 +235,27 @@ impl Testbed {
                 Err(left) => notice!("{left:#}"),
             }
         }
-        let claim = Claim::open(&dir, &clients.prefix, named, clients.access.source.clone());
-        self.claim = Some(claim.with_context(|| format!("{} cannot be written", dir.display()))?);
+        self.claim_dir = dir;
+        self.open_claim(named, clients)?;
         Ok(self)
+    }
+
+    fn open_claim(&mut self, named: &str, clients: &ClientConfig) -> anyhow::Result<()> {
+        let dir = &self.claim_dir;
+        let claim = Claim::open(dir, &clients.prefix, named, clients.access.source.clone());
+        self.claim = Some(claim.with_context(|| format!("{} cannot be written", dir.display()))?);
+        Ok(())
+    }
+
+    /// Gives the next run on an external cluster names of its own.
+    pub(crate) fn renew_claim(&mut self, clients: &ClientConfig) -> anyhow::Result<()> {
+        match self.claim.take() {
+            Some(old) => {
+                old.give_up_if_unused();
+                self.open_claim(old.bootstrap(), clients)
+            }
+            None => Ok(()),
+        }
     }
 
     /// Checks the driver's broker ids and addresses against the cluster's metadata, so that a fault

@@ -29,3 +29,14 @@ pub enum Ambush {
     /// meanwhile comes all at once.
     Stutter,
 }
+
+impl Ambush {
+    /// Whether it waits for a step inside a broker. The others are chains of faults in the schedule.
+    #[must_use]
+    pub fn watches_brokers(self) -> bool {
+        !matches!(
+            self,
+            Self::Blips | Self::LastStanding | Self::Torn | Self::Stutter
+        )
+    }
+}

@@ -90,6 +90,11 @@ impl Machine {
         }
     }
 
+    pub fn reseed(&mut self, seed: u64) {
+        self.rng = ChaCha8Rng::seed_from_u64(seed);
+        self.rng.set_stream(u64::from(self.node.0));
+    }
+
     fn address(&self) -> Ipv4Addr {
         address_of(self.node)
     }

@@ -95,6 +95,13 @@ impl SimCluster {
         *lock(&self.proxies) = proxies;
     }
 
+    /// Draws all further latencies, losses and torn writes from another seed.
+    pub fn reseed(&self, seed: u64) {
+        self.world
+            .draw(|rng| *rng = rand::SeedableRng::seed_from_u64(seed));
+        self.each().for_each(|mut machine| machine.reseed(seed));
+    }
+
     /// Starts every stopped broker.
     pub fn start_all(&self) {
         self.each().for_each(|mut machine| machine.start());

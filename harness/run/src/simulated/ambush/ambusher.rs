@@ -86,20 +86,8 @@ impl Ambusher {
         })
     }
 
-    pub async fn leader(&self, partition: i32) -> Option<NodeId> {
-        let views = self.brokers.views(Some(&self.topic), ASK_WITHIN).await;
-        let leader = newest(&views).get(&partition)?.leader?;
-        u32::try_from(leader).map(NodeId).ok()
-    }
-
     fn world(&self) -> &World {
         self.cluster.world()
-    }
-
-    /// Drops packets from `from` to `at` on this port, so `at` no longer responds to them. Packets
-    /// that `at` sends still arrive.
-    pub fn deafen(&self, at: NodeId, from: &[NodeId], port: Listener) {
-        deafen(self.world(), at, from, port);
     }
 
     /// Cuts this port between `node` and `others` in both directions.
@@ -142,14 +130,6 @@ impl Ambusher {
 
     pub fn crash(&self, node: NodeId, how: Crash) {
         self.cluster.crash(node, how);
-    }
-
-    pub async fn freeze(&self, node: NodeId, stop: bool) {
-        let done = match stop {
-            true => self.cluster.pause(node).await,
-            false => self.cluster.resume(node).await,
-        };
-        done.expect("the node is one of the cluster's");
     }
 
     pub fn heal_port(&self, node: NodeId, port: Listener) {
@@ -202,6 +182,7 @@ fn addresses(nodes: &[NodeId]) -> Vec<Ipv4Addr> {
     nodes.iter().map(|node| address_of(*node)).collect()
 }
 
+/// Drops packets from `from` to `at` on this port. Packets that `at` sends still arrive.
 pub fn deafen(world: &World, at: NodeId, from: &[NodeId], port: Listener) {
     let cut = Cut {
         tag: tag_of(port),

@@ -1,15 +1,15 @@
 //! Ambushes: faults that are triggered when a broker reaches a specific point in its code.
 //!
-//! A fault schedule is drawn without observing the brokers, so it rarely hits the few milliseconds
-//! in which two things must go wrong together. An ambush observes `broker::moments` and partition
+//! A chain of faults sees only what a client can see, so it rarely hits the few milliseconds
+//! between two steps of a broker. An ambush observes `broker::moments` and partition
 //! leaders. Each is a scenario from a paper, a KIP or a bug catalogue, randomised by the seed. It
 //! repeats until the main phase ends, with time to recover in between.
 //!
 //! An ambush injects only faults that the nemesis could, so a correct broker must tolerate it.
 
 mod ambusher;
+mod commits;
 mod joins;
-mod restarts;
 
 use tokio::sync::watch;
 
@@ -37,14 +37,12 @@ impl Ambusher {
             };
             self.record(&format!("{ambush:?}: {scene:?}"));
             match ambush {
-                Ambush::Blips => self.blips(&scene).await,
                 Ambush::Joiner => self.joiner(&scene).await,
                 Ambush::FencedJoiner => self.fenced_joiner(&scene).await,
                 Ambush::RebornJoiner => self.reborn_joiner(&scene).await,
-                Ambush::LastStanding => self.last_standing(&scene).await,
                 Ambush::Commits => self.commits().await,
-                Ambush::Torn => self.torn(&scene).await,
-                Ambush::Stutter => self.stutter(&scene).await,
+                // These are chains in the schedule.
+                Ambush::Blips | Ambush::LastStanding | Ambush::Torn | Ambush::Stutter => return,
             }
             self.heal();
             self.record("healed");

@@ -1,0 +1,105 @@
+//! `--failover-limit`: a cluster that has lost one broker, and has enough replicas left, must
+//! acknowledge writes again while the fault lasts.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use harness_base::flag::Flag;
+use harness_workload::clients::Acks;
+use nemesis::{Action, Replica, Shape, Step, StepKind, Target};
+use serde_json::Value as Json;
+use tokio::time::Instant;
+
+use crate::config::Config;
+
+/// `--failover-limit`.
+pub const FAILOVER_LIMIT: Flag = Flag::number(
+    "failover-limit",
+    0,
+    86_400,
+    "Seconds within which writes must be acknowledged again while a fault takes one broker away; \
+     0: not checked",
+);
+
+/// Watches the acknowledgements during such faults.
+#[derive(Default)]
+pub(super) struct FailoverWatch {
+    /// `None` if nothing is checked.
+    limit: Option<Duration>,
+    has_one_partition: bool,
+    active: BTreeSet<u32>,
+    /// The only active fault, if the cluster must ride it out, and the start of the silence.
+    outage: Option<(String, Instant)>,
+    acknowledged: u64,
+}
+
+impl FailoverWatch {
+    /// `settings` are those that the cluster reports.
+    pub fn new(config: &Config, settings: &Json) -> Self {
+        let (spec, number) = (&config.workload, |name: &str| settings[name].as_u64());
+        let replicas = number("replication-factor").unwrap_or(0);
+        // Of two brokers, one is no majority for the metadata quorum.
+        let can_lose_one = replicas >= 3 && number("min-isr").is_some_and(|min| min < replicas);
+        let seconds = spec.flags.number(&FAILOVER_LIMIT);
+        // A transaction also waits for its coordinator, which has timeouts of its own.
+        let applies = seconds > 0 && can_lose_one && spec.acks != Acks::Zero && !spec.transactions;
+        Self {
+            limit: applies.then(|| Duration::from_secs(seconds.into())),
+            has_one_partition: number("partitions") == Some(1),
+            ..Self::default()
+        }
+    }
+
+    pub fn step(&mut self, step: &Step) {
+        let fault = &step.fault;
+        match step.kind {
+            StepKind::Asked => {
+                self.active.insert(fault.id);
+                self.outage = None;
+            }
+            StepKind::Effective if self.active.len() == 1 && self.is_tolerable(step) => {
+                let (kind, what) = (fault.action.kind(), fault.action.describe());
+                let name = format!("fault {} ({kind}: {what})", fault.id);
+                self.outage = Some((name, Instant::now()));
+            }
+            StepKind::Healed => {
+                self.active.remove(&fault.id);
+                self.outage = None;
+            }
+            _ => {}
+        }
+    }
+
+    fn is_tolerable(&self, step: &Step) -> bool {
+        let is_one_broker = step.targets.len() == 1 && step.value["service"].is_null();
+        match &step.fault.action {
+            // A follower may lead another partition, and block the producers there.
+            Action::Partition {
+                shape: Shape::Isolate { target },
+                ..
+            } => {
+                let followers = [Replica::FirstFollower, Replica::LastFollower];
+                self.has_one_partition
+                    && (matches!(target, Target::Follower { .. })
+                        || matches!(target, Target::Replica { which } if followers.contains(which)))
+            }
+            action => is_one_broker && action.kind().stops_brokers(),
+        }
+    }
+
+    /// Takes the number of messages sent and acknowledged so far. Returns a message once if the
+    /// limit has passed.
+    pub fn check(&mut self, invoked: u64, acknowledged: u64) -> Option<String> {
+        let (limit, (fault, since)) = (self.limit?, self.outage.as_mut()?);
+        let before = std::mem::replace(&mut self.acknowledged, acknowledged);
+        if acknowledged > before || invoked == acknowledged {
+            *since = Instant::now();
+        }
+        if since.elapsed() < limit {
+            return None;
+        }
+        let what = format!("no write was acknowledged for {limit:?} during {fault}");
+        self.outage = None;
+        Some(what)
+    }
+}

@@ -1,0 +1,309 @@
+//! A real cluster that serves one run after another, since starting it can take longer than a run.
+//!
+//! Each run has new topics, and a folder with its own part of the brokers' logs. The cluster is
+//! replaced when the brokers' settings change, and after a run that it did not recover from.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{Seek as _, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use checker::verdict::Conclusion;
+use harness_base::folder::Folder;
+use harness_base::notice::{self, Scope};
+use harness_kafka::secure::concealed;
+use kafka_protocol::messages as api;
+use nemesis::wire::Request;
+use nemesis::{Fault, FaultKind, NodeState, Schedule};
+use rand::SeedableRng as _;
+use serde_json::{Value as Json, json};
+
+use crate::config::Config;
+use crate::event::{Event, Observer};
+use crate::outcome::Outcome;
+use crate::real::{self, RealCluster};
+use crate::shutdown::ShutdownSignal;
+use crate::source::ClusterSource;
+
+const WITHIN: Duration = Duration::from_secs(10);
+
+/// The optional parts of Kafka's protocol that a cluster advertises.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Features {
+    pub idempotence: bool,
+    pub transactions: bool,
+    pub groups: bool,
+    pub create_topics: bool,
+    pub alter_topics: bool,
+    pub delete_records: bool,
+}
+
+/// Runs on real clusters, in this process. Dropping it takes the cluster down.
+pub struct ReusedCluster {
+    tokio: Option<tokio::runtime::Runtime>,
+    shutdown: Option<ShutdownSignal>,
+    /// The faults that any of its runs may have.
+    kinds: Vec<FaultKind>,
+    observer: Observer,
+    running: Option<Running>,
+    /// The brokers' default of `min.insync.replicas`, which internal topics have. It is the first
+    /// run's, so that no later run's topic weakens what the others are promised.
+    min_isr: Option<i32>,
+}
+
+struct Running {
+    source: ClusterSource,
+    cluster: RealCluster,
+    /// The brokers' data and logs, and the folders of the runs.
+    folder: Folder,
+    /// The settings that the brokers were started with.
+    settings: Json,
+}
+
+impl ReusedCluster {
+    /// Starts nothing yet. The first use may execute the program again, like [`crate::run`].
+    #[must_use]
+    pub fn new(kinds: Vec<FaultKind>, observer: Observer) -> Self {
+        Self {
+            tokio: None,
+            shutdown: None,
+            kinds,
+            observer,
+            running: None,
+            min_isr: None,
+        }
+    }
+
+    /// Whether a signal has asked for a shutdown.
+    #[must_use]
+    pub fn is_interrupted(&self) -> bool {
+        self.shutdown.iter().any(ShutdownSignal::is_requested)
+    }
+
+    /// Asks the cluster for its API versions.
+    pub fn features(&mut self, config: &Config, schedule: &Schedule) -> anyhow::Result<Features> {
+        let (tokio, shutdown, running) = self.provide(config, schedule)?;
+        let testbed = &running.cluster.testbed;
+        let features = tokio.block_on(async {
+            testbed.started(|| shutdown.is_requested()).await?;
+            let (_, address) = testbed.direct.addresses().next().context("no broker")?;
+            let conn = testbed.direct.open(address, WITHIN).await?;
+            let any = i16::MAX;
+            Ok(Features {
+                idempotence: conn.version_of::<api::InitProducerIdRequest>(any).is_ok(),
+                transactions: conn.version_of::<api::EndTxnRequest>(any).is_ok(),
+                groups: conn.version_of::<api::JoinGroupRequest>(any).is_ok(),
+                create_topics: conn.version_of::<api::CreateTopicsRequest>(any).is_ok(),
+                alter_topics: (conn.version_of::<api::IncrementalAlterConfigsRequest>(any)).is_ok(),
+                delete_records: conn.version_of::<api::DeleteRecordsRequest>(any).is_ok(),
+            })
+        });
+        features.or_else(|error: anyhow::Error| {
+            // The logs say why the brokers did not come up.
+            let kept = Folder::create(&config.out, config.seed)?;
+            copy_logs(&running.folder, &BTreeMap::new(), &kept)?;
+            concealed::wipe_logs(kept.path());
+            Err(error.context(format!(
+                "the cluster of {} is not ready",
+                kept.path().display()
+            )))
+        })
+    }
+
+    /// Like [`crate::run`]. The outcome's folder is a temporary one, which the next call removes.
+    pub fn run(&mut self, config: &Config, schedule: &Schedule) -> anyhow::Result<Outcome> {
+        let (forward, observer) = (self.observer.clone(), self.observer.clone());
+        let notices = std::sync::Arc::new(move |text: &str| forward(Event::Notice(text)));
+        let _redirection = notice::redirect(Scope::Process, notices);
+        let (tokio, shutdown, running) = self.provide(config, schedule)?;
+        let runs = running.folder.path().with_extension("runs");
+        // Whoever wanted the last run's folder has moved it.
+        let _ = std::fs::remove_dir_all(&runs);
+        let mut config = config.clone();
+        config.folder = Some(Folder::create(&runs, config.seed)?.path().to_owned());
+        let logs = log_lengths(&running.folder);
+        running.cluster.testbed.renew_claim(&config.clients)?;
+        let (source, cluster) = (&running.source, Some(&running.cluster));
+        let run = real::record(
+            &config,
+            schedule,
+            (source, cluster),
+            observer,
+            shutdown.clone(),
+        );
+        let outcome = tokio.block_on(run);
+        let is_healthy = outcome.as_ref().is_ok_and(|outcome| {
+            let verdict = outcome.verdict.verdict;
+            !matches!(verdict, Conclusion::Stalled | Conclusion::Infrastructure)
+                && outcome.summary.exits.is_empty()
+                && outcome.summary.testbed_failures.is_empty()
+                && tokio
+                    .block_on(running.reset(&outcome.summary.topics))
+                    .is_ok()
+        });
+        if let Some(folder) = outcome.iter().find_map(|it| it.folder.as_ref()) {
+            copy_logs(&running.folder, &logs, folder).context("the brokers' logs")?;
+            concealed::wipe_logs(folder.path());
+        }
+        if !is_healthy {
+            running.settings = Json::Null;
+        }
+        outcome
+    }
+
+    /// Returns a cluster with the broker settings of `config`.
+    fn provide(
+        &mut self,
+        config: &Config,
+        schedule: &Schedule,
+    ) -> anyhow::Result<(&tokio::runtime::Runtime, &ShutdownSignal, &mut Running)> {
+        let mut config = config.clone();
+        let min_isr = &mut config.topic.min_insync_replicas;
+        *min_isr = *self.min_isr.get_or_insert(*min_isr);
+        let (config, cluster) = (&config, &config.cluster);
+        let settings = json!([cluster.brokers, cluster.durability, cluster.broker_config]);
+        if self.running.iter().any(|it| it.settings != settings) {
+            self.take_down();
+        }
+        // It may enter namespaces, which is possible only before the first thread is started.
+        let source = self
+            .running
+            .is_none()
+            .then(|| ClusterSource::of(config, &self.kinds));
+        let source = source.transpose()?;
+        concealed::wipe_command_line();
+        let tokio = match &mut self.tokio {
+            Some(tokio) => tokio,
+            none => none.insert(real::runtime()?),
+        };
+        let shutdown = match &mut self.shutdown {
+            Some(shutdown) => shutdown,
+            none => none.insert(tokio.block_on(real::listen(self.observer.clone()))?),
+        };
+        if let Some(source) = source {
+            let folder = Folder::create(&clusters_dir(&config.out), config.seed);
+            let folder =
+                folder.with_context(|| format!("{} is not writable", config.out.display()))?;
+            let needs = with_every_kind(schedule, &self.kinds);
+            let started = tokio.block_on(RealCluster::start(config, &needs, &source, &folder));
+            // The folder stays, with the logs and with what `harness heal` needs.
+            let cluster = started.with_context(|| {
+                concealed::wipe_logs(folder.path());
+                format!("no cluster was started in {}", folder.path().display())
+            })?;
+            self.running = Some(Running {
+                source,
+                cluster,
+                folder,
+                settings,
+            });
+        }
+        let running = self.running.as_mut().context("no cluster")?;
+        Ok((tokio, shutdown, running))
+    }
+
+    fn take_down(&mut self) {
+        let (Some(tokio), Some(running)) = (&self.tokio, self.running.take()) else {
+            return;
+        };
+        if let Some(claim) = &running.cluster.testbed.claim {
+            claim.give_up_if_unused();
+        }
+        match tokio.block_on(running.cluster.leave(false)) {
+            Ok(()) => remove(&running.folder),
+            Err(error) => notice!("warning: {error:#}"),
+        }
+    }
+}
+
+impl Drop for ReusedCluster {
+    fn drop(&mut self) {
+        self.take_down();
+        // A request to a broker that never responds must not keep the process alive.
+        if let Some(tokio) = self.tokio.take() {
+            tokio.shutdown_background();
+        }
+    }
+}
+
+impl Running {
+    /// Starts the brokers that the audit has stopped, and deletes the last run's topics.
+    async fn reset(&self, topics: &[String]) -> anyhow::Result<()> {
+        let testbed = &self.cluster.testbed;
+        let (Some(runtime), None) = (&testbed.runtime, &testbed.claim) else {
+            return Ok(());
+        };
+        for node in runtime.nodes() {
+            if matches!(runtime.state(node).await?, NodeState::Stopped { .. }) {
+                runtime.start(node).await?;
+            }
+        }
+        testbed.ready(runtime.healing_limit()).await?;
+        // Topics that stay only cost time, and some brokers cannot delete any.
+        let _ = testbed.direct.delete_topics(topics, WITHIN).await;
+        Ok(())
+    }
+}
+
+/// Hidden, so that the index does not take its contents for runs.
+fn clusters_dir(out: &Path) -> PathBuf {
+    out.join(".clusters")
+}
+
+fn remove(cluster: &Folder) {
+    // What cannot be removed is of no use to anybody, and does no harm.
+    let _ = std::fs::remove_dir_all(cluster.path().with_extension("runs"));
+    let _ = std::fs::remove_dir_all(cluster.path());
+    let _ = cluster.path().parent().map(std::fs::remove_dir);
+}
+
+/// A schedule for which a cluster gets the disks, clocks and proxies of all these kinds.
+fn with_every_kind(schedule: &Schedule, kinds: &[FaultKind]) -> Schedule {
+    let brokers = schedule.spec.nodes.max(2);
+    let mut actions = Vec::from_iter(kinds.iter().map(|kind| kind.draw_action(0, brokers, 1)));
+    if kinds.contains(&FaultKind::Reset) {
+        let mut between_brokers = FaultKind::DelayResponse.draw_action(0, brokers, 1);
+        let rng = &mut rand_chacha::ChaCha8Rng::seed_from_u64(0);
+        between_brokers.aim_at(Request::ReplicaFetch, rng);
+        actions.push(between_brokers);
+    }
+    let fault = |action| Fault {
+        id: 0,
+        at_ms: 0,
+        for_ms: 0,
+        action,
+    };
+    Schedule {
+        faults: actions.into_iter().map(fault).collect(),
+        ..schedule.clone()
+    }
+}
+
+fn log_lengths(cluster: &Folder) -> BTreeMap<PathBuf, u64> {
+    let files = std::fs::read_dir(cluster.file("brokers")).into_iter();
+    let files = files.flatten().flatten().filter_map(|file| {
+        let metadata = file.metadata().ok().filter(std::fs::Metadata::is_file)?;
+        Some((file.path(), metadata.len()))
+    });
+    files.collect()
+}
+
+/// Copies what the logs have gained since they had the lengths `before`.
+fn copy_logs(
+    cluster: &Folder,
+    before: &BTreeMap<PathBuf, u64>,
+    run: &Folder,
+) -> std::io::Result<()> {
+    for (path, length) in log_lengths(cluster) {
+        let mut log = File::open(&path)?;
+        // A driver fetches a log anew for each run, and it may be shorter.
+        let known = before.get(&path).copied().filter(|known| *known <= length);
+        log.seek(SeekFrom::Start(known.unwrap_or(0)))?;
+        let name = path.file_name().unwrap_or_default();
+        std::io::copy(&mut log, &mut File::create(run.file("brokers").join(name))?)?;
+    }
+    Ok(())
+}
