@@ -72,11 +72,12 @@ pub const CRATES: &[Crate] = &[
     layer("harness/cluster", &["harness/kafka"]),
     layer("harness/workload", &["harness/kafka"]),
     layer("harness/results", &["harness/base"]),
+    layer("harness/search", &["harness/base"]),
     layer(
         "harness/run",
         &["harness/cluster", "harness/results", "harness/workload"],
     ),
-    layer("harness", &["harness/run"]),
+    layer("harness", &["harness/run", "harness/search"]),
 ];
 
 /// The crate whose `src` holds that file.

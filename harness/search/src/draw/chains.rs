@@ -1,0 +1,435 @@
+//! Draws chains of faults on one partition.
+//!
+//! Replication has three transitions: an election, an ISR shrink and an ISR expansion. A chain
+//! provokes one, may keep a broker from hearing of it, hits a broker that takes part in it, and
+//! forces an election, which exposes whatever has gone wrong. Other chains are wholly random.
+
+use nemesis::Trigger::{
+    Acknowledgement, BrokerBack, IsrExpanded, IsrShrunk, LastFault, LeaderAlone, NewController,
+    NewLeader, NextFault, PreviousFault, PreviousHealed,
+};
+use nemesis::{Action, FaultKind, Listener, NodeId, Replica, Shape, Target, Trigger};
+use rand::Rng as _;
+
+use super::{Dice, Offer, Speed};
+use crate::{Facts, Step};
+
+pub(super) struct Chains<'a> {
+    pub dice: Dice,
+    pub facts: &'a Facts,
+    offer: &'a Offer,
+    speed: Speed,
+    /// The offered kinds that make sense with this many brokers.
+    pub offered: Vec<FaultKind>,
+    /// The few kinds that this plan uses where it has a choice.
+    pub kinds: Vec<FaultKind>,
+    /// The partition of the current chain.
+    pub partition: u32,
+    /// The faults that have been drawn for it.
+    drawn: Vec<Action>,
+}
+
+impl<'a> Chains<'a> {
+    pub fn new(mut dice: Dice, offer: &'a Offer, facts: &'a Facts, speed: Speed) -> Self {
+        let mut offered = offer.kinds.clone();
+        offered.retain(|kind| facts.brokers > 1 || !kind.needs_two_brokers());
+        offered.retain(|kind| facts.syncs || *kind != FaultKind::Blackout);
+        let mut stopping = offered.clone();
+        stopping.retain(|kind| kind.stops_brokers() && *kind != FaultKind::KillFollowers);
+        // Without replication, what is left to test is the disk.
+        if facts.replicas == 1 && facts.syncs && stopping.iter().any(|it| it.is_power_loss()) {
+            stopping.retain(|kind| kind.is_power_loss());
+        }
+        let mut chains = Self {
+            kinds: dice.some(&stopping, 1..=3),
+            dice,
+            facts,
+            offer,
+            speed,
+            offered,
+            partition: 0,
+            drawn: Vec::new(),
+        };
+        chains.next_chain();
+        chains
+    }
+
+    pub fn next_chain(&mut self) {
+        self.partition = self.dice.0.random_range(0..self.facts.partitions.max(1));
+        self.drawn.clear();
+    }
+
+    /// A fault of this kind, as a schedule would draw it.
+    pub fn action(&mut self, kind: FaultKind) -> Action {
+        let (seed, facts) = (self.dice.0.random(), self.facts);
+        kind.draw_action(seed, facts.brokers, facts.partitions.max(1))
+    }
+
+    fn leader(&self) -> Target {
+        let partition = self.partition;
+        Target::Leader { partition }
+    }
+
+    fn follower(&mut self) -> Target {
+        // The first follower is the next leader, so what it lacks is lost.
+        let roles = [(2, Replica::FirstFollower), (1, Replica::LastFollower)];
+        let which = self.dice.weighted(&roles);
+        Target::Replica { which }
+    }
+
+    /// A wait that is usually much shorter than a failover.
+    fn moment(&mut self) -> u64 {
+        self.dice.log_uniform(5, self.speed.failover_ms / 2)
+    }
+
+    /// A time that the cluster's timers may or may not outlast.
+    fn pause(&mut self) -> u64 {
+        self.dice.log_uniform(100, self.speed.failover_ms * 3 / 2)
+    }
+
+    fn offers(&self, action: Action) -> Option<Action> {
+        self.offered.contains(&action.kind()).then_some(action)
+    }
+
+    /// A fault of this kind on a target, if the cluster must survive it.
+    fn aimed(&mut self, kind: FaultKind, target: &Target) -> Option<Action> {
+        let mut action = self.action(kind);
+        if let Some(drawn) = action.target_mut() {
+            drawn.clone_from(target);
+        }
+        if let Action::KillFollowers { partition } = &mut action {
+            *partition = self.partition;
+        }
+        let is_promised = self.facts.survives(self.drawn.iter().chain([&action]));
+        let action = self.offers(action).filter(|_| is_promised)?;
+        self.drawn.push(action.clone());
+        Some(action)
+    }
+
+    /// Takes a broker down, or freezes it.
+    fn stop(&mut self, target: &Target) -> Option<Action> {
+        let mut kinds = self.kinds.clone();
+        kinds.retain(|kind| kind.stops_brokers());
+        let kind = self.dice.some(&kinds, 1..=1).pop();
+        let fallbacks = [FaultKind::Kill, FaultKind::Pause, FaultKind::Stop];
+        (kind.into_iter().chain(fallbacks)).find_map(|kind| self.aimed(kind, target))
+    }
+
+    fn cut(&self, shape: Shape, only: &[Listener], spares: &[Listener]) -> Option<Action> {
+        self.offers(Action::Partition {
+            shape,
+            spares: spares.to_vec(),
+            only: only.to_vec(),
+            clients: false,
+        })
+    }
+
+    fn isolate(&self, target: &Target) -> Option<Action> {
+        let target = target.clone();
+        self.cut(Shape::Isolate { target }, &[], &[])
+    }
+
+    fn cut_replication(&self, target: &Target) -> Option<Action> {
+        let target = target.clone();
+        let shape = Shape::Isolate { target };
+        (self.cut(shape.clone(), &[Listener::Replication], &[]))
+            .or_else(|| self.cut(shape, &[], &[Listener::Controller]))
+    }
+
+    /// Keeps a broker from hearing the controller, and sometimes from being heard.
+    fn cut_controller(&mut self, target: &Target) -> Option<Action> {
+        let (target, deaf) = (target.clone(), true);
+        let shape = match self.dice.percent(50) {
+            true => Shape::OneWay { target, deaf },
+            false => Shape::Isolate { target },
+        };
+        self.cut(shape, &[Listener::Controller], &[])
+    }
+
+    /// Stops a follower from replicating.
+    fn remove(&mut self, target: &Target) -> Option<Action> {
+        let cut = match self.dice.0.random_range(0..10) {
+            0..6 => self.cut_replication(target),
+            6 => self.isolate(target),
+            _ => None,
+        };
+        cut.or_else(|| self.stop(target))
+    }
+
+    /// Makes a broker lose its leadership, if the fault lasts.
+    fn depose(&mut self, target: &Target) -> Option<Action> {
+        let cut = match self.dice.0.random_range(0..10) {
+            0 | 1 => self.isolate(target),
+            2 => self.cut_controller(target),
+            _ => None,
+        };
+        cut.or_else(|| self.stop(target))
+    }
+
+    /// A fault that lasts until shortly after the end of the chain.
+    fn throughout(&mut self, action: Option<Action>) -> Option<Step> {
+        let for_ms = if self.dice.percent(50) {
+            self.moment()
+        } else {
+            self.pause()
+        };
+        Some(Step::new(action?, for_ms).until(LastFault))
+    }
+
+    /// Deposes the leader. It is back before the cluster notices, or after the election.
+    fn election(&mut self, when: Trigger, wait_ms: u64) -> Option<Step> {
+        let action = self.depose(&self.leader())?;
+        let step = match self.dice.0.random_range(0..10) {
+            0..3 if action.kind().stops_brokers() => Step::new(action, self.moment()),
+            0..5 => Step::new(action, self.pause()),
+            _ => Step::new(action, self.pause()).until(NewLeader),
+        };
+        Some(step.when(when, wait_ms))
+    }
+
+    /// A chain around one of the transitions.
+    pub fn around_replication(&mut self) -> Vec<Step> {
+        let has_followers = u32::from(self.facts.replicas > 1);
+        let draws: [(u32, fn(&mut Self) -> Vec<Step>); 5] = [
+            (30, Self::failovers),
+            (20 * has_followers, Self::shrink),
+            (35 * has_followers, Self::expansion),
+            (5, Self::coordination),
+            (10, Self::random),
+        ];
+        let steps = self.dice.weighted(&draws)(self);
+        self.with_slow_disks(steps)
+    }
+
+    /// A power loss destroys nothing on a disk that syncs at once.
+    fn with_slow_disks(&mut self, steps: Vec<Step>) -> Vec<Step> {
+        let loses_power = steps.iter().any(|it| it.action.kind().is_power_loss());
+        // A real broker that does not sync each write leaves that to the kernel, for half a minute.
+        if !loses_power || !self.offer.is_simulated && !self.facts.syncs || self.dice.percent(25) {
+            return steps;
+        }
+        let most_ms = if self.facts.syncs { 400 } else { 8_000 };
+        let sync_ms = self.dice.log_uniform(most_ms / 8, most_ms) as u32;
+        let slow = (1..=self.facts.brokers).filter_map(|node| {
+            let target = Target::Node { node: NodeId(node) };
+            let action = self.offers(Action::SlowDisk { target, sync_ms })?;
+            Some(Step::new(action, 1).until(LastFault))
+        });
+        let mut all = Vec::from_iter(slow);
+        all.extend(steps);
+        if let Some(first) = all.get_mut(self.facts.brokers as usize) {
+            first.timing.wait_ms += 400;
+        }
+        all
+    }
+
+    /// One to three elections in a row, while some replicas lag.
+    pub fn failovers(&mut self) -> Vec<Step> {
+        let (leader, follower) = (self.leader(), self.follower());
+        let order = (1..=self.facts.brokers).map(NodeId).collect();
+        let lag = match self.dice.0.random_range(0..10) {
+            0 | 1 => self.cut_replication(&follower),
+            2 => self.cut_replication(&leader),
+            3..6 => self.cut(Shape::Ring { order }, &[Listener::Replication], &[]),
+            6 | 7 => self.aimed(FaultKind::DelayWatermark, &leader),
+            _ => None,
+        };
+        let lag = lag.filter(|it| self.facts.brokers >= 3 || it.target().is_some());
+        let mut steps = Vec::from_iter(self.throughout(lag));
+        let (when, wait_ms) = match self.dice.percent(30) {
+            true => (Acknowledgement, 0),
+            false => (PreviousFault, self.pause() / 2),
+        };
+        steps.extend(self.election(when, wait_ms));
+        for _ in 0..self.dice.weighted(&[(2, 0), (4, 1), (4, 2)]) {
+            let wait_ms = self.moment();
+            if self.dice.percent(70) {
+                steps.extend(self.election(NewLeader, wait_ms));
+                continue;
+            }
+            // The successor fails while it is being elected.
+            let (successor, for_ms) = (self.follower(), self.pause() + self.speed.failover_ms);
+            let step = self.stop(&successor).map(|it| Step::new(it, for_ms));
+            if let Some(first) = steps.pop() {
+                steps.push(
+                    Step::new(first.action, for_ms)
+                        .when(first.timing.when, first.timing.wait_ms)
+                        .until(NextFault),
+                );
+            }
+            steps.extend(step.map(|it| it.when(PreviousFault, wait_ms * 2)));
+        }
+        steps
+    }
+
+    /// Followers leave the ISR, and then the leader fails.
+    fn shrink(&mut self) -> Vec<Step> {
+        let (leader, follower) = (self.leader(), self.follower());
+        let (removal, shrunk) = match self.dice.0.random_range(0..10) {
+            0..5 => (self.cut_replication(&leader), LeaderAlone),
+            5 => (self.aimed(FaultKind::KillFollowers, &leader), LeaderAlone),
+            _ => (self.remove(&follower), IsrShrunk),
+        };
+        let removal = removal.or_else(|| self.remove(&follower));
+        let mut steps = Vec::from_iter(self.throughout(removal));
+        let wait_ms = self.moment();
+        if self.dice.percent(20) {
+            // The leader's proposal, or the response to it, does not arrive.
+            let (cut, for_ms) = (self.cut_controller(&leader), self.pause());
+            let start = self.dice.0.random_range(0..=self.speed.isr_shrink_ms);
+            steps.extend(cut.map(|it| {
+                Step::new(it, for_ms)
+                    .until(NewLeader)
+                    .when(PreviousFault, start)
+            }));
+        } else {
+            steps.extend(self.election(shrunk, wait_ms));
+        }
+        steps
+    }
+
+    /// A follower leaves the ISR, and fails again while it rejoins. Then the leader fails.
+    fn expansion(&mut self) -> Vec<Step> {
+        let (leader, follower) = (self.leader(), self.follower());
+        let removal = self
+            .cut_replication(&follower)
+            .filter(|_| self.dice.percent(70));
+        let removal = removal.or_else(|| self.stop(&follower));
+        let away_ms = self.moment();
+        let mut steps = Vec::from_iter(removal.map(|it| Step::new(it, away_ms).until(IsrShrunk)));
+        let hidden = self
+            .cut_controller(&leader)
+            .filter(|_| self.dice.percent(75));
+        let is_heard = !matches!(
+            &hidden,
+            Some(Action::Partition {
+                shape: Shape::Isolate { .. },
+                ..
+            })
+        );
+        let until = if is_heard { LastFault } else { NextFault };
+        let for_ms = self.pause() / 2;
+        steps.extend(hidden.map(|it| Step::new(it, for_ms).when(PreviousHealed, 0).until(until)));
+        // An expansion that the controller has not heard of cannot be seen, only guessed at.
+        let (when, wait_ms) = match is_heard {
+            true => (IsrExpanded, 0),
+            false => (
+                PreviousFault,
+                self.dice.log_uniform(200, self.speed.failover_ms / 2),
+            ),
+        };
+        let (restart, cut) = match self.dice.0.random_range(0..10) {
+            0..2 => (self.stop(&follower), None),
+            2..6 if is_heard => (None, self.cut_replication(&follower)),
+            _ => (self.stop(&follower), self.cut_replication(&follower)),
+        };
+        let down_ms = self.moment() / 4;
+        let restart = restart.map(|it| Step::new(it, down_ms));
+        let mut blows = restart.into_iter().chain(self.throughout(cut));
+        steps.extend(blows.next().map(|it| it.when(when, wait_ms)));
+        steps.extend(blows);
+        let (when, wait_ms) = match self.dice.0.random_range(0..10) {
+            0..8 if !is_heard => (IsrExpanded, self.moment() / 4),
+            0..6 => (Acknowledgement, self.moment()),
+            _ => (PreviousFault, self.pause()),
+        };
+        steps.extend(self.election(when, wait_ms));
+        steps
+    }
+
+    /// Deposes controllers or a coordinator, several times.
+    fn coordination(&mut self) -> Vec<Step> {
+        let mut targets = vec![Target::Controller];
+        targets.extend(self.facts.has_group.then_some(Target::GroupCoordinator));
+        targets.extend(
+            self.facts
+                .transactions
+                .then_some(Target::TransactionCoordinator),
+        );
+        let target = self.dice.pick(&targets);
+        let (mut steps, mut when) = (Vec::new(), PreviousFault);
+        for _ in 0..self.dice.0.random_range(1..=3) {
+            let (wait_ms, for_ms) = (self.pause(), self.pause() + self.speed.failover_ms);
+            let step = self.depose(&target).map(|it| Step::new(it, for_ms));
+            steps.extend(step.map(|it| it.when(when, wait_ms)));
+            when = self
+                .dice
+                .pick(&[PreviousHealed, PreviousHealed, NewController]);
+        }
+        steps
+    }
+
+    /// Two to five faults with any targets and triggers.
+    pub fn random(&mut self) -> Vec<Step> {
+        let mut kinds = self.kinds.clone();
+        kinds.extend(self.dice.some(&self.offered, 0..=2));
+        kinds.retain(|kind| kind.can_be_chained());
+        let mut steps = Vec::new();
+        for at in 0..self.dice.0.random_range(2..=5) {
+            let Some(kind) = self.dice.some(&kinds, 1..=1).pop() else {
+                break;
+            };
+            let target = self.any_target(kind, at > 0);
+            let Some(action) = self.aimed(kind, &target) else {
+                continue;
+            };
+            let later = u32::from(at > 0);
+            let when = self.dice.weighted(&[
+                (6, PreviousFault),
+                (1, Acknowledgement),
+                (2 * later, PreviousHealed),
+                (2 * later, NewLeader),
+                (2 * later, IsrShrunk),
+                (later, IsrExpanded),
+                (later, BrokerBack),
+            ]);
+            let for_ms = self.dice.log_uniform(10, self.speed.failover_ms * 3);
+            let step = Step::new(action, for_ms).when(when, self.moment());
+            steps.push(
+                match self
+                    .dice
+                    .pick(&[None, None, Some(NextFault), Some(LastFault)])
+                {
+                    Some(until) => step.until(until),
+                    None => step,
+                },
+            );
+        }
+        steps
+    }
+
+    fn any_target(&mut self, kind: FaultKind, has_past: bool) -> Target {
+        let replica = |which| Target::Replica { which };
+        let past = u32::from(has_past);
+        let mut targets = vec![
+            (6, self.leader()),
+            (3, self.follower()),
+            (1, Target::Controller),
+            (past, replica(Replica::OldLeader)),
+            (past, replica(Replica::Joiner)),
+            (past, replica(Replica::OutOfSync)),
+            (
+                u32::from(self.facts.has_group) * 3,
+                Target::GroupCoordinator,
+            ),
+        ];
+        let services = self
+            .offer
+            .services
+            .iter()
+            .filter(|_| kind.is_of_one_process());
+        targets.extend(services.map(|service| (1, service.clone())));
+        self.dice.weighted(&targets)
+    }
+
+    /// One broker is away for a long time.
+    pub fn outage(&mut self, for_ms: u64) -> Vec<Step> {
+        let (leader, follower) = (self.leader(), self.follower());
+        let cut = self
+            .cut_replication(&follower)
+            .filter(|_| self.dice.percent(60));
+        let target = self.dice.pick(&[leader, follower]);
+        let action = cut.or_else(|| self.aimed(FaultKind::Kill, &target));
+        Vec::from_iter(action.map(|it| Step::new(it, for_ms)))
+    }
+}

@@ -1,0 +1,80 @@
+//! Which plans a correct cluster must survive; see `docs/durability.md`. A loss under any other
+//! plan would be a false alarm.
+
+use nemesis::wire::Request;
+use nemesis::{Action, FaultKind};
+
+use crate::Plan;
+
+/// What a plan's settings come to, with the defaults and the user's flags.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Facts {
+    pub brokers: u32,
+    pub partitions: u32,
+    pub replicas: u32,
+    pub min_isr: u32,
+    /// Whether a broker syncs a record before it counts as written.
+    pub syncs: bool,
+    pub has_group: bool,
+    pub transactions: bool,
+    /// The requests that its clients and brokers send throughout a run.
+    pub requests: Vec<Request>,
+}
+
+impl Facts {
+    /// Whether acknowledged writes must survive these faults when they overlap.
+    ///
+    /// Without fsync, a broker that restarts without a graceful shutdown is not trusted, whether or
+    /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them.
+    pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
+        let unclean_restarts = |action: &Action| match action {
+            Action::Blackout { nodes, .. } => nodes.len() as u32,
+            Action::KillFollowers { .. } => self.replicas.saturating_sub(1),
+            Action::Pause { .. } => 0,
+            // A graceful shutdown may time out.
+            _ => u32::from(action.kind().stops_brokers() || loses_unsynced(action)),
+        };
+        self.syncs
+            || !actions.clone().any(loses_unsynced)
+            || actions.map(unclean_restarts).sum::<u32>() < self.min_isr
+    }
+
+    /// Whether the cluster promises to lose no acknowledged write under this plan.
+    #[must_use]
+    pub fn promises(&self, plan: &Plan) -> bool {
+        let action = |id: &u32| &plan.faults[*id as usize - 1].action;
+        let is_redundant = self.replicas >= 3 && self.min_isr >= 2;
+        (plan.episodes().iter()).all(|ids| self.survives(ids.iter().map(action)))
+            && (is_redundant || !plan.kinds().contains(&FaultKind::NewDisk))
+    }
+}
+
+fn loses_unsynced(action: &Action) -> bool {
+    // The kernel discards the pages of a failed fsync.
+    action.kind().is_power_loss() || matches!(action, Action::SyncError { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::Target;
+
+    use super::*;
+    use crate::plan::tests::{kill, pause};
+
+    #[test]
+    fn without_fsync_a_power_loss_allows_no_other_unclean_restart() {
+        let mut facts = Facts {
+            replicas: 3,
+            min_isr: 2,
+            ..Facts::default()
+        };
+        let target = Target::Controller;
+        let power_loss = Action::PowerLoss { target, torn: true };
+        assert!(facts.survives([&power_loss, &pause()].into_iter()));
+        assert!(facts.survives([&kill(), &kill(), &kill()].into_iter()));
+        assert!(!facts.survives([&kill(), &power_loss].into_iter()));
+        facts.syncs = true;
+        assert!(facts.survives([&kill(), &power_loss].into_iter()));
+    }
+}

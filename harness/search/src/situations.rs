@@ -1,0 +1,205 @@
+//! The situations that a run's faults reached, as far as Metadata responses show them. A hunt that
+//! never reached one says nothing about bugs that need it.
+
+use nemesis::executor::ExecutedFault;
+use nemesis::{FaultKind, NodeId};
+use serde::Deserialize;
+
+/// A state of a chain's partition, as the nemesis recorded it.
+#[derive(Clone, Deserialize)]
+struct State {
+    ms: u64,
+    leader: Option<NodeId>,
+    isr: Vec<NodeId>,
+}
+
+/// A fault that took effect, or the states of a chain with the faults that were active.
+struct Run<'a> {
+    faults: Vec<&'a ExecutedFault>,
+    /// The states of each chain.
+    chains: Vec<Vec<State>>,
+    min_isr: usize,
+    brokers: usize,
+    failover_ms: u64,
+}
+
+type Test = fn(&Run<'_>) -> bool;
+
+const SITUATIONS: [(&str, Test); 18] = [
+    ("a leader failed with a full ISR", |run| {
+        run.leader_failed(|states, now| now.isr.len() == states[0].isr.len())
+    }),
+    ("a leader failed with a shrunk ISR", |run| {
+        run.leader_failed(|states, now| now.isr.len() < states[0].isr.len())
+    }),
+    ("a leader failed below min.insync.replicas", |run| {
+        run.leader_failed(|_, now| now.isr.len() < run.min_isr)
+    }),
+    ("a leader failed right after its election", |run| {
+        run.failed_after(|before, now| now.leader.filter(|_| now.leader != before.leader))
+    }),
+    ("a replica failed right after it joined the ISR", |run| {
+        run.failed_after(joiner)
+    }),
+    (
+        "a replica was elected right after it joined the ISR",
+        |run| {
+            run.steps().any(|(states, before, now)| {
+                let mut soon = states.iter().filter(|it| run.is_soon(now.ms, it.ms));
+                joiner(before, now).is_some_and(|node| soon.any(|it| it.leader == Some(node)))
+            })
+        },
+    ),
+    ("a deposed leader was elected again", |run| {
+        run.chains.iter().any(|states| {
+            let mut leaders = Vec::from_iter(states.iter().filter_map(|it| it.leader));
+            leaders.dedup();
+            (1..leaders.len()).any(|at| leaders[..at].contains(&leaders[at]))
+        })
+    }),
+    ("a partition had no leader", |run| {
+        run.steps().any(|(_, _, now)| now.leader.is_none())
+    }),
+    (
+        "the ISR changed while its leader had a network fault",
+        |run| {
+            run.steps().any(|(_, before, now)| {
+                let hit = run.targets_at(now.ms, FaultKind::is_of_links);
+                before.isr != now.isr && now.leader.is_some_and(|it| hit.contains(&it))
+            })
+        },
+    ),
+    ("a leader was deposed while it was running", |run| {
+        run.steps().any(|(_, before, now)| {
+            let cut = run.targets_at(now.ms, FaultKind::is_of_links);
+            let down = run.targets_at(now.ms, FaultKind::stops_brokers);
+            let is_running = |it: NodeId| cut.contains(&it) && !down.contains(&it);
+            now.leader != before.leader && before.leader.is_some_and(is_running)
+        })
+    }),
+    ("the last in-sync replica lost power", |run| {
+        run.any_state(FaultKind::is_power_loss, |fault, _, now| {
+            now.isr.len() == 1 && fault.targets.contains(&now.isr[0])
+        })
+    }),
+    ("a majority of the brokers was down", |run| {
+        let down = |it: &&ExecutedFault| run.targets_at(start(it), FaultKind::stops_brokers).len();
+        run.faults.iter().any(|it| down(it) * 2 > run.brokers)
+    }),
+    ("the controller failed", |run| run.role_failed("controller")),
+    ("a coordinator failed", |run| {
+        run.role_failed("group-coordinator") || run.role_failed("transaction-coordinator")
+    }),
+    ("a response was lost", |run| {
+        run.hit(FaultKind::DropResponse)
+    }),
+    ("a request arrived twice", |run| {
+        run.hit(FaultKind::DuplicateRequest)
+    }),
+    ("a request arrived after its connection was closed", |run| {
+        run.hit(FaultKind::DelayRequest)
+    }),
+    ("a request got a retriable error", |run| {
+        run.hit(FaultKind::ErrorCode)
+    }),
+];
+
+/// The names of all situations.
+pub fn all() -> impl Iterator<Item = &'static str> {
+    SITUATIONS.iter().map(|(name, _)| *name)
+}
+
+/// The situations that these faults reached. "Right after" means within `failover_ms`.
+#[must_use]
+pub fn reached(
+    faults: &[ExecutedFault],
+    facts: &crate::Facts,
+    failover_ms: u64,
+) -> Vec<&'static str> {
+    let states = |it: &ExecutedFault| Vec::deserialize(it.measured.get("partition-states")?).ok();
+    let run = Run {
+        faults: Vec::from_iter(faults.iter().filter(|it| it.effective_ms.is_some())),
+        chains: faults.iter().filter_map(states).collect(),
+        min_isr: facts.min_isr as usize,
+        brokers: facts.brokers as usize,
+        failover_ms,
+    };
+    let reached = SITUATIONS.iter().filter(|(_, test)| test(&run));
+    reached.map(|(name, _)| *name).collect()
+}
+
+fn start(fault: &ExecutedFault) -> u64 {
+    fault.asked_ms.unwrap_or_default()
+}
+
+fn joiner(before: &State, now: &State) -> Option<NodeId> {
+    now.isr.iter().copied().find(|it| !before.isr.contains(it))
+}
+
+impl Run<'_> {
+    fn is_soon(&self, from_ms: u64, ms: u64) -> bool {
+        (from_ms..=from_ms + self.failover_ms).contains(&ms)
+    }
+
+    /// Each change of state, with all states of its chain.
+    fn steps(&self) -> impl Iterator<Item = (&[State], &State, &State)> {
+        let chains = self.chains.iter();
+        chains.flat_map(|all| all.windows(2).map(move |it| (&all[..], &it[0], &it[1])))
+    }
+
+    fn of_kind(&self, wanted: fn(FaultKind) -> bool) -> impl Iterator<Item = &ExecutedFault> {
+        let faults = self.faults.iter().copied();
+        faults.filter(move |it| wanted(it.fault.action.kind()))
+    }
+
+    /// The brokers that such faults affect at a time.
+    fn targets_at(&self, ms: u64, wanted: fn(FaultKind) -> bool) -> Vec<NodeId> {
+        let is_active = |it: &&ExecutedFault| (start(it)..it.healed_ms.unwrap_or(0)).contains(&ms);
+        let active = self.of_kind(wanted).filter(is_active);
+        active.flat_map(|it| it.targets.clone()).collect()
+    }
+
+    /// Whether `test` holds for such a fault of a chain, the chain's states, and that at its start.
+    fn any_state(
+        &self,
+        wanted: fn(FaultKind) -> bool,
+        test: impl Fn(&ExecutedFault, &[State], &State) -> bool,
+    ) -> bool {
+        let chained = |it: &&ExecutedFault| !it.measured["about"]["chain"].is_null();
+        self.of_kind(wanted).filter(chained).any(|fault| {
+            let is_past = |state: &&State| state.ms <= start(fault);
+            let mut chains = self.chains.iter().rev();
+            let found = chains.find_map(|all| Some((all, all.iter().rfind(is_past)?)));
+            found.is_some_and(|(states, now)| test(fault, states, now))
+        })
+    }
+
+    fn leader_failed(&self, test: impl Fn(&[State], &State) -> bool) -> bool {
+        self.any_state(FaultKind::stops_brokers, |fault, states, now| {
+            now.leader.is_some_and(|it| fault.targets.contains(&it)) && test(states, now)
+        })
+    }
+
+    /// Whether the broker that `who` picks from a change of state went down soon after it.
+    fn failed_after(&self, who: fn(&State, &State) -> Option<NodeId>) -> bool {
+        self.steps().any(|(_, before, now)| {
+            let faults = self.of_kind(FaultKind::stops_brokers);
+            let mut soon = faults.filter(|it| self.is_soon(now.ms, start(it)));
+            who(before, now).is_some_and(|node| soon.any(|it| it.targets.contains(&node)))
+        })
+    }
+
+    fn role_failed(&self, role: &str) -> bool {
+        let mut faults = self.of_kind(FaultKind::stops_brokers);
+        faults.any(|it| it.measured["about"]["role"] == role)
+    }
+
+    /// Whether a request fault of this kind affected a request.
+    fn hit(&self, kind: FaultKind) -> bool {
+        let mut faults = self
+            .faults
+            .iter()
+            .filter(|it| it.fault.action.kind() == kind);
+        faults.any(|it| it.measured["verified"]["all-in-all"]["hit"].as_u64() > Some(0))
+    }
+}
