@@ -14,6 +14,8 @@ const FLAGS: &[Flag] = &[
     super::requests_flag::REQUESTS,
     workloads::DELETE_RECORDS,
     harness_run::COMPARE_REPLICAS,
+    harness_run::FAILOVER_LIMIT,
+    harness_run::NO_RESTART,
     workloads::CHANGE_TOPICS,
     workloads::SLOW_CONSUMERS,
 ];

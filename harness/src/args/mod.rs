@@ -3,6 +3,7 @@
 //! Shared by every command that starts or counts runs. Flags of only one command are defined with
 //! that command.
 
+mod ambush;
 mod ci_args;
 mod client_args;
 mod effective;
@@ -37,6 +38,7 @@ pub use harness_workload::workloads::{SubVia, Workload};
 pub(crate) use odd_list::ODDITIES;
 pub use odd_list::OddList;
 pub use run_args::{Form, RunArgs};
+pub(crate) use schedule::{CHAINS, chains_of};
 pub use schedule::{schedule_of, schedule_spec};
 pub use sim_args::SimArgs;
 pub use target_args::TargetArgs;

@@ -35,7 +35,7 @@ impl RunArgs {
 
     /// What the clients send throughout a run. A fault of any other request would mostly be
     /// skipped.
-    fn requests_of_clients(&self) -> Vec<Request> {
+    pub(crate) fn requests_of_clients(&self) -> Vec<Request> {
         use Request::{AddPartitionsToTxn, EndTxn, Fetch, ListOffsets, Metadata, Produce};
         let mut requests = vec![Produce, Fetch, ListOffsets, Metadata];
         if self.has_group() {
@@ -48,7 +48,7 @@ impl RunArgs {
     }
 
     /// The reference broker's controller does not speak Kafka's protocol.
-    fn requests_of_brokers(&self) -> Vec<Request> {
+    pub(crate) fn requests_of_brokers(&self) -> Vec<Request> {
         let mut requests = vec![Request::ReplicaFetch];
         if !self.is_our_broker() {
             requests.extend([Request::BrokerHeartbeat, Request::AlterPartition]);

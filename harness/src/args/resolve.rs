@@ -23,6 +23,7 @@ impl RunArgs {
         config.nemesis = self.nemesis().to_string();
         config.clients = self.clients.resolve();
         config.clients.options = self.sim.manners();
+        config.chains = super::chains_of(self, seed);
         config.ambush = self.sim.ambush;
         if self.runtime() == super::RuntimeName::Sim {
             config.simulation = self.sim.flags().trim().to_owned();

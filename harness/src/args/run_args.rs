@@ -271,6 +271,7 @@ impl RunArgs {
         let file = ScheduleFile::read(path)?;
         self.check_schedule(&file)?;
         self.set_faults(file.faults());
+        self.set_chains(file.chains());
         Ok(())
     }
 

@@ -1,9 +1,27 @@
 //! Derives the fault schedule from a run's flags and seed.
 
 use nemesis::schedule::SpecError;
-use nemesis::{Schedule, ScheduleSpec};
+use nemesis::{Chain, Schedule, ScheduleSpec};
 
-use super::{Choice, RunArgs};
+use super::{Choice, RunArgs, ambush};
+
+/// The entry of [`RunArgs::given`] that holds the chains of given faults, as JSON. It is not a flag.
+pub(crate) const CHAINS: &str = "chains";
+
+impl RunArgs {
+    /// Says which of [`RunArgs::faults`] wait for triggers.
+    pub(crate) fn set_chains(&mut self, chains: &[Chain]) {
+        self.given.retain(|(key, _)| key != CHAINS);
+        let chains = chains.iter().map(|it| serde_json::json!(it).to_string());
+        self.given.push((CHAINS.to_owned(), chains.collect()));
+    }
+
+    fn given_chains(&self) -> Vec<Chain> {
+        let entries = self.given.iter().filter(|(key, _)| key == CHAINS);
+        let texts = entries.flat_map(|(_, texts)| texts);
+        texts.flat_map(|it| serde_json::from_str(it)).collect()
+    }
+}
 
 /// The input to schedule generation. It is independent of the broker under test.
 #[must_use]
@@ -22,6 +40,24 @@ pub fn schedule_spec(args: &RunArgs) -> ScheduleSpec {
 
 /// Returns the faults that the run was given, or else generates them from `seed`.
 pub fn schedule_of(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
+    let mut schedule = without_ambush(args, seed)?;
+    if args.given_chains().is_empty() {
+        ambush::add(args, seed, &mut schedule.faults);
+    }
+    Ok(schedule)
+}
+
+/// The chains of [`schedule_of`].
+pub(crate) fn chains_of(args: &RunArgs, seed: u64) -> Vec<Chain> {
+    let given = args.given_chains();
+    if !given.is_empty() || args.sim.ambush.is_none() {
+        return given;
+    }
+    let schedule = without_ambush(args, seed);
+    schedule.map_or(given, |mut it| ambush::add(args, seed, &mut it.faults))
+}
+
+fn without_ambush(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
     let spec = schedule_spec(args);
     match &args.faults {
         None => {

@@ -33,7 +33,7 @@ impl RunArgs {
     }
 
     /// [`Self::read_target`] for defaults. A file with a mistake has none, and is refused later.
-    pub(super) fn target_file(&self) -> Option<TargetFile> {
+    pub(crate) fn target_file(&self) -> Option<TargetFile> {
         let is_external = self.runtime() == RuntimeName::External;
         self.read_target().ok().flatten().filter(|_| !is_external)
     }

@@ -16,7 +16,8 @@ pub(super) fn check(
         offered(text, entry, limits.platform)?;
         check_target(text, entry, limits, layout)?;
         let ends_ms = entry.fault.at_ms + entry.fault.for_ms;
-        if ends_ms > limits.main_ms {
+        // The main phase waits for a chain, whose length is not known in advance.
+        if ends_ms > limits.main_ms && entry.chain.is_none() {
             let (ends, main) = (seconds(ends_ms), seconds(limits.main_ms));
             let what = format!(
                 "this fault ends at {ends} s, after the main phase of {main} s; make `for-ms` \
@@ -25,8 +26,9 @@ pub(super) fn check(
             return Err(text.error_at(entry.length.clone(), what));
         }
     }
-    nested(text, entries)?;
-    keeps_a_copy(text, entries)
+    let timed = Vec::from_iter(entries.iter().filter(|it| it.chain.is_none()).cloned());
+    nested(text, &timed)?;
+    keeps_a_copy(text, &timed)
 }
 
 fn seconds(ms: u64) -> f64 {
@@ -84,7 +86,7 @@ fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
             let (line, id) = (text.line(&earlier.whole), earlier.fault.id);
             let what = format!(
                 "this fault begins while fault {id} (line {line}) holds, and is not inside it: a \
-                 fault comes after another, or begins later and ends no later"
+                 fault comes after another, or begins later and ends no later; only the faults of a [[chain]] overlap freely"
             );
             return Err(text.error_at(later.length.clone(), what));
         }

@@ -17,14 +17,21 @@ use checker::suggest::nearest;
 use harness_base::source::{SourceError, Text, sort};
 
 const TIMES: [&str; 2] = ["at-ms", "for-ms"];
+/// The same in a chain.
+const CHAIN_TIMES: [&str; 4] = ["when", "wait-ms", "until", "for-ms"];
 /// Fields that are omitted when empty.
 const OPTIONAL: [&str; 1] = ["only"];
 /// The same for wire faults, which may apply to every broker and every partition.
 const OPTIONAL_FOR_WIRE: [&str; 4] = ["only", "target", "partition", "request"];
 /// One day. A longer time is probably in the wrong unit.
-const LONGEST_MS: i64 = 86_400_000;
+const LONGEST_MS: u64 = 86_400_000;
 
-pub(super) fn read(text: Text<'_>, written: &Spanned<DeValue<'_>>) -> Result<Entry, SourceError> {
+/// Reads a fault. `chain_ms` is the start of its chain, if it has one.
+pub(super) fn read(
+    text: Text<'_>,
+    written: &Spanned<DeValue<'_>>,
+    chain_ms: Option<u64>,
+) -> Result<Entry, SourceError> {
     let DeValue::Table(table) = written.get_ref() else {
         let what = format!("a fault is a table with fields, this is {}", sort(written));
         return Err(text.error_at(written.span(), what));
@@ -33,8 +40,14 @@ pub(super) fn read(text: Text<'_>, written: &Spanned<DeValue<'_>>) -> Result<Ent
         text,
         table,
         whole: written.span(),
+        times: if chain_ms.is_some() {
+            &CHAIN_TIMES
+        } else {
+            &TIMES
+        },
     };
-    let [(at_ms, _), (for_ms, length)] = [reader.time("at-ms")?, reader.time("for-ms")?];
+    let at_ms = chain_ms.map_or_else(|| reader.time("at-ms").map(|(ms, _)| ms), Ok)?;
+    let (for_ms, length) = reader.time("for-ms")?;
     if for_ms == 0 {
         return Err(text.error_at(length, "a fault lasts for at least a millisecond"));
     }
@@ -49,13 +62,31 @@ pub(super) fn read(text: Text<'_>, written: &Spanned<DeValue<'_>>) -> Result<Ent
         target: reader.target(),
         whole: reader.whole,
         length,
+        chain: None,
     })
+}
+
+/// Reads the value of the field `name` as milliseconds.
+pub(super) fn milliseconds(
+    text: Text<'_>,
+    name: &str,
+    value: &Spanned<DeValue<'_>>,
+) -> Result<u64, SourceError> {
+    match json_of(value).as_u64() {
+        Some(number) if number <= LONGEST_MS => Ok(number),
+        _ => {
+            let what = format!("`{name}` is a whole number of milliseconds, up to a day");
+            Err(text.error_at(value.span(), what))
+        }
+    }
 }
 
 struct Reader<'a, 'i> {
     text: Text<'a>,
     table: &'a DeTable<'i>,
     whole: Range<usize>,
+    /// The fields that say when, rather than what.
+    times: &'static [&'static str],
 }
 
 impl Reader<'_, '_> {
@@ -63,25 +94,13 @@ impl Reader<'_, '_> {
         let Some(value) = self.table.get(name) else {
             return Err(self.missing(name));
         };
-        let number = match value.get_ref() {
-            DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix()).ok(),
-            _ => None,
-        };
-        match number {
-            Some(number) if (0..=LONGEST_MS).contains(&number) => {
-                Ok((number.unsigned_abs(), value.span()))
-            }
-            _ => {
-                let what = format!("`{name}` is a whole number of milliseconds, up to a day");
-                Err(self.text.error_at(value.span(), what))
-            }
-        }
+        Ok((milliseconds(self.text, name, value)?, value.span()))
     }
 
     /// Returns the action's fields: all but the times.
     fn fields(&self) -> Map<String, Json> {
         let fields = self.table.iter();
-        let fields = fields.filter(|(key, _)| !TIMES.contains(&key.get_ref().as_ref()));
+        let fields = fields.filter(|(key, _)| !self.times.contains(&key.get_ref().as_ref()));
         let fields = fields.map(|(key, value)| (key.get_ref().to_string(), json_of(value)));
         fields.collect()
     }
@@ -100,7 +119,7 @@ impl Reader<'_, '_> {
         };
         for key in self.table.keys() {
             let name: &str = key.get_ref();
-            if TIMES.contains(&name) {
+            if self.times.contains(&name) {
                 continue;
             }
             let mut absurd = fields.clone();
@@ -126,7 +145,7 @@ impl Reader<'_, '_> {
             true => &OPTIONAL_FOR_WIRE,
             false => &OPTIONAL,
         };
-        let more = TIMES.into_iter().chain(optional.iter().copied());
+        let more = self.times.iter().chain(optional).copied();
         let known: Vec<&str> = fields.map(String::as_str).chain(more).collect();
         let of = format!("field of {} fault", with_article(action.kind().name()));
         self.text.unknown(key.span(), &of, key.get_ref(), known)
@@ -196,7 +215,7 @@ impl Reader<'_, '_> {
     /// Whether `key` is a valid field rather than a misspelling of `missing`. Renaming a valid
     /// field makes the deserializer report it as missing.
     fn is_known(&self, key: &str, missing: &str) -> bool {
-        if key == "kind" || TIMES.contains(&key) {
+        if key == "kind" || self.times.contains(&key) {
             return true;
         }
         let renamed = renamed(Json::Object(self.fields()), key, missing);
@@ -252,7 +271,7 @@ fn renamed(json: Json, key: &str, name: &str) -> Json {
     Json::Object(fields.collect())
 }
 
-fn json_of(value: &Spanned<DeValue<'_>>) -> Json {
+pub(super) fn json_of(value: &Spanned<DeValue<'_>>) -> Json {
     match value.get_ref() {
         DeValue::String(text) => json!(text),
         DeValue::Integer(number) => {

@@ -16,6 +16,7 @@
 //! A fault has the same fields as in `schedule.json`. This module does not list the fault kinds:
 //! [`nemesis::Action`] decides which fields exist and which values are valid.
 
+mod chain;
 mod check;
 mod fault;
 
@@ -24,9 +25,10 @@ use std::ops::Range;
 use std::path::Path;
 
 use anyhow::Context as _;
-use nemesis::{Fault, Layout, Platform, Schedule};
+use nemesis::{Chain, Fault, Layout, Platform, Schedule, Timing};
 use serde_json::Value as Json;
-use toml::de::DeValue;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
 
 use harness_base::source::{SourceError, Text};
 
@@ -35,6 +37,7 @@ pub struct ScheduleFile {
     name: String,
     text: String,
     entries: Vec<Entry>,
+    chains: Vec<Chain>,
 }
 
 /// One fault and its position in the file.
@@ -47,6 +50,8 @@ struct Entry {
     target: Range<usize>,
     /// The value of `for-ms`.
     length: Range<usize>,
+    /// If it belongs to a chain, that chain's index and the fault's timing.
+    chain: Option<(usize, Timing)>,
 }
 
 /// The properties of a run that a schedule must fit.
@@ -75,17 +80,28 @@ impl ScheduleFile {
 
     /// Parses `text`. Errors refer to it as `name`, and include the line.
     pub fn parse(name: &str, text: String) -> Result<Self, SourceError> {
-        let mut entries = entries(Text { name, text: &text })?;
+        let (mut entries, mut chains) = entries(Text { name, text: &text })?;
         // Fault ids follow the start times.
         entries.sort_by_key(|entry| entry.fault.at_ms);
         for (id, entry) in (1..).zip(&mut entries) {
             entry.fault.id = id;
+            if let Some((index, timing)) = &mut entry.chain {
+                timing.fault = id;
+                chains[*index].faults.push(*timing);
+            }
         }
         Ok(Self {
             name: name.to_owned(),
             text,
             entries,
+            chains,
         })
+    }
+
+    /// Which of the faults wait for triggers.
+    #[must_use]
+    pub fn chains(&self) -> &[Chain] {
+        &self.chains
     }
 
     #[must_use]
@@ -111,33 +127,58 @@ impl ScheduleFile {
 
     /// Like [`ScheduleFile::check`], for a cluster of which more is known than its size.
     pub(crate) fn check_in(&self, limits: &Limits, layout: &Layout) -> Result<(), SourceError> {
+        chain::check(self.source(), &self.entries, &self.chains, limits)?;
         check::check(self.source(), &self.entries, limits, layout)
     }
 }
 
-fn entries(source: Text<'_>) -> Result<Vec<Entry>, SourceError> {
+fn entries(source: Text<'_>) -> Result<(Vec<Entry>, Vec<Chain>), SourceError> {
     let table = source.parse()?;
-    let known = ["run", "fault"];
+    let known = ["run", "fault", "chain"];
     for (key, _) in &table {
         let name: &str = key.get_ref();
         if !known.contains(&name) {
             return Err(source.unknown(key.span(), "part of a schedule", name, known));
         }
     }
-    let Some(list) = table.get("fault") else {
-        return Ok(Vec::new());
-    };
-    let DeValue::Array(faults) = list.get_ref() else {
-        let what = "faults are written as a list: [[fault]], each with its fields";
-        return Err(source.error_at(list.span(), what));
-    };
-    let faults = faults.iter().map(|written| fault::read(source, written));
-    faults.collect()
+    let faults = tables(source, &table, "fault", "fault")?.iter();
+    let faults = faults.map(|written| fault::read(source, written, None));
+    let (mut entries, mut chains) = (faults.collect::<Result<Vec<_>, _>>()?, Vec::new());
+    for written in tables(source, &table, "chain", "chain")? {
+        chains.push(chain::read(source, written, chains.len(), &mut entries)?);
+    }
+    Ok((entries, chains))
+}
+
+/// The tables that are written as `[[header]]`, and found under `key`.
+fn tables<'a, 'i>(
+    source: Text<'_>,
+    table: &'a DeTable<'i>,
+    key: &str,
+    header: &str,
+) -> Result<&'a [Spanned<DeValue<'i>>], SourceError> {
+    match table.get(key).map(|list| (list.get_ref(), list.span())) {
+        None => Ok(&[]),
+        Some((DeValue::Array(list), _)) => Ok(list),
+        Some((_, at)) => {
+            let what = format!("{key}s are written as a list: [[{header}]], each with its fields");
+            Err(source.error_at(at, what))
+        }
+    }
 }
 
 /// Formats the schedule as TOML. `settings` are the run's (flag, value) pairs.
 #[must_use]
 pub fn to_toml(schedule: &Schedule, settings: &[(String, toml::Value)]) -> String {
+    with_chains(schedule, &[], settings)
+}
+
+/// Like [`to_toml`], for a schedule in which some faults form chains.
+pub(crate) fn with_chains(
+    schedule: &Schedule,
+    chains: &[Chain],
+    settings: &[(String, toml::Value)],
+) -> String {
     let mut text = format!(
         "# Schedule of faults of seed {}. `harness run --schedule FILE` carries it out.\n\
          # Times are milliseconds since the main phase began.\n",
@@ -152,13 +193,19 @@ pub fn to_toml(schedule: &Schedule, settings: &[(String, toml::Value)]) -> Strin
     }
     for fault in &schedule.faults {
         let (id, action) = (fault.id, &fault.action);
+        let chained = chains.iter().find_map(|it| Some((it, it.timing(id)?)));
+        if let Some((chain, _)) = chained.filter(|(it, _)| it.faults[0].fault == id) {
+            line(chain::header(chain, fault.at_ms));
+        }
         line(format!(
             "\n# {id}: {}: {}",
             action.kind(),
             action.describe()
         ));
-        line("[[fault]]".to_owned());
-        line(format!("at-ms = {}", fault.at_ms));
+        line(match chained {
+            Some((_, timing)) => chain::fault_header(timing),
+            None => format!("[[fault]]\nat-ms = {}", fault.at_ms),
+        });
         line(format!("for-ms = {}", fault.for_ms));
         for (field, value) in fields(fault) {
             line(format!("{field} = {value}"));

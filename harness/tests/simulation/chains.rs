@@ -1,0 +1,115 @@
+//! Chains of faults in a schedule file: their triggers, their replay, and mistakes in them.
+
+use std::path::Path;
+
+use serde_json::Value as Json;
+
+use crate::ci::{read, step};
+
+const RUN: &str = "--runtime sim --schedule chain.toml --seed 1 --partitions 1 --members 0 \
+                   --time 2 --messages 1 --rate 40 --no-restart --out out";
+
+/// A follower leaves the ISR and rejoins. Then it is paused, and the leader is killed.
+const CHAIN: &str = r#"
+[[chain]]
+at-ms = 500
+
+[[chain.fault]]
+kind = "partition"
+shape = "isolate"
+spares = ["controller"]
+target = { role = "replica", which = "last-follower" }
+until = "isr-shrunk"
+for-ms = 100
+
+[[chain.fault]]
+when = "isr-expanded"
+kind = "pause"
+target = { role = "replica", which = "joiner" }
+until = "next-fault"
+for-ms = 10
+
+[[chain.fault]]
+wait-ms = 50
+kind = "kill"
+target = { role = "leader", partition = 0 }
+until = "new-leader"
+for-ms = 10
+"#;
+
+fn run(dir: &Path, schedule: &str, more: &str) -> (i32, String) {
+    std::fs::write(dir.join("chain.toml"), schedule).expect("a schedule file");
+    let words = Vec::from_iter(RUN.split_whitespace().chain(more.split_whitespace()));
+    let (code, _, errors) = step(dir, &words.join(" "));
+    (code, errors)
+}
+
+#[test]
+fn each_fault_waits_for_its_trigger_and_a_replay_repeats_the_run() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let (code, errors) = run(dir, CHAIN, "");
+    assert_eq!(code, 0, "{errors}");
+    let schedule = read(dir, "out/latest/schedule.json");
+    let schedule: Json = serde_json::from_str(&schedule).expect("JSON");
+    let [cut, pause, kill] = [0, 1, 2].map(|at| &schedule["executed"][at]);
+    let ms = |fault: &Json, name: &str| fault[name].as_u64().expect(name);
+
+    let states = cut["measured"]["partition-states"].as_array();
+    let states = states.expect("the chain's states");
+    let sizes = states.iter().filter_map(|it| it["isr"].as_array());
+    assert_eq!(Vec::from_iter(sizes.map(Vec::len))[..3], [3, 2, 3]);
+    let (shrunk, expanded) = (ms(&states[1], "ms"), ms(&states[2], "ms"));
+    assert!((100..150).contains(&(ms(cut, "healed-ms") - shrunk)));
+    assert!((0..10).contains(&(ms(pause, "asked-ms") - expanded)));
+    assert_eq!(pause["targets"], cut["targets"]);
+    assert!((ms(pause, "asked-ms") + 50..ms(pause, "healed-ms")).contains(&ms(kill, "asked-ms")));
+    assert_eq!(kill["targets"][0], states[0]["leader"]);
+
+    assert_eq!(step(dir, "replay out/latest --out again").0, 0);
+    let history = |out| read(dir, &format!("{out}/latest/history.jsonl"));
+    assert!(history("out") == history("again"));
+    let recorded = "replay out/latest --targets recorded --times executed --out recorded";
+    let (code, _, errors) = step(dir, recorded);
+    assert_eq!(code, 0, "{errors}");
+}
+
+#[test]
+fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
+    let dir = tempfile::tempdir().expect("a folder");
+    for (right, wrong, line, fix) in [
+        ("isr-expanded", "isr-grown", 14, r#""isr-expanded""#),
+        ("next-fault", "previous-healed", 17, "`until` is one of"),
+        ("at-ms", "at", 3, "at-ms"),
+        (
+            "at-ms = 500",
+            "at-ms = 5\npartition = 4",
+            10,
+            "--partitions",
+        ),
+        (
+            r#""pause""#,
+            r#""disk-full""#,
+            16,
+            "write it as a [[fault]]",
+        ),
+    ] {
+        let (code, errors) = run(dir.path(), &CHAIN.replace(right, wrong), "");
+        assert_eq!(code, 65, "{wrong}: {errors}");
+        let place = format!("chain.toml:{line}");
+        assert!(errors.contains(&place) && errors.contains(fix), "{errors}");
+    }
+}
+
+/// The limit that `docs/durability.md` states for `replicated` mode.
+#[test]
+fn only_fsync_survives_a_power_loss_of_the_leader_while_its_followers_crash() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let schedule = include_str!("crash-and-power-loss.toml");
+    std::fs::write(dir.path().join("plan.toml"), schedule).expect("a schedule file");
+    for (durability, expected) in [("fsync", 0), ("replicated", 1)] {
+        let line = format!("--schedule plan.toml --seed 1 --durability {durability} --out out");
+        let (code, _, errors) = step(dir.path(), &line);
+        assert_eq!(code, expected, "{durability}: {errors}");
+    }
+}
