@@ -49,6 +49,19 @@ fn seeds(shards: &[&Progress], expected: Expected) -> Option<Digest> {
             .peekable();
         (own.peek().is_some() || expected == Expected::AllShards) && !own.any(|one| one.stopped)
     };
+    if plan.seeds == 0 {
+        let names = Vec::from_iter(plan.shard.all().filter(owes).map(|it| it.to_string()));
+        let (who, command) = match names.first()? {
+            _ if plan.shard == Shard::WHOLE => ("The hunt".to_owned(), plan.command.clone()),
+            first => (
+                format!("Shard {} of the hunt", clip(&names.join(", "), 200)),
+                format!("{} --shard {first}", plan.command),
+            ),
+        };
+        let sentence =
+            format!("{who} did not finish: it was cut off, is not here, or is still going.");
+        return Some(gap(&sentence, &command));
+    }
     let lacking = plan.shard.all().filter(owes).map(|shard| {
         let seeds = shard.seeds(plan.first, plan.seeds);
         (

@@ -27,7 +27,7 @@ pub struct Plan {
     pub schema: u32,
     /// The first seed of the whole series.
     pub first: u64,
-    /// The number of seeds in the whole series.
+    /// The number of seeds in the whole series; 0 for a hunt, which ends by time.
     pub seeds: u64,
     pub shard: Shard,
     /// The flags that all its shards have in common.
@@ -44,7 +44,7 @@ struct Line {
     sort: Option<Json>,
     sample: bool,
     slight: bool,
-    /// The series stops at this failure, as requested.
+    /// The series stops at this failure, as requested, or this is the last run of a hunt.
     last: bool,
 }
 
