@@ -3,6 +3,7 @@
 //!
 //! * [`cli`]: the commands; [`args`]: the flags of a run; [`schedule_file`]: its faults as TOML
 //! * [`run`]: `run`, `replay` and `power-loss`; [`bench`] and [`matrix`]: those commands
+//! * `search`: `hunt`, `shrink` and `cause`
 
 #[macro_use]
 extern crate harness_base;
@@ -14,6 +15,7 @@ mod deprecated;
 pub mod matrix;
 pub mod run;
 pub mod schedule_file;
+mod search;
 
 #[doc(hidden)]
 #[deprecated = "moved to the crate that the path names"]

@@ -3,12 +3,18 @@
 
 #[path = "simulation/agreement.rs"]
 mod agreement;
+#[path = "simulation/chains.rs"]
+mod chains;
 #[path = "simulation/ci.rs"]
 mod ci;
 #[path = "simulation/flags.rs"]
 mod flags;
 #[path = "simulation/requests.rs"]
 mod requests;
+#[path = "simulation/search.rs"]
+mod search;
+#[path = "skipped/mod.rs"]
+mod skipped;
 
 use checker::verdict::Conclusion;
 use clap::Parser as _;

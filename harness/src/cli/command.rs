@@ -22,6 +22,8 @@ use harness_results::power::PowerArgs;
     name = "harness",
     version,
     args_conflicts_with_subcommands = true,
+    // `Command` is released and exhaustive, so it has no variants for these.
+    subcommands = crate::search::commands(),
     after_help = exit::table(),
     after_long_help = exit::table()
 )]
@@ -46,6 +48,7 @@ pub enum Command {
     /// Measure how fast a cluster is, and how long it is gone when a leader dies.
     Bench(Box<BenchArgs>),
     /// Run every seeded bug many times, and say how often its alarm rings.
+    #[command(arg = crate::matrix::hunts_flag())]
     Matrix(Box<MatrixArgs>),
     /// What survives when one, two or all brokers lose power at once, in both durability modes:
     /// simulated, as a table.

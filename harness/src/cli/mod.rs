@@ -90,6 +90,12 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
         Exit::Usage
     };
     let mut layers = settings::layers(&clap, around).map_err(wrong)?;
+    if crate::search::COMMANDS.contains(&name) {
+        log_to_stderr("off");
+        let of_run = settings::resolve(&clap, settings::RUN, None, &[], &layers);
+        let own_flags = settings::resolve(&clap, name, Some(own), &off, &[]);
+        return Err(crate::search::main(name, own, own_flags, of_run));
+    }
     if name == "config" {
         let run = settings::resolve(&clap, settings::RUN, Some(own), &off, &layers);
         layers.extend(settings::workload_of(&run));
@@ -133,6 +139,10 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
     let matches = clap.clone().try_get_matches_from(line);
     let matches = matches.map_err(|error| print_usage(&error))?;
     let mut command = command_of(&matches)?;
+    if let (Command::Matrix(args), Some((_, own))) = (&command, matches.subcommand()) {
+        log_to_stderr("off");
+        return Err(crate::matrix::main_with_hunts(args, own));
+    }
     if let (Command::Run(args), Some((_, own))) = (&mut command, matches.subcommand()) {
         args.given = settings::given(&clap, settings::RUN, own);
         args.drop_inapplicable(&all).map_err(|why| {

@@ -54,9 +54,7 @@ impl MatrixArgs {
     #[must_use]
     pub fn jobs(&self) -> usize {
         match self.runtime {
-            RuntimeName::Sim => self.jobs.unwrap_or_else(|| {
-                std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
-            }),
+            RuntimeName::Sim => self.jobs.unwrap_or_else(crate::run::seeds::cores),
             _ => 1,
         }
     }

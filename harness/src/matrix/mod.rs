@@ -2,18 +2,18 @@
 //! raise no alarm: the same runs without the bug, and brokers with unusual but legal behaviour
 //! (oddities). Each [`gross`] failure runs once.
 //!
-//! * [`plan`]: selects the runs; [`trial`]: their results; [`table`]: what is stored and printed;
-//!   [`wilson`]: confidence intervals
+//! * [`plan`]: selects the runs; [`trial`]: their results; [`table`]: what is stored and printed
+//! * [`hunts`]: what one blind command finds
 //!
 //! Results are stored per runtime (`results/matrix/RUNTIME.json`), and the table
 //! (`results/matrix/matrix.md`) is generated from all of them.
 
 mod args;
 mod gross;
+mod hunts;
 mod plan;
 mod table;
 mod trial;
-mod wilson;
 
 use std::path::Path;
 
@@ -30,16 +30,31 @@ use table::{Matrix, Row};
 use trial::{Tally, Trial};
 
 pub use args::MatrixArgs;
+pub(crate) use hunts::flag as hunts_flag;
 
 #[must_use]
 pub fn main(args: &MatrixArgs) -> Exit {
-    made(args).unwrap_or_else(|error| {
+    with_hunts(args, 0)
+}
+
+/// [`main`] with the flag `--hunts`, for which the released [`MatrixArgs`] has no field.
+pub(crate) fn main_with_hunts(args: &MatrixArgs, matches: &clap::ArgMatches) -> Exit {
+    let hunts = matches.get_one("hunts").copied().unwrap_or(0);
+    if hunts > 0 && args.runtime != RuntimeName::Sim {
+        to_stderr!("error: --hunts needs --runtime sim");
+        return Exit::Usage;
+    }
+    with_hunts(args, hunts)
+}
+
+fn with_hunts(args: &MatrixArgs, hunts: u64) -> Exit {
+    made(args, hunts).unwrap_or_else(|error| {
         to_stderr!("error: {error:#}");
         Exit::Infrastructure
     })
 }
 
-fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
+fn made(args: &MatrixArgs, hunts: u64) -> anyhow::Result<Exit> {
     let dir = args.out.join("matrix");
     std::fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
     let started = jiff::Timestamp::now().to_string();
@@ -53,12 +68,25 @@ fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
     let mut rows = run_all(args, &all.cloned().collect::<Vec<_>>())?;
     let odd = rows.split_off(experiments.len() + controls.len());
     let controls = rows.split_off(experiments.len());
+    for (row, bug) in rows
+        .iter_mut()
+        .zip(experiments.iter().filter_map(|it| it.bug))
+    {
+        if hunts > 0 {
+            let found = hunts::Hunts::run(bug, hunts, args.seed, &dir.join(".hunts"))?;
+            to_stderr!("{:28} hunts: {}", bug.name(), found.cells().join(", "));
+            row.hunts = Some(found);
+        }
+    }
     rows.extend(skipped);
     rows.sort_by(|a, b| a.id.cmp(&b.id));
     let gross = gross::run_all(&args.gross(), args.seed, &dir.join("gross"))?;
     let matrix = Matrix {
         runtime: args.runtime.name().to_owned(),
-        command: args.command(),
+        command: match hunts {
+            0 => args.command(),
+            _ => format!("{} --hunts {hunts}", args.command()),
+        },
         started,
         machine: harness_run::environment::describe(),
         bugs: rows,
@@ -99,6 +127,7 @@ fn planned(args: &MatrixArgs) -> (Vec<Experiment>, Vec<Row>) {
                 flags: String::new(),
                 skipped: Some(why),
                 tally: Tally::default(),
+                hunts: None,
             }),
         }
     }
@@ -156,6 +185,7 @@ fn empty_row(one: &Experiment) -> Row {
         flags: one.flags.join(" "),
         skipped: None,
         tally: Tally::default(),
+        hunts: None,
     }
 }
 

@@ -5,10 +5,11 @@ use std::fmt::Write as _;
 
 use broker::chaos::catalogue::{self, Entry, Fate};
 use broker::chaos::seeded_bug::SeededBug;
+use harness_search::statistics::Rate;
 use serde::{Deserialize, Serialize};
 
 use super::trial::Tally;
-use super::{gross, plan, wilson};
+use super::{gross, hunts, plan};
 
 /// One bug on one runtime.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -20,6 +21,8 @@ pub struct Row {
     pub flags: String,
     pub skipped: Option<String>,
     pub tally: Tally,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hunts: Option<hunts::Hunts>,
 }
 
 /// The results of one command, stored as `results/matrix/RUNTIME.json`.
@@ -46,15 +49,7 @@ pub struct Matrix {
 
 /// Formats the alarm rate with its confidence interval: `3 of 20 (5-36 %)`.
 pub fn share(tally: &Tally) -> String {
-    let (low, high) = wilson::interval(tally.alarms, tally.runs);
-    let percent = |share: f64| (share * 100.0).round();
-    format!(
-        "{} of {} ({:.0}-{:.0} %)",
-        tally.alarms,
-        tally.runs,
-        percent(low),
-        percent(high)
-    )
+    Rate::new(tally.alarms, tally.runs).to_string()
 }
 
 pub fn line(row: &Row) -> String {
@@ -108,17 +103,27 @@ pub fn markdown(all: &[Matrix]) -> String {
 }
 
 fn bugs(all: &[Matrix]) -> String {
+    let rows = all.iter().flat_map(|matrix| &matrix.bugs);
+    let hunted = Vec::from_iter(rows.filter_map(|row| row.hunts.as_ref()));
+    let has_hunts = !hunted.is_empty();
     let mut page = String::from(LEGEND);
+    if has_hunts {
+        page = hunts::headline(&hunted) + LEGEND + HUNT_LEGEND;
+    }
     page.push_str("\n| id | name | the rule that is switched off | tests inside |");
+    if has_hunts {
+        page.push_str(" hunt: found in | hunt: median time | hunt: shrunk to |");
+    }
     for matrix in all {
         let _ = write!(page, " {0}: caught in | {0}: by | ", matrix.runtime);
         let _ = write!(page, "{0}: first after | {0}: flags |", matrix.runtime);
     }
     page.push_str("\n|---|---|---|---|");
+    page.push_str(if has_hunts { "---|---:|---|" } else { "" });
     page.push_str(&"---|---|---|---|".repeat(all.len()));
     page.push('\n');
     for entry in catalogue::entries() {
-        page.push_str(&entry_row(entry, all));
+        page.push_str(&entry_row(entry, all, has_hunts));
     }
     page
 }
@@ -143,13 +148,20 @@ Alarms are the checker's [anomalies](anomalies.md), the verdict `stalled`, and `
 `broker-exit` because one of the broker's own assertions failed.
 ";
 
+const HUNT_LEGEND: &str = "
+The columns *hunt* are for the one command above, which knows nothing about the bug. A miss counts
+in the median. *Shrunk to* is the number of faults that `harness shrink` left of the first failure,
+and the time that it took. The other columns are for flags that were chosen for the bug.
+";
+
 /// Lists the known reasons why bugs went undetected on some runtime.
 fn escapes(all: &[Matrix]) -> String {
     let mut list = String::new();
     for entry in catalogue::entries() {
         let id = entry.id();
         let mut rows = all.iter().flat_map(|matrix| &matrix.bugs);
-        if rows.any(|row| row.id.as_ref() == Some(&id) && escaped(&row.tally))
+        let is_hunted = |row: &Row| row.hunts.iter().any(|it| it.median().is_some());
+        if rows.any(|row| row.id.as_ref() == Some(&id) && escaped(&row.tally) && !is_hunted(row))
             && let Some(bug) = entry.bug
             && let Some(why) = plan::why_hidden(bug)
         {
@@ -166,7 +178,7 @@ fn escaped(tally: &Tally) -> bool {
     tally.runs > 0 && tally.alarms == 0 && tally.broken.is_empty()
 }
 
-fn entry_row(entry: &Entry, all: &[Matrix]) -> String {
+fn entry_row(entry: &Entry, all: &[Matrix], has_hunts: bool) -> String {
     let id = entry.id();
     let name = entry.bug.map_or("-", SeededBug::name);
     let rule = match entry.fate {
@@ -175,6 +187,13 @@ fn entry_row(entry: &Entry, all: &[Matrix]) -> String {
         Fate::NotBuilt(why) => format!("{} *Not built:* {why}", entry.rule),
     };
     let mut row = format!("| {id} | {name} | {rule} | {} |", inside(entry));
+    if has_hunts {
+        let mut rows = all.iter().flat_map(|matrix| &matrix.bugs);
+        let hunts =
+            rows.find_map(|row| row.hunts.as_ref().filter(|_| row.id.as_ref() == Some(&id)));
+        let cells = hunts.map_or("- | - | -".to_owned(), |it| it.cells().join(" | "));
+        row.push_str(&format!(" {cells} |"));
+    }
     for matrix in all {
         let one = matrix.bugs.iter().find(|row| row.id.as_ref() == Some(&id));
         row.push_str(&cells(one));

@@ -98,7 +98,11 @@ pub(crate) fn examine(
 }
 
 /// The error of a run with this kind alone, without the flag at its beginning.
-fn why_not(args: &RunArgs, open: Option<&OpenDriver>, kind: FaultKind) -> Option<String> {
+pub(crate) fn why_not(
+    args: &RunArgs,
+    open: Option<&OpenDriver>,
+    kind: FaultKind,
+) -> Option<String> {
     let mut args = args.clone();
     args.nemesis = Some(NemesisList(vec![kind], Choice::Named));
     let why = args
@@ -112,7 +116,7 @@ fn why_not(args: &RunArgs, open: Option<&OpenDriver>, kind: FaultKind) -> Option
 }
 
 /// Counts the brokers at `--bootstrap`, or selects the runtime that a run would.
-fn find_cluster(args: &mut RunArgs) -> Result<(), String> {
+pub(crate) fn find_cluster(args: &mut RunArgs) -> Result<(), String> {
     if let Some(at) = &args.bootstrap {
         let brokers = args.resolve(0).count_brokers();
         args.brokers = brokers.ok_or(format!("no cluster responds at --bootstrap {at}"))?;

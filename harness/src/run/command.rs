@@ -8,12 +8,13 @@ use harness_base::seed;
 use harness_cluster::runtime::{disks, namespaces};
 use harness_results::ci::Shard;
 use harness_run::{Config, footprint};
+use harness_search::Plan;
 use nemesis::{Platform, Schedule};
 use serde_json::json;
 
 use super::console::{Console, print_not_checked};
 use super::{driven, publish, repeat, seeds, series, store};
-use crate::args::{Choice, CiArgs, Form, RunArgs, RuntimeName, schedule_of};
+use crate::args::{Choice, CiArgs, Form, RunArgs, RuntimeName, chains_of, schedule_of};
 
 #[must_use]
 pub fn main(args: &RunArgs) -> Exit {
@@ -124,7 +125,7 @@ fn run_one(
     ))
 }
 
-fn shard_of(args: &RunArgs) -> Result<Shard, String> {
+pub(crate) fn shard_of(args: &RunArgs) -> Result<Shard, String> {
     let Some(flag) = args.ci.shard else {
         return Ok(Shard::WHOLE);
     };
@@ -168,9 +169,24 @@ fn testbed_failed(args: &RunArgs, seed: u64, folder: Option<Folder>, why: &str) 
 }
 
 fn shown(args: &RunArgs, schedule: &Schedule, form: Form) -> String {
+    let chains = chains_of(args, schedule.seed);
     match form {
-        Form::Text => schedule.to_text(),
-        Form::Json => schedule.to_json(),
+        Form::Text if chains.is_empty() => schedule.to_text(),
+        Form::Json if chains.is_empty() => schedule.to_json(),
+        Form::Text => {
+            let mut plan = Plan::default();
+            (plan.faults, plan.chains) = (schedule.faults.clone(), chains);
+            format!(
+                "schedule of seed {}:\n{}\n",
+                schedule.seed,
+                plan.describe().join("\n")
+            )
+        }
+        Form::Json => {
+            let mut object = json!(schedule);
+            object["chains"] = json!(chains);
+            format!("{object:#}\n")
+        }
         Form::Toml => repeat::to_toml(args, schedule),
     }
 }

@@ -9,24 +9,25 @@
 
 pub(crate) mod availability;
 mod command;
-mod console;
+pub(crate) mod console;
 mod deprecated;
-mod driven;
+pub(crate) mod driven;
 mod housekeeping;
 mod power_loss;
 mod power_loss_args;
 mod progress;
 mod publish;
-mod repeat;
-mod replay;
+pub(crate) mod repeat;
+pub(crate) mod replay;
 mod replay_args;
 pub(crate) mod seeds;
 mod series;
-mod store;
+pub(crate) mod store;
 mod tui;
 
 pub use crate::args::{schedule_of, schedule_spec};
 pub use command::main;
+pub(crate) use command::shard_of;
 pub(crate) use console::print_not_checked;
 #[allow(deprecated)]
 pub use deprecated::{Own, Place, simulated};

@@ -5,9 +5,9 @@
 
 use nemesis::Schedule;
 
-use crate::args::RunArgs;
 use crate::args::services::{DRAWN_SERVICES, DRIVER_SERVICES};
 use crate::args::settings::Given;
+use crate::args::{CHAINS, RunArgs, chains_of};
 use crate::schedule_file;
 use harness_base::invocation::called;
 
@@ -30,7 +30,8 @@ const OF_FAULTS: [&str; 3] = ["nemesis", "overlap", "schedule"];
 /// The flags that define the run, in `--help` order.
 fn lasting(args: &RunArgs) -> impl Iterator<Item = &Given> {
     let given = args.given.iter();
-    let flags = given.filter(|(key, _)| key != DRIVER_SERVICES && key != DRAWN_SERVICES);
+    let flags =
+        given.filter(|(key, _)| ![DRIVER_SERVICES, DRAWN_SERVICES, CHAINS].contains(&&**key));
     flags.filter(|(flag, _)| !PASSING.contains(&flag.as_str()))
 }
 
@@ -63,7 +64,7 @@ pub(crate) fn quoted(word: &str) -> String {
 }
 
 /// Formats the flags for `run.json`.
-pub(super) fn flags(args: &RunArgs, seed: u64) -> Vec<String> {
+pub(crate) fn flags(args: &RunArgs, seed: u64) -> Vec<String> {
     let mut words = vec![format!("--seed={seed}")];
     for (flag, values) in lasting(args).filter(|(flag, _)| flag != "schedule") {
         for value in values {
@@ -99,7 +100,7 @@ pub(super) fn to_toml(args: &RunArgs, schedule: &Schedule) -> String {
             settings.push((flag.clone(), as_toml(values)));
         }
     }
-    schedule_file::to_toml(schedule, &settings)
+    schedule_file::with_chains(schedule, &chains_of(args, schedule.seed), &settings)
 }
 
 fn as_toml(values: &[String]) -> toml::Value {

@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use clap::ValueEnum as _;
 use harness_results::stored::RunFile;
 use nemesis::executor::ExecutedFault;
-use nemesis::{Fault, Target};
+use nemesis::{Chain, Fault, Target, Trigger};
 use serde_json::Value as Json;
 
 use super::command::carry_out;
@@ -28,7 +28,7 @@ pub fn replay(args: &ReplayArgs) -> Exit {
 }
 
 /// Builds the flags and faults that repeat the stored run.
-fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
+pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
     let stored = RunFile::read(&args.dir)
         .context("`harness replay` needs a run's folder, with its run.json intact")?;
     let mut run = settings(args, &stored)?;
@@ -40,18 +40,20 @@ fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
     let schedule = schedule.unwrap_or_default();
     let executed = schedule.get("executed").cloned().unwrap_or_default();
     let executed: Vec<ExecutedFault> = serde_json::from_value(executed).unwrap_or_default();
-    let mut faults = file.faults();
+    let (mut faults, mut chains) = (file.faults(), file.chains().to_vec());
     let began = !schedule["executed"].is_null();
     if args.targets == ReplayTargets::Recorded && began {
         aim_as_recorded(&mut faults, &executed)?;
     }
     if args.times == ReplayTimes::Executed && began {
         come_as_executed(&mut faults, &executed)?;
+        without_triggers(&mut chains, &mut faults);
         let end_ms = faults.iter().map(|fault| fault.at_ms + fault.for_ms).max();
         let end = std::time::Duration::from_millis(end_ms.unwrap_or(0));
         run.time = run.time.max(end);
     }
     run.check_schedule(&file)?;
+    run.set_chains(&chains);
     // Keep the nemesis's name if it matches, so that a simulated history repeats byte for byte.
     let (platform, kinds) = (run.platform(), run.nemesis());
     let same = stored.config["nemesis"] == kinds.to_string().as_str();
@@ -202,4 +204,21 @@ fn come_as_executed(faults: &mut [Fault], executed: &[ExecutedFault]) -> anyhow:
     }
     faults.sort_by_key(|fault| fault.at_ms);
     Ok(())
+}
+
+/// Makes the faults of chains start at their own times.
+fn without_triggers(chains: &mut [Chain], faults: &mut [Fault]) {
+    for chain in chains {
+        let (mut first_ms, mut previous_ms) = (None, 0);
+        for timing in &mut chain.faults {
+            let Some(fault) = faults.iter_mut().find(|it| it.id == timing.fault) else {
+                continue;
+            };
+            let at_ms = fault.at_ms.max(previous_ms);
+            timing.wait_ms = first_ms.map_or(0, |_| at_ms - previous_ms);
+            (timing.when, timing.until) = (Trigger::PreviousFault, None);
+            (fault.at_ms, previous_ms) = (*first_ms.get_or_insert(at_ms), at_ms);
+        }
+    }
+    faults.sort_by_key(|fault| (fault.at_ms, fault.id));
 }

@@ -26,6 +26,11 @@ pub const FOLDER: &str = "HARNESS_INTERNAL_FOLDER";
 /// The stack size of a main thread: an unoptimised simulation has large frames.
 const STACK_BYTES: usize = 8 << 20;
 
+/// The number of simulations to run at once.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+}
+
 /// One run. A real run regenerates its schedule from the flags.
 pub struct Job<'a> {
     pub args: &'a RunArgs,
@@ -70,6 +75,16 @@ impl Runner {
         jobs: impl Iterator<Item = anyhow::Result<Job<'a>>> + Send,
         each: impl FnMut(usize, Finished) -> anyhow::Result<bool> + Send,
     ) -> anyhow::Result<()> {
+        self.in_order(jobs, |job| self.run(job?), each)
+    }
+
+    /// Like [`Runner::run_all`], for any kind of job. A job without a result ends the series.
+    pub fn in_order<J, T: Send>(
+        &self,
+        jobs: impl Iterator<Item = J> + Send,
+        run: impl Fn(J) -> anyhow::Result<Option<T>> + Sync,
+        each: impl FnMut(usize, T) -> anyhow::Result<bool> + Send,
+    ) -> anyhow::Result<()> {
         // The jobs to start, the results that wait for an earlier one, and the next index due.
         let state = Mutex::new((Some(jobs.enumerate()), BTreeMap::new(), 0, each));
         let lock = || state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -78,7 +93,7 @@ impl Runner {
             let Some((index, job)) = next else {
                 return Ok(false);
             };
-            let Some(finished) = self.run(job?)? else {
+            let Some(finished) = run(job)? else {
                 return Ok(false);
             };
             let (_, waiting, due, each) = &mut *lock();
@@ -124,7 +139,8 @@ impl Runner {
         }))
     }
 
-    fn run_child(&self, args: &RunArgs, seed: u64) -> anyhow::Result<Option<(Exit, Outcome)>> {
+    /// Handles signals from now on, so that they end the series rather than the process.
+    pub fn signals(&self) -> anyhow::Result<&(tokio::runtime::Runtime, ShutdownSignal)> {
         let signals = self.signals.get_or_init(|| {
             let mut tokio = tokio::runtime::Builder::new_multi_thread();
             let tokio = tokio.worker_threads(1).enable_all().build()?;
@@ -133,7 +149,11 @@ impl Runner {
             Ok((tokio, shutdown))
         });
         let signals = signals.as_ref().map_err(|error| anyhow::anyhow!("{error}"));
-        let (tokio, shutdown) = signals.context("signals cannot be handled")?;
+        signals.context("signals cannot be handled")
+    }
+
+    fn run_child(&self, args: &RunArgs, seed: u64) -> anyhow::Result<Option<(Exit, Outcome)>> {
+        let (tokio, shutdown) = self.signals()?;
         let folder = Folder::create(&args.out, seed);
         let folder =
             folder.with_context(|| format!("no folder can be made in {}", args.out.display()))?;

@@ -20,7 +20,7 @@ use serde_json::{Value as Json, json};
 
 use super::console::print_not_checked;
 use super::publish::{self, Series};
-use super::seeds::{Finished, Job, Runner};
+use super::seeds::{Finished, Job, Runner, cores};
 use super::store::{self, Stored};
 use crate::args::{RunArgs, RuntimeName, schedule_of};
 
@@ -48,7 +48,13 @@ pub fn run(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
         Ok(Job { args, schedule })
     });
     let mut last_folder = None;
-    Runner::new(1, false).run_all(jobs, |_, mut finished| {
+    // Real clusters would disturb each other.
+    let parallelism = if simulated_broker.is_some() {
+        cores()
+    } else {
+        1
+    };
+    Runner::new(parallelism, false).run_all(jobs, |_, mut finished| {
         let run = if simulated_broker.is_some() {
             let summary = &mut finished.outcome.summary;
             summary.broker.clone_from(&simulated_broker);

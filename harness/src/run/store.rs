@@ -18,7 +18,7 @@ use crate::args::RunArgs;
 /// The time and the machine's load at the start of a run.
 #[derive(Clone)]
 pub struct Start {
-    time: jiff::Timestamp,
+    pub time: jiff::Timestamp,
     pub clock: Instant,
     pressure: Json,
 }
@@ -68,6 +68,10 @@ pub fn schedule(
     std::fs::write(folder.file("schedule.toml"), toml)
         .context("schedule.toml cannot be written")?;
     let mut both = json!({"generated": schedule});
+    let chains = crate::args::chains_of(args, schedule.seed);
+    if !chains.is_empty() {
+        both["chains"] = json!(chains);
+    }
     if let Some(executed) = executed {
         both["executed"] = json!(executed);
     }

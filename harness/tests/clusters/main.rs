@@ -7,6 +7,7 @@ mod compose_faults;
 mod driver;
 mod end_to_end;
 mod exec;
+mod hunt;
 mod image;
 mod kernel;
 mod kubernetes;

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 const SHORT: &str = "--runtime sim --nemesis none --time 2 --messages 100 --seed 1";
 
 /// Runs a GitHub step as pod 1 of a job. Returns exit code, last JSON object and standard error.
-fn step(dir: &Path, line: &str) -> (i32, Json, String) {
+pub fn step(dir: &Path, line: &str) -> (i32, Json, String) {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     harness
         .current_dir(dir)
@@ -30,7 +30,7 @@ fn step(dir: &Path, line: &str) -> (i32, Json, String) {
     )
 }
 
-fn read(dir: &Path, name: &str) -> String {
+pub fn read(dir: &Path, name: &str) -> String {
     std::fs::read_to_string(dir.join(name)).expect(name)
 }
 

@@ -1,0 +1,111 @@
+//! `--hunts`: how fast one blind command finds each seeded bug, and how far its plan shrinks.
+
+use std::path::Path;
+use std::time::Duration;
+
+use broker::chaos::seeded_bug::SeededBug;
+use clap::Arg;
+use serde::{Deserialize, Serialize};
+
+use crate::search::{self, HuntArgs};
+
+const TIME: Duration = Duration::from_secs(30);
+/// Far enough apart for two hunts to share no seed.
+const SEEDS_APART: u64 = 1_000_000;
+pub const COMMAND: &str = "harness hunt --runtime sim --for 30s";
+
+pub fn flag() -> Arg {
+    let help = "Blind hunts of 30 s for each bug, in simulation; the first failure is shrunk";
+    let flag = Arg::new("hunts").long("hunts").value_name("N").help(help);
+    flag.default_value("0")
+        .value_parser(clap::value_parser!(u64).range(0..=1_000))
+}
+
+/// The hunts for one bug.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Hunts {
+    /// The time to the first failure of each hunt; `None` if there was none.
+    pub seconds: Vec<Option<f64>>,
+    /// The faults of the shrunk plan, and how long shrinking took.
+    pub shrunk: Option<(usize, f64)>,
+}
+
+impl Hunts {
+    pub fn run(bug: SeededBug, count: u64, first: u64, out: &Path) -> anyhow::Result<Self> {
+        let (mut hunts, failed) = (Self::default(), |(_, why)| {
+            anyhow::Error::msg::<String>(why)
+        });
+        let args = HuntArgs {
+            time: TIME,
+            fail_fast: true,
+            no_shrink: true,
+            ..HuntArgs::default()
+        };
+        // Updating the index of earlier hunts would count towards this one's time.
+        let out = out.join(bug.name());
+        let _ = std::fs::remove_dir_all(&out);
+        for seed in (0..count).map(|number| first.wrapping_add(number * SEEDS_APART)) {
+            let flags = vec![
+                "--runtime=sim".to_owned(),
+                format!("--seeded-bug={}", bug.name()),
+                format!("--seed={seed}"),
+                format!("--out={}", out.display()),
+            ];
+            let (summary, _) = search::hunt(&args, flags, false).map_err(failed)?;
+            anyhow::ensure!(!summary.interrupted, "interrupted; the table is unchanged");
+            if let Some(error) = summary.error {
+                anyhow::bail!(error);
+            }
+            let found = summary.groups.first();
+            hunts
+                .seconds
+                .push(found.map(|group| group.found_after_seconds));
+            if let (Some(group), None) = (found, hunts.shrunk) {
+                let shrunk =
+                    search::shrink_run(&group.folder, None, None, false).map_err(failed)?;
+                hunts.shrunk = Some((shrunk.faults.len(), shrunk.seconds));
+            }
+        }
+        Ok(hunts)
+    }
+
+    /// The median time, in which a miss counts as the longest. `None` if the median is a miss.
+    pub fn median(&self) -> Option<f64> {
+        let mut found = Vec::from_iter(self.seconds.iter().flatten().copied());
+        found.sort_by(f64::total_cmp);
+        found.get(self.seconds.len() / 2).copied()
+    }
+
+    /// The cells `found in`, `median time` and `shrunk to`.
+    pub fn cells(&self) -> [String; 3] {
+        let found = self.seconds.iter().flatten().count();
+        [
+            format!("{found} of {}", self.seconds.len()),
+            self.median()
+                .map_or("**over 30 s**".to_owned(), |it| format!("{it:.1} s")),
+            self.shrunk.map_or("-".to_owned(), |(faults, seconds)| {
+                format!("{faults} in {seconds:.0} s")
+            }),
+        ]
+    }
+}
+
+/// One paragraph about all bugs.
+pub fn headline(all: &[&Hunts]) -> String {
+    let mut medians = Vec::from_iter(all.iter().filter_map(|it| it.median()));
+    medians.sort_by(f64::total_cmp);
+    let typical = medians
+        .get(all.len() / 2)
+        .map_or("over 30 s".to_owned(), |it| format!("{it:.1} s"));
+    let shrunk = Vec::from_iter(all.iter().filter_map(|it| it.shrunk));
+    format!(
+        "\n**`{COMMAND}` finds {} of {} bugs** in most of its hunts, and {} in at least one. The median \
+         bug takes {typical}. `harness shrink` reduces {} of these {} failures to at most three faults.\n",
+        medians.len(),
+        all.len(),
+        shrunk.len(),
+        shrunk.iter().filter(|(faults, _)| *faults <= 3).count(),
+        shrunk.len(),
+    )
+}

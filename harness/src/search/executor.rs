@@ -1,0 +1,260 @@
+//! Turns plans into runs: simulations on every core, or one run after another on a real cluster.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use harness_base::exit::Exit;
+use harness_base::folder::Folder;
+use harness_cluster::target::DurabilityName;
+use harness_run::{Branch, Config, Event, Features, OpenDriver, Outcome, ReusedCluster};
+use harness_search::draw::Validator;
+use harness_search::{Facts, Plan, Trial};
+use nemesis::{FaultKind, Schedule};
+
+use super::Refusal;
+use crate::args::services::{DRAWN_SERVICES, DRIVER_SERVICES};
+use crate::args::{RunArgs, RuntimeName, schedule_of};
+use crate::run::seeds::{Runner, cores};
+use crate::run::store::{self, Start, Stored};
+use crate::run::{console, driven};
+
+/// The cluster under test, and the flags that all its runs share.
+pub struct Subject {
+    /// The flags as words.
+    pub flags: Vec<String>,
+    /// The same, parsed, with what a driver has found.
+    pub args: RunArgs,
+    pub driver: Option<OpenDriver>,
+}
+
+/// A run that has ended.
+pub struct Ran {
+    pub trial: Trial,
+    pub args: RunArgs,
+    pub schedule: Schedule,
+    pub start: Start,
+    pub outcome: Outcome,
+}
+
+/// Parses flags of `run`.
+pub fn parsed(flags: impl IntoIterator<Item = String>) -> Result<RunArgs, String> {
+    let args = RunArgs::parsed(flags);
+    let args = args.map_err(|why| why.split("\n\n").next().unwrap_or_default().to_owned())?;
+    Ok(args.sized())
+}
+
+impl Subject {
+    /// Checks the flags, and opens the driver. `kinds` are the faults that the user has named.
+    pub fn open(flags: Vec<String>, out: &Path, kinds: &[FaultKind]) -> Result<Self, Refusal> {
+        let usage = |why| (Exit::Usage, why);
+        let unsized_args = RunArgs::parsed(flags.clone()).map_err(usage)?;
+        let target = unsized_args.read_target();
+        target.map_err(|error| (Exit::BadInput, error.to_string()))?;
+        let mut args = unsized_args.sized();
+        args.nemesis = Some(crate::args::NemesisList(
+            kinds.to_vec(),
+            crate::args::Choice::Named,
+        ));
+        out.clone_into(&mut args.out);
+        args.read_secrets().map_err(usage)?;
+        let driver = driven::open_with(&mut args, true)?;
+        if args.bootstrap.is_some() {
+            let brokers = args.resolve(0).count_brokers();
+            args.brokers = brokers.unwrap_or(args.brokers);
+        }
+        Ok(Self {
+            flags,
+            args,
+            driver,
+        })
+    }
+
+    pub fn is_simulated(&self) -> bool {
+        self.args.runtime() == RuntimeName::Sim
+    }
+
+    /// The flags of a run without faults that has these further settings.
+    fn with_settings(&self, settings: impl Iterator<Item = String>) -> Result<RunArgs, String> {
+        let mut args = parsed(self.flags.iter().cloned().chain(settings))?;
+        args.out.clone_from(&self.args.out);
+        if args.runtime() == RuntimeName::External {
+            args.brokers = self.args.brokers;
+            args.driven.clone_from(&self.args.driven);
+            let services = self.args.given.iter().cloned();
+            let is_found = |key: &str| [DRIVER_SERVICES, DRAWN_SERVICES].contains(&key);
+            args.given.extend(services.filter(|(key, _)| is_found(key)));
+        }
+        args.set_faults(Vec::new());
+        args.drop_inapplicable(&std::collections::BTreeMap::new())?;
+        Ok(args)
+    }
+
+    pub fn facts_of(&self, args: &RunArgs) -> Facts {
+        let mut facts = Facts::default();
+        (facts.brokers, facts.partitions) = (args.brokers, args.partitions().unsigned_abs());
+        facts.replicas = args.replication_factor().unsigned_abs().into();
+        facts.min_isr = args.min_insync_replicas().unsigned_abs();
+        let is_known = args.runtime() != RuntimeName::External;
+        facts.syncs = is_known && args.durability() == DurabilityName::Fsync;
+        (facts.has_group, facts.transactions) = (args.has_group(), args.transactions);
+        facts.requests = args.requests_of_clients();
+        let has_agents = self
+            .driver
+            .as_ref()
+            .is_some_and(|it| it.driver.has_agents());
+        if args.brokers > 1 && (is_known && args.runtime() != RuntimeName::Local || has_agents) {
+            facts.requests.extend(args.requests_of_brokers());
+        }
+        facts
+    }
+
+    /// The flags and the schedule that run a plan.
+    pub fn prepare(&self, plan: &Plan, seed: u64) -> Result<(RunArgs, Schedule), String> {
+        let time = Duration::from_millis(plan.time_ms).as_secs_f64();
+        let settings = plan.settings.iter().cloned();
+        let mut args = self.with_settings(settings.chain([format!("--time={time}")]))?;
+        args.set_faults(plan.faults.clone());
+        args.set_chains(&plan.chains);
+        args.validate()?;
+        args.resolve(seed).check_broker_config()?;
+        let schedule = schedule_of(&args, seed).map_err(|error| error.to_string())?;
+        // What is stored must be what `replay` accepts.
+        let text = crate::schedule_file::with_chains(&schedule, &plan.chains, &[]);
+        let file = crate::schedule_file::ScheduleFile::parse("the plan", text);
+        let checked = file.and_then(|file| args.check_schedule(&file));
+        checked.map_err(|error| error.to_string())?;
+        Ok((args, schedule))
+    }
+
+    /// Runs a trial with `run`.
+    pub fn execute(
+        &self,
+        trial: Trial,
+        run: impl FnOnce(&Config, &Schedule) -> anyhow::Result<Outcome>,
+    ) -> anyhow::Result<Ran> {
+        let prepared = self
+            .prepare(&trial.plan, trial.seed)
+            .map_err(anyhow::Error::msg);
+        let (mut args, schedule) = prepared.with_context(|| format!("seed {}", trial.seed))?;
+        args.read_secrets().map_err(anyhow::Error::msg)?;
+        let (start, mut config) = (Start::now(), args.resolve(trial.seed));
+        config.cluster.open_driver.clone_from(&self.driver);
+        config.branch = trial.branch.map(|(at_ms, seed)| {
+            let mut branch = Branch::default();
+            (branch.at_ms, branch.seed, branch.heals) = (at_ms, seed, trial.heals_at_branch);
+            branch
+        });
+        let outcome = run(&config, &schedule)?;
+        Ok(Ran {
+            trial,
+            args,
+            schedule,
+            start,
+            outcome,
+        })
+    }
+}
+
+impl Validator for Subject {
+    fn facts(&self, settings: &[String]) -> Result<Facts, String> {
+        let args = self.with_settings(settings.iter().cloned())?;
+        args.validate()?;
+        args.resolve(0).check_broker_config()?;
+        let facts = self.facts_of(&args);
+        // A single run leaves this to an external cluster to refuse.
+        match facts.replicas > facts.brokers {
+            true => Err(format!("{} replicas need as many brokers", facts.replicas)),
+            false => Ok(facts),
+        }
+    }
+
+    fn validate(&self, plan: &Plan) -> Result<(), String> {
+        self.prepare(plan, 0).map(drop)
+    }
+}
+
+/// Runs trials on a [`Subject`].
+pub struct Executor {
+    pub subject: Subject,
+    simulations: Runner,
+    cluster: Option<ReusedCluster>,
+}
+
+impl Executor {
+    /// `kinds` are the faults that any trial may have.
+    pub fn new(subject: Subject, kinds: Vec<FaultKind>) -> anyhow::Result<Self> {
+        let simulations = Runner::new(cores(), true);
+        let cluster = match subject.is_simulated() {
+            true => simulations.signals().map(|_| None)?,
+            false => Some(ReusedCluster::new(kinds, console::brief())),
+        };
+        Ok(Self {
+            subject,
+            simulations,
+            cluster,
+        })
+    }
+
+    pub fn is_interrupted(&self) -> bool {
+        self.simulations.is_interrupted() || self.cluster.iter().any(ReusedCluster::is_interrupted)
+    }
+
+    /// Starts or joins a real cluster, and asks what it supports.
+    pub fn features(&mut self) -> anyhow::Result<Option<Features>> {
+        let Some(cluster) = &mut self.cluster else {
+            return Ok(None);
+        };
+        let mut args = self.subject.args.clone();
+        args.set_faults(Vec::new());
+        let mut config = args.resolve(0);
+        config.cluster.open_driver.clone_from(&self.subject.driver);
+        cluster.features(&config, &schedule_of(&args, 0)?).map(Some)
+    }
+
+    /// Passes each run to `each`, in order, until that returns false or a signal arrives. The
+    /// folder of a real run lasts only until the next one begins.
+    pub fn run_all<'a>(
+        &'a mut self,
+        trials: impl FnOnce(&'a Subject) -> Box<dyn Iterator<Item = anyhow::Result<Trial>> + Send + 'a>,
+        mut each: impl FnMut(&Subject, Ran) -> anyhow::Result<bool> + Send,
+    ) -> anyhow::Result<()> {
+        let subject = &self.subject;
+        let Some(cluster) = &mut self.cluster else {
+            let simulate = |config: &Config, schedule: &Schedule| {
+                harness_run::run(config, schedule, Arc::new(|_: Event<'_>| {}))
+            };
+            let run = |trial: anyhow::Result<Trial>| subject.execute(trial?, simulate).map(Some);
+            return (self.simulations).in_order(trials(subject), run, |_, ran| each(subject, ran));
+        };
+        for trial in trials(subject) {
+            if cluster.is_interrupted() {
+                break;
+            }
+            let ran = subject.execute(trial?, |config, schedule| cluster.run(config, schedule))?;
+            // An interrupted run may still have proven a failure.
+            if !each(subject, ran)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Ran {
+    /// Stores the run in `folder`, which is empty or missing, with its report.
+    pub fn store(&mut self, folder: &Path) -> anyhow::Result<Stored> {
+        let unwritable = || format!("{} cannot be written", folder.display());
+        std::fs::create_dir_all(folder).with_context(unwritable)?;
+        if let Some(temporary) = &self.outcome.folder {
+            std::fs::remove_dir_all(folder).with_context(unwritable)?;
+            std::fs::rename(temporary.path(), folder).with_context(unwritable)?;
+        }
+        self.outcome.folder = Some(Folder::open(folder)?);
+        let mut file = store::run_file(&self.args, self.trial.seed, &self.start, &self.outcome);
+        // It is stored because it failed, so it is no sample of its setup.
+        file.setup = None;
+        store::outcome(&self.args, Some(&self.schedule), &self.outcome, &mut file)
+    }
+}

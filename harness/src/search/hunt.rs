@@ -1,0 +1,381 @@
+//! `harness hunt`: runs drawn plans until its time is up, and stores and shrinks what fails.
+
+mod summary;
+
+use std::time::{Duration, Instant};
+
+use checker::verdict::Conclusion;
+use harness_base::exit::{Exit, exit_of};
+use harness_base::folder::Folder;
+use harness_base::invocation::called;
+use harness_base::seed;
+use harness_kafka::secure::concealed;
+use harness_results::ci::Shard;
+use harness_results::index;
+use harness_search::draw::{Offer, draw};
+use harness_search::{Trial, situations};
+
+use super::accepted::Accepted;
+use super::args::{HuntArgs, JOB_FLAGS, name_of, shown_time};
+use super::executor::{self, Executor, Ran, Subject};
+use super::findings::{self, Group};
+use super::record::Record;
+use super::{Refusal, infrastructure, shrink, survey};
+use crate::args::settings::{Origin, Setting};
+use crate::args::{Choice, NemesisList, RunArgs};
+use crate::run::quoted;
+pub(crate) use summary::Summary;
+
+/// A hunt gives up after this many runs in a row whose test bed failed.
+const BROKEN_IN_A_ROW: u32 = 5;
+/// This many of such runs are stored.
+const BROKEN_STORED: u64 = 3;
+/// Shrinking one failure takes at most this share of the time that is left.
+const SHRINK_SHARE: u32 = 3;
+
+pub fn main(args: &HuntArgs, flags: Vec<String>) -> Result<Exit, Refusal> {
+    let job = executor::parsed(flags.clone()).map_err(|why| (Exit::Usage, why))?;
+    let (summary, record) = hunt(args, flags, true)?;
+    let is_red = |run: &checker::report::digest::Digest| match &job.ci.fail_on {
+        Some(list) => list.holds(run),
+        None => run.verdict != Conclusion::Valid && summary.exit() != Exit::Valid,
+    };
+    index::report_to_github(&record.runs, &is_red);
+    match job.json {
+        true => to_stdout!("{}", serde_json::json!(summary)),
+        false => to_stdout_raw!("{summary}"),
+    }
+    Ok(match &job.ci.fail_on {
+        Some(list) => match list.exit(record.runs.iter().map(|run| &run.digest)) {
+            // A hunt that could not go on is never let off.
+            Exit::Valid if summary.error.is_some() => Exit::Infrastructure,
+            Exit::Valid if summary.runs == 0 => Exit::Unknown,
+            exit => exit,
+        },
+        None => summary.exit(),
+    })
+}
+
+/// Hunts on the cluster of `flags`, which are those of `run`.
+pub(crate) fn hunt(
+    args: &HuntArgs,
+    flags: Vec<String>,
+    is_verbose: bool,
+) -> Result<(Summary, Record), Refusal> {
+    let (began, usage) = (Instant::now(), |why| (Exit::Usage, why));
+    let mut job = executor::parsed(flags.clone()).map_err(usage)?;
+    let given = |word: &String| {
+        let (values, origin) = (Vec::new(), Origin::Flag);
+        (
+            name_of(word).to_owned(),
+            Setting {
+                values,
+                switch: false,
+                origin,
+            },
+        )
+    };
+    job.drop_inapplicable(&flags.iter().map(given).collect())
+        .map_err(usage)?;
+    let shard = crate::run::shard_of(&job).map_err(usage)?;
+    let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
+    let accepted = accepted
+        .map_err(|why| (Exit::BadInput, why))?
+        .unwrap_or_default();
+    let (mut executor, offer) = open(&job, &flags)?;
+    let first = job.seed.unwrap_or_else(seed::fresh);
+    let time = format!("{}s", args.time.as_secs().max(1));
+    let record = Record::begin(
+        job.out.clone(),
+        command(args, &flags),
+        &time,
+        (first, shard),
+    );
+    let mut hunt = Hunt {
+        args,
+        summary: Summary::new(first, &accepted),
+        truths: job
+            .odd()
+            .iter()
+            .flat_map(|it| it.truths())
+            .copied()
+            .collect(),
+        accepted,
+        record: record.map_err(infrastructure)?,
+        offer,
+        began,
+        progress_due: is_verbose.then(Instant::now),
+        broken_in_a_row: 0,
+        unshrunk: None,
+    };
+    let searched = hunt.search(&mut executor, first, shard);
+    let Hunt {
+        mut summary,
+        mut record,
+        ..
+    } = hunt;
+    summary.interrupted = executor.is_interrupted();
+    drop(executor);
+    summary.seconds = began.elapsed().as_secs_f64();
+    let ended = record.end(searched.is_ok() && !summary.interrupted);
+    summary.error = searched.err().map(|error| format!("{error:#}"));
+    summary.index = ended.map_err(infrastructure)?;
+    Ok((summary, record))
+}
+
+fn open(job: &RunArgs, flags: &[String]) -> Result<(Executor, Offer), Refusal> {
+    let is_shared =
+        |word: &&String| !JOB_FLAGS.contains(&name_of(word)) && name_of(word) != "nemesis";
+    let named = match &job.nemesis {
+        Some(NemesisList(kinds, Choice::Named)) => Some(kinds.clone()),
+        _ => None,
+    };
+    let shared = flags.iter().filter(is_shared).cloned().collect();
+    let subject = Subject::open(shared, &job.out, named.as_deref().unwrap_or_default())?;
+    subject.args.validate().map_err(|why| (Exit::Usage, why))?;
+    let kinds = named.map_or_else(|| survey::kinds(&subject), Ok)?;
+    let mut executor = Executor::new(subject, kinds.clone()).map_err(infrastructure)?;
+    let offer = survey::offer(&mut executor, kinds)?;
+    Ok((executor, offer))
+}
+
+/// The command of a hunt that draws the same plans.
+fn command(args: &HuntArgs, flags: &[String]) -> String {
+    let flags = flags
+        .iter()
+        .filter(|word| !JOB_FLAGS.contains(&name_of(word)));
+    let accepted = args
+        .accepted
+        .iter()
+        .map(|it| format!("--accepted={}", it.display()));
+    let words = flags.map(|word| concealed::word(word)).chain(accepted);
+    words.fold(format!("{} hunt", called()), |line, it| {
+        format!("{line} {}", quoted(&it))
+    })
+}
+
+struct Hunt<'a> {
+    args: &'a HuntArgs,
+    accepted: Accepted,
+    /// The findings that are true of the `--odd` brokers.
+    truths: Vec<&'static str>,
+    offer: Offer,
+    record: Record,
+    summary: Summary,
+    began: Instant,
+    /// When to print the next line of progress; `None` if none is printed.
+    progress_due: Option<Instant>,
+    broken_in_a_row: u32,
+    /// The first failure of the newest group, until it has been shrunk.
+    unshrunk: Option<Trial>,
+}
+
+impl Hunt<'_> {
+    fn search(&mut self, executor: &mut Executor, first: u64, shard: Shard) -> anyhow::Result<()> {
+        let deadline = self.began + self.args.time;
+        let kinds = Vec::from_iter(self.offer.kinds.iter().map(|kind| kind.name()));
+        self.say(&format!(
+            "hunting for {} from seed {first}, with: {}",
+            shown_time(self.args.time),
+            kinds.join(", ")
+        ));
+        if !self.offer.is_simulated {
+            self.calibrate(executor, first)?;
+        }
+        let mut seeds = shard.seeds(first, u64::MAX);
+        let mut left = self.args.runs.unwrap_or(u64::MAX);
+        loop {
+            self.shrink_newest(executor, deadline)?;
+            let has_failed = self.args.fail_fast && !self.summary.groups.is_empty();
+            if has_failed || left == 0 || Instant::now() >= deadline || executor.is_interrupted() {
+                return Ok(());
+            }
+            // Simulations run ahead, and those after a new failure are drawn again.
+            let (offer, next) = (
+                self.offer.clone(),
+                seeds
+                    .clone()
+                    .take(usize::try_from(left).unwrap_or(usize::MAX)),
+            );
+            executor.run_all(
+                |subject| {
+                    let trial = move |seed| {
+                        let plan = draw(seed, &offer, subject);
+                        Ok(Trial::new(plan.map_err(anyhow::Error::msg)?, seed))
+                    };
+                    Box::new(
+                        next.take_while(move |_| Instant::now() < deadline)
+                            .map(trial),
+                    )
+                },
+                |subject, ran| {
+                    (left, _) = (left - 1, seeds.next());
+                    self.add(subject, ran)?;
+                    Ok(self.unshrunk.is_none())
+                },
+            )?;
+        }
+    }
+
+    fn calibrate(&mut self, executor: &mut Executor, seed: u64) -> anyhow::Result<()> {
+        let trial = survey::calibration(&self.offer, executor.subject.args.brokers, seed);
+        executor.run_all(
+            |_| Box::new([Ok(trial)].into_iter()),
+            |subject, ran| {
+                let is_measured = survey::adopt_speed(&ran, &mut self.offer);
+                self.summary.speed = is_measured.then_some(self.offer.speed);
+                self.add(subject, ran).map(|()| true)
+            },
+        )?;
+        if let Some(speed) = self.summary.speed {
+            let (failover, shrink) = (speed.failover_ms, speed.isr_shrink_ms);
+            self.say(&format!(
+                "timing is scaled to a failover of {failover} ms and an ISR shrink of {shrink} ms"
+            ));
+        }
+        Ok(())
+    }
+
+    fn say(&self, line: &str) {
+        if self.progress_due.is_some() {
+            to_stderr!("[{:>6}] {line}", shown_time(self.began.elapsed()));
+        }
+    }
+
+    /// Counts a run, and stores it if it is the first of its group.
+    fn add(&mut self, subject: &Subject, mut ran: Ran) -> anyhow::Result<()> {
+        let (plan, verdict) = (ran.trial.plan.clone(), ran.outcome.verdict.verdict);
+        let mut new = findings::anomalies(&ran.outcome.verdict);
+        if ran.outcome.summary.interrupted && verdict != Conclusion::Invalid {
+            return Ok(());
+        }
+        let has_findings = !new.is_empty();
+        new.retain(|name| !self.truths.contains(&name.as_str()));
+        let reasons = new
+            .iter()
+            .filter_map(|name| self.accepted.reason(name, &plan, &subject.flags));
+        let mut reasons = Vec::from_iter(reasons.map(str::to_owned));
+        reasons.dedup();
+        new.retain(|name| self.accepted.reason(name, &plan, &subject.flags).is_none());
+        let excuse = (has_findings && new.is_empty())
+            .then(|| format!("Accepted: {}", ran.outcome.verdict.sentence));
+        let executed = ran.outcome.summary.executed.as_deref().unwrap_or_default();
+        let reached = situations::reached(
+            executed,
+            &subject.facts_of(&ran.args),
+            self.offer.speed.failover_ms,
+        );
+        self.summary
+            .count(&ran, excuse.is_some(), &reasons, &reached);
+
+        let is_broken = verdict == Conclusion::Infrastructure;
+        let known = self
+            .summary
+            .groups
+            .iter_mut()
+            .find(|it| it.covers(&new, &plan));
+        let is_first = !new.is_empty() && known.map(|group| group.runs += 1).is_none();
+        let mut place = None;
+        if is_first || is_broken && self.summary.of(verdict) <= BROKEN_STORED {
+            let folder = Folder::create(&subject.args.out, ran.trial.seed)?;
+            let stored = ran.store(folder.path())?;
+            place = Some((folder.path().to_owned(), stored.replay.clone()));
+            self.say(&format!(
+                "{}\n         {}",
+                ran.outcome.verdict.sentence,
+                folder.shown("report.html")
+            ));
+            if is_first {
+                folder.make_latest()?;
+                self.unshrunk = Some(ran.trial.clone());
+                self.summary.groups.push(Group {
+                    anomalies: new,
+                    verdict,
+                    sentence: ran.outcome.verdict.sentence.clone(),
+                    runs: 1,
+                    seed: ran.trial.seed,
+                    found_after_seconds: self.began.elapsed().as_secs_f64(),
+                    folder: folder.path().to_owned(),
+                    report: folder.shown("report.html"),
+                    replay: stored.replay,
+                    shrunk: None,
+                    faults: Vec::new(),
+                    drawn: plan.kinds(),
+                });
+            }
+        }
+        self.show_progress(&ran);
+        self.record.add(&ran, place, excuse)?;
+        self.broken_in_a_row = if is_broken {
+            self.broken_in_a_row + 1
+        } else {
+            0
+        };
+        anyhow::ensure!(
+            self.broken_in_a_row < BROKEN_IN_A_ROW,
+            "the test bed failed in {BROKEN_IN_A_ROW} runs in a row: {}",
+            ran.outcome.verdict.sentence
+        );
+        Ok(())
+    }
+
+    /// A line for each real run, and about twenty lines for a simulated hunt.
+    fn show_progress(&mut self, ran: &Ran) {
+        if !self.offer.is_simulated {
+            let (number, word) = (self.summary.runs, ran.outcome.verdict.verdict.word());
+            let (seed, faults) = (ran.trial.seed, ran.args.nemesis());
+            self.say(&format!("run {number} (seed {seed}; {faults}): {word}"));
+        } else if self.progress_due.is_some_and(|due| due <= Instant::now()) {
+            self.say(&self.summary.progress());
+            let period =
+                (self.args.time / 20).clamp(Duration::from_secs(5), Duration::from_secs(60));
+            self.progress_due = Some(Instant::now() + period);
+        }
+    }
+
+    fn shrink_newest(&mut self, executor: &mut Executor, deadline: Instant) -> anyhow::Result<()> {
+        let Some(trial) = self.unshrunk.take().filter(|_| !self.args.no_shrink) else {
+            return Ok(());
+        };
+        let left = deadline.saturating_duration_since(Instant::now());
+        let share = if self.args.fail_fast { 1 } else { SHRINK_SHARE };
+        let time = (left / share).min(shrink::usual_time(self.offer.is_simulated));
+        let (Some(group), false) = (self.summary.groups.last_mut(), time.is_zero()) else {
+            return Ok(());
+        };
+        let is_verbose = self.progress_due.is_some() && !self.offer.is_simulated;
+        let (file, plan) = shrink::shrink(
+            executor,
+            (&group.folder, trial),
+            &group.anomalies[0],
+            time,
+            is_verbose,
+        )?;
+        let line = format!("shrunk: {}", file.sentence());
+        // Faults that were merely not removed yet would split the group.
+        group.faults = if file.finished || plan.faults.len() <= 2 {
+            plan.kinds()
+        } else {
+            Vec::new()
+        };
+        group.shrunk = Some(file);
+        self.say(&line);
+        Ok(())
+    }
+}
+
+impl Summary {
+    /// Failures of the test bed count only if they leave the hunt without a result.
+    fn exit(&self) -> Exit {
+        let worst = self.groups.iter().map(|group| group.verdict).min();
+        let conclusive = self.of(Conclusion::Valid) + self.accepted_runs;
+        match worst {
+            Some(verdict) => exit_of(verdict),
+            None if self.error.is_some() => Exit::Infrastructure,
+            None if self.of(Conclusion::Infrastructure) * 2 > self.runs => Exit::Infrastructure,
+            None if self.interrupted || self.runs == 0 => Exit::Unknown,
+            None if conclusive == 0 => Exit::Vacuous,
+            None => Exit::Valid,
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! The result of a hunt, as text and as the object of `--json`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use checker::report::text::plural;
+use checker::verdict::Conclusion;
+use harness_base::invocation::called;
+use harness_search::draw::Speed;
+use harness_search::situations;
+use serde::Serialize;
+
+use crate::run::quoted;
+use crate::search::accepted::{self, Accepted};
+use crate::search::args::shown_time;
+use crate::search::executor::Ran;
+use crate::search::findings::Group;
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Summary {
+    /// The seed of the first run.
+    pub seed: u64,
+    /// The drawn runs, without those of shrinking.
+    pub runs: u64,
+    pub seconds: f64,
+    /// Their duration on their own clocks, simulated or real.
+    pub run_seconds: f64,
+    /// The runs by verdict, without those whose findings are all accepted.
+    pub verdicts: BTreeMap<&'static str, u64>,
+    pub accepted_runs: u64,
+    /// The runs that each accepted finding occurred in, by its reason.
+    pub accepted: BTreeMap<String, u64>,
+    pub groups: Vec<Group>,
+    /// The runs that reached each situation.
+    pub situations: BTreeMap<&'static str, u64>,
+    /// What was measured on a real cluster.
+    pub speed: Option<Speed>,
+    pub interrupted: bool,
+    /// Why the hunt ended early.
+    pub error: Option<String>,
+    pub index: PathBuf,
+}
+
+impl Summary {
+    pub(super) fn new(seed: u64, accepted: &Accepted) -> Self {
+        Self {
+            seed,
+            accepted: accepted.reasons().map(|it| (it.to_owned(), 0)).collect(),
+            situations: situations::all().map(|name| (name, 0)).collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn count(
+        &mut self,
+        ran: &Ran,
+        is_excused: bool,
+        reasons: &[String],
+        reached: &[&'static str],
+    ) {
+        self.runs += 1;
+        self.run_seconds += ran.outcome.summary.elapsed.as_secs_f64();
+        match is_excused {
+            true => self.accepted_runs += 1,
+            false => {
+                *self
+                    .verdicts
+                    .entry(ran.outcome.verdict.verdict.word())
+                    .or_default() += 1
+            }
+        }
+        for reason in reasons {
+            *self.accepted.entry(reason.clone()).or_default() += 1;
+        }
+        for name in reached {
+            *self.situations.entry(name).or_default() += 1;
+        }
+    }
+
+    pub(super) fn of(&self, verdict: Conclusion) -> u64 {
+        self.verdicts.get(verdict.word()).copied().unwrap_or(0)
+    }
+
+    pub(super) fn progress(&self) -> String {
+        let reached = self.situations.values().filter(|runs| **runs > 0).count();
+        format!(
+            "{}, {}, {reached} of {} situations reached",
+            plural(self.runs, "run", "runs"),
+            plural(self.groups.len() as u64, "finding", "findings"),
+            self.situations.len(),
+        )
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "Situations, and the runs that reached them:")?;
+        let mut all = Vec::from_iter(situations::all().map(|name| (self.situations[name], name)));
+        all.sort_by_key(|(runs, _)| std::cmp::Reverse(*runs));
+        for (runs, name) in all {
+            let runs = if runs == 0 {
+                "never".to_owned()
+            } else {
+                runs.to_string()
+            };
+            writeln!(f, "{runs:>7}  {name}")?;
+        }
+        for (reason, runs) in &self.accepted {
+            writeln!(f, "Accepted, in {}: {reason}", plural(*runs, "run", "runs"))?;
+        }
+        for (number, group) in (1..).zip(&self.groups) {
+            let after = shown_time(Duration::from_secs_f64(group.found_after_seconds));
+            let (name, runs) = (&group.anomalies[0], plural(group.runs, "run", "runs"));
+            writeln!(
+                f,
+                "\nFinding {number}: {name}, in {runs}, first after {after}"
+            )?;
+            writeln!(f, "  {}", group.sentence)?;
+            let mut next = "shrink";
+            if let Some(shrunk) = &group.shrunk {
+                shrunk
+                    .lines()
+                    .iter()
+                    .try_for_each(|line| writeln!(f, "  {line}"))?;
+                next = if shrunk.finished { "cause" } else { next };
+            }
+            let folder = quoted(group.report.trim_end_matches("/report.html"));
+            writeln!(
+                f,
+                "  report: {}\n  next: {} {next} {folder}",
+                group.report,
+                called()
+            )?;
+            let entry =
+                accepted::entry(&group.anomalies, group.known_kinds()).replace('\n', "\n    ");
+            writeln!(
+                f,
+                "  to accept it, add this to the file of --accepted:\n    {entry}"
+            )?;
+        }
+        let verdicts = self
+            .verdicts
+            .iter()
+            .map(|(word, runs)| format!("{runs} {word}"));
+        let accepted = (self.accepted_runs > 0).then(|| format!("{} accepted", self.accepted_runs));
+        let found = match self.groups.len() {
+            0 if self.accepted_runs > 0 => "No new finding".to_owned(),
+            0 => "No finding".to_owned(),
+            count => plural(count as u64, "finding", "findings"),
+        };
+        writeln!(
+            f,
+            "\n{found} in {} and {}{}: {}.",
+            plural(self.runs, "run", "runs"),
+            shown_time(Duration::from_secs_f64(self.seconds)),
+            if self.interrupted {
+                ", interrupted"
+            } else {
+                ""
+            },
+            Vec::from_iter(verdicts.chain(accepted)).join(", "),
+        )?;
+        if let Some(error) = &self.error {
+            writeln!(f, "The hunt ended early: {error}")?;
+        }
+        writeln!(f, "index: {}", self.index.display())
+    }
+}

@@ -1,0 +1,254 @@
+//! Finds out what a hunt may draw on its cluster, and how fast a real cluster reacts.
+
+use harness_base::exit::Exit;
+use harness_kafka::wire::odd::Oddity;
+use harness_run::Features;
+use harness_search::draw::{Offer, Timer};
+use harness_search::{Plan, Step, Trial};
+use nemesis::executor::ExecutedFault;
+use nemesis::{Action, Chain, FaultKind, Listener, Replica, Shape, Target, Trigger};
+
+use super::args::name_of;
+use super::executor::{Executor, Ran, Subject};
+use super::{Refusal, infrastructure};
+use crate::args::{Choice, NemesisList, RuntimeName};
+use crate::run::availability;
+
+/// A real cluster serves this many consecutive seeds before its timers are drawn again.
+const SEEDS_PER_CLUSTER: u64 = 12;
+/// The longest wait for the failover and the ISR shrink that are measured. Kafka's defaults need up
+/// to 45 s.
+const MEASURE_WITHIN_MS: u64 = 60_000;
+
+/// The kinds that a hunt draws from, unless the user names some.
+pub fn kinds(subject: &Subject) -> Result<Vec<FaultKind>, Refusal> {
+    let mut args = subject.args.clone();
+    if args.runtime() != RuntimeName::External {
+        availability::find_cluster(&mut args).map_err(|why| (Exit::Infrastructure, why))?;
+    }
+    args.nemesis = Some(NemesisList(Vec::new(), Choice::All));
+    let all = args.nemesis().0;
+    let is_owned = args.runtime() != RuntimeName::External;
+    // Request faults happen in the harness's own proxy. Only our broker promises to survive a new
+    // disk.
+    let is_safe = |kind: &FaultKind| match kind {
+        FaultKind::KillFollowers => is_owned,
+        FaultKind::NewDisk => args.is_our_broker(),
+        _ => all.contains(kind) || kind.is_of_the_wire(),
+    };
+    let driver = subject.driver.as_ref();
+    let is_possible = |kind: &FaultKind| {
+        // A blackout is possible with some of the drawn settings.
+        subject.is_simulated() && kind.fidelity(args.platform()).is_some()
+            || availability::why_not(&args, driver, *kind).is_none()
+    };
+    Ok(FaultKind::every()
+        .filter(is_safe)
+        .filter(is_possible)
+        .collect())
+}
+
+/// The settings of the reference broker that a hunt draws.
+fn reference_timers(is_simulated: bool) -> Vec<Timer> {
+    let mut timers = vec![
+        Timer::new("leader-imbalance-check-interval-seconds", 1..=30),
+        Timer::new("replica-fetch-wait-max-ms", 50..=500),
+    ];
+    let mut election = Timer::new("raft-election-timeout-ms", 400..=700);
+    election.is_range = true;
+    timers.extend(match is_simulated {
+        true => vec![
+            Timer::new("broker-session-timeout-ms", 600..=6_000),
+            Timer::new("replica-lag-time-max-ms", 300..=3_000),
+            election,
+        ],
+        // A busy machine must not cause elections.
+        false => vec![
+            Timer::new("broker-session-timeout-ms", 1_500..=5_000),
+            Timer::new("replica-lag-time-max-ms", 1_000..=5_000),
+        ],
+    });
+    timers
+}
+
+/// Says what may be drawn. It starts or joins a real cluster.
+pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Refusal> {
+    let features = executor.features().map_err(infrastructure)?;
+    let (subject, mut offer) = (&mut executor.subject, Offer::default());
+    let args = &subject.args;
+    offer.kinds = kinds;
+    offer.is_simulated = subject.is_simulated();
+    offer.seeds_per_cluster = if offer.is_simulated {
+        1
+    } else {
+        SEEDS_PER_CLUSTER
+    };
+    offer.services = args.layout().service_targets();
+    offer.timers = match args.target_file() {
+        _ if args.is_our_broker() => reference_timers(offer.is_simulated),
+        Some(file) if args.runtime() != RuntimeName::External => {
+            let timers = file.timers().iter();
+            timers
+                .map(|(name, range)| Timer::new(name, range.clone()))
+                .collect()
+        }
+        _ => Vec::new(),
+    };
+    for (name, value) in &args.target.broker_config {
+        if let Some(at) = offer.timers.iter().position(|timer| timer.name == *name) {
+            offer.timers.remove(at);
+            let ms = value.rsplit('-').next().and_then(|it| it.parse().ok());
+            let ms = ms.filter(|_| name.ends_with("ms")).unwrap_or(0);
+            offer.speed.failover_ms = offer.speed.failover_ms.max(ms);
+        }
+    }
+    let mut fixed = Vec::new();
+    if !args.is_our_broker() {
+        fixed.push("durability");
+    }
+    if args.is_given("topic") {
+        fixed.extend(["partitions", "replication-factor", "min-insync-replicas"]);
+        fixed.extend(["change-topics", "delete-records", "compare-replicas"]);
+        // Aborted records would reach the topic's other consumers.
+        fixed.push("transactions");
+    }
+    // These oddities would cause further findings, which are true but not among their own.
+    for (oddity, flag) in [
+        (Oddity::OldMetadata, "change-topics"),
+        (Oddity::LaggingEnds, "acks"),
+    ] {
+        fixed.extend(args.odd().contains(&oddity).then_some(flag));
+    }
+    let lacks = |has: fn(Features) -> bool| features.is_some_and(|it| !has(it));
+    for (is_missing, flags) in [
+        (
+            args.is_our_broker() || lacks(|it| it.transactions),
+            &["transactions"][..],
+        ),
+        (
+            lacks(|it| it.idempotence),
+            &["pipeline", "new-producer-every"],
+        ),
+        (
+            lacks(|it| it.create_topics),
+            &["replication-factor", "min-insync-replicas"],
+        ),
+        (
+            lacks(|it| it.create_topics && it.alter_topics),
+            &["change-topics"],
+        ),
+        (lacks(|it| it.delete_records), &["delete-records"]),
+        (lacks(|it| it.groups), &["members"]),
+    ] {
+        fixed.extend(flags.iter().filter(|_| is_missing));
+    }
+    if lacks(|it| it.idempotence) {
+        subject.flags.push("--no-idempotence".to_owned());
+    }
+    fixed.extend(subject.flags.iter().map(|word| name_of(word)));
+    offer.fixed = fixed.into_iter().map(str::to_owned).collect();
+    Ok(offer)
+}
+
+/// A plan that kills a leader until there is another, and cuts a follower off until the ISR has
+/// shrunk, as far as the cluster has these faults. Chains do not measure their faults, so it begins
+/// with a partition that is measured.
+pub fn calibration(offer: &Offer, brokers: u32, seed: u64) -> Trial {
+    let mut plan = Plan::default();
+    let light = [
+        "messages=1",
+        "batch=8",
+        "rate=100",
+        "size=100",
+        "trickles=0",
+        "producers=1",
+    ];
+    let brief = [
+        "partitions=1",
+        "members=0",
+        "no-restart",
+        "compare-replicas=off",
+    ];
+    let is_free = |word: &&str| offer.fixed.iter().all(|it| it != name_of(word));
+    plan.settings = light
+        .into_iter()
+        .chain(brief)
+        .filter(is_free)
+        .map(|it| format!("--{it}"))
+        .collect();
+    plan.time_ms = 2_000;
+    let target = Target::Leader { partition: 0 };
+    let follower = Target::Replica {
+        which: Replica::LastFollower,
+    };
+    let cut = |only: &[Listener], spares: &[Listener]| Action::Partition {
+        shape: Shape::Isolate {
+            target: follower.clone(),
+        },
+        spares: spares.to_vec(),
+        only: only.to_vec(),
+        clients: false,
+    };
+    let cuts = vec![
+        cut(&[Listener::Replication], &[]),
+        cut(&[], &[Listener::Controller]),
+    ];
+    let stops = vec![
+        Action::Kill {
+            target: target.clone(),
+        },
+        Action::Pause { target },
+    ];
+    if brokers >= 2 && offer.kinds.contains(&FaultKind::Partition) {
+        let target = Target::Follower { partition: 0 };
+        let mut isolate = cut(&[], &[]);
+        isolate
+            .target_mut()
+            .into_iter()
+            .for_each(|it| *it = target.clone());
+        plan.push(100, 300, isolate);
+    }
+    for (actions, until) in [(cuts, Trigger::IsrShrunk), (stops, Trigger::NewLeader)] {
+        let mut possible = actions
+            .into_iter()
+            .filter(|it| offer.kinds.contains(&it.kind()));
+        if let Some(action) = possible.next().filter(|_| brokers >= 3) {
+            let step = Step::new(action, 1).until(until);
+            let at_ms = 500 + plan.faults.len() as u64;
+            plan.push_chain(at_ms, Chain::new(0, MEASURE_WITHIN_MS), vec![step]);
+        }
+    }
+    Trial::new(plan, seed)
+}
+
+/// Adopts the speed that a [`calibration`] has shown. Returns false if it has shown none.
+pub fn adopt_speed(ran: &Ran, offer: &mut Offer) -> bool {
+    let took = |is_wanted: fn(FaultKind) -> bool| {
+        let faults = ran.outcome.summary.executed.iter().flatten();
+        let chained = faults.filter(|it| it.measured["partition-states"].is_array());
+        let mut faults = chained.filter(|it| is_wanted(it.fault.action.kind()));
+        let ExecutedFault {
+            asked_ms,
+            healed_ms,
+            measured,
+            ..
+        } = faults.next()?;
+        // Healing includes the restart, so the first change of state is more exact.
+        let (asked_ms, states) = ((*asked_ms)?, measured["partition-states"].as_array()?);
+        let changed = states
+            .iter()
+            .filter_map(|it| it["ms"].as_u64())
+            .find(|ms| *ms > asked_ms);
+        // Below 500 ms, the harness's own delays decide the timing.
+        Some((changed.or(*healed_ms)? - asked_ms).clamp(500, MEASURE_WITHIN_MS))
+    };
+    let (failover, shrink) = (took(FaultKind::stops_brokers), took(FaultKind::is_of_links));
+    offer.speed.failover_ms = failover.unwrap_or(offer.speed.failover_ms);
+    offer.speed.isr_shrink_ms = shrink.unwrap_or(offer.speed.failover_ms);
+    let is_known = |ms: Option<u64>| ms.is_some_and(|ms| ms < MEASURE_WITHIN_MS);
+    if !is_known(failover) || !is_known(shrink) && offer.kinds.contains(&FaultKind::Partition) {
+        // Any limit would be a guess, and could raise a false alarm.
+        offer.fixed.push("failover-limit".to_owned());
+    }
+    failover.or(shrink).is_some()
+}

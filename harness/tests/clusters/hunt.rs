@@ -1,0 +1,21 @@
+//! A hunt on a real cluster.
+
+use serde_json::Value as Json;
+
+use crate::support::run;
+
+#[test]
+fn a_hunt_measures_failover_reuses_its_cluster_and_cleans_up() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let flags = "hunt --runtime local --for 1h --runs 1 --seed 1 --nemesis kill --json";
+    let output = run(flags, out.path());
+    let progress = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(0), "{progress}");
+    let summary: Json = serde_json::from_slice(&output.stdout).expect("JSON");
+    // The measurement is a run too.
+    assert_eq!(summary["runs"], 2, "{progress}");
+    assert!(summary["speed"]["failover-ms"].as_u64() >= Some(500));
+    assert!(summary["situations"]["a leader failed with a full ISR"].as_u64() >= Some(1));
+    assert!(!out.path().join(".clusters").exists());
+    assert!(out.path().join("index.html").is_file());
+}

@@ -1,0 +1,109 @@
+//! `hunt`, `shrink` and `cause` in simulation. The tests limit runs, not time.
+
+use std::path::Path;
+
+use serde_json::{Value as Json, json};
+
+use crate::ci::{read, step};
+
+const HUNT: &str = "hunt --runtime sim --for 1h --seed 1";
+
+fn ok(dir: &Path, line: &str, code: i32) -> Json {
+    let (actual, result, errors) = step(dir, line);
+    assert_eq!(actual, code, "{line}: {errors}");
+    result
+}
+
+#[test]
+fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let hunt = format!("{HUNT} --runs 2 --no-shrink --seeded-bug hw-sync-5s --nemesis pause");
+    let found = ok(dir, &format!("{hunt} --out new"), 1);
+    assert_eq!(found["groups"].as_array().map(Vec::len), Some(1), "{found}");
+    let group = &found["groups"][0];
+    assert_eq!((&found["runs"], &group["runs"]), (&json!(2), &json!(2)));
+    assert!(read(dir, "new/junit.xml").contains("stale-watermark"));
+    ok(dir, "replay new/latest --out again", 1);
+    let history = |out| read(dir, &format!("{out}/latest/history.jsonl"));
+    assert!(history("new") == history("again"), "the plan is stored");
+
+    let accept = |faults: &str| {
+        let anomalies = r#"["stale-watermark", "watermark-regression", "late-delivery"]"#;
+        let entry = format!("[[accepted]]\nanomalies = {anomalies}\nfaults = {faults}");
+        std::fs::write(dir.join("known.toml"), entry + "\nreason = \"known\"\n").expect("a file");
+        format!("{hunt} --accepted known.toml --fail-fast --out known")
+    };
+    let passed = ok(dir, &accept("[]"), 0);
+    assert_eq!(passed["accepted"], json!({"known": 2}));
+    assert!(read(dir, "known/junit.xml").contains(r#"tests="2" failures="0" errors="0""#));
+    ok(dir, &accept(r#"["kill"]"#), 1);
+    let (code, _, errors) = step(dir, &accept(r#"["kil"]"#));
+    assert_eq!(code, 65);
+    assert!(errors.contains("known.toml:3") && errors.contains("`kill`?"));
+}
+
+#[test]
+fn the_shards_of_a_hunt_have_different_seeds_and_one_index() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let first = ok(dir, &format!("{HUNT} --runs 1 --shard 1/2 --out all/1"), 0);
+    let situations = first["situations"].as_object().expect("situations");
+    assert!(situations.values().any(|runs| runs == 0));
+    assert!(situations.values().any(|runs| runs == 1));
+    ok(dir, "index all --fail-on any", 2);
+    ok(dir, &format!("{HUNT} --runs 1 --shard 2/2 --out all/2"), 0);
+    assert_eq!(ok(dir, "index all --fail-on any", 0)["runs"], 2);
+    let junit = read(dir, "all/junit.xml");
+    assert!(
+        junit.contains("seed 1") && junit.contains("seed 2"),
+        "{junit}"
+    );
+}
+
+#[test]
+fn shrinking_removes_faults_that_the_bug_does_not_need() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let pause = "[[fault]]\nat-ms = 300\nfor-ms = 200\nkind = \"pause\"\n\
+                 target = { role = \"node\", node = 1 }\n";
+    std::fs::write(dir.join("pause.toml"), pause).expect("a schedule file");
+    let run = "--runtime sim --schedule pause.toml --seed 1 --time 1 --messages 1 --rate 80 \
+               --brokers 1 --partitions 1 --producers 1 --consumers 1 --members 0";
+    let run = Vec::from_iter(run.split_whitespace()).join(" ");
+    ok(dir, &format!("{run} --seeded-bug hw-sync-5s --out bad"), 1);
+    let shrunk = ok(dir, "shrink bad/latest --for 1h", 0);
+    assert_eq!(shrunk["faults-before"], 1);
+    assert_eq!(shrunk["faults"], json!([]));
+    assert_eq!(shrunk["finished"], true);
+    assert!(shrunk["rate"]["failed"].as_u64() > Some(20), "{shrunk}");
+    ok(dir, "replay bad/latest/shrunk --out again", 1);
+
+    step(dir, &format!("{run} --out good"));
+    let (code, _, errors) = step(dir, "shrink good/latest");
+    assert!(code == 64 && errors.contains("give a run that is invalid or stalled"));
+}
+
+/// It takes a few thousand simulations, so it needs a release build.
+#[test]
+fn a_hunt_finds_a_bug_and_its_cause_names_the_fault_and_the_moment() {
+    if std::env::var("ALL_FAULTS").as_deref() != Ok("1") || cfg!(debug_assertions) {
+        return crate::skipped::report("a hunt with its cause: `ci/nightly simulation` runs it");
+    }
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let hunt = format!("{HUNT} --runs 500 --fail-fast --seeded-bug zombie-self-isr --out out");
+    let found = ok(dir, &hunt, 1);
+    let faults = found["groups"][0]["shrunk"]["faults"].as_array();
+    assert!((1..=3).contains(&faults.expect("a shrunk plan").len()));
+    let cause = ok(dir, "cause out/latest --for 3m", 0);
+    assert_eq!(cause["conditions"][0]["effect"], "less-often", "{cause}");
+    let timeline = &cause["timeline"];
+    assert!(timeline["moment"]["to-ms"].as_u64() > timeline["faults"][0]["from-ms"].as_u64());
+    assert!(
+        timeline["changes"]
+            .as_array()
+            .is_some_and(|it| !it.is_empty())
+    );
+    assert!(read(dir, "out/latest/report.html").contains("without fault 1"));
+}
