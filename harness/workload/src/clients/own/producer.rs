@@ -54,6 +54,8 @@ pub struct OwnProducer {
 
 /// The messages of one partition that form one record batch.
 struct Chunk {
+    /// Its position among the partition's chunks of this send.
+    number: usize,
     /// Positions in the workload's batch.
     members: Vec<usize>,
     records: Bytes,
@@ -201,18 +203,16 @@ impl OwnProducer {
                 let count = rest.iter().take(most).take_while(fits).count();
                 let (some, later) = rest.split_at(count.max(1));
                 let records = self.encode(run, partition, batch, some);
+                let queue = sending.queues.entry(partition).or_default();
                 let chunk = Chunk {
+                    number: queue.len(),
                     members: some.to_vec(),
                     records,
                     in_flight: false,
                     possibly_stored: false,
                     last_error: None,
                 };
-                sending
-                    .queues
-                    .entry(partition)
-                    .or_default()
-                    .push_back(chunk);
+                queue.push_back(chunk);
                 rest = later;
             }
         }
@@ -437,7 +437,11 @@ impl Sending {
                 continue;
             }
             let layers = requests.entry(leader.id).or_default();
-            for (at, chunk) in queue.iter_mut().take(depth.max(1)).enumerate() {
+            // A broker remembers a producer's last few batches only. So the window starts at the
+            // oldest chunk without an outcome, even if later ones have been acknowledged.
+            let end = queue.front().map_or(0, |it| it.number) + depth.max(1);
+            let window = queue.iter_mut().take_while(|chunk| chunk.number < end);
+            for (at, chunk) in window.enumerate() {
                 chunk.in_flight = true;
                 if at == layers.len() {
                     layers.push(Layer::new());
