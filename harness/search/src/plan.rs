@@ -158,16 +158,18 @@ impl Plan {
         self.settings.push(format!("{prefix}{value}"));
     }
 
-    /// The settings other than the amount of traffic, whose defaults make a run much longer.
+    /// The settings other than the amount of traffic, whose defaults make a run much longer, and
+    /// the recovery limit, whose default may be too short for a correct cluster.
     pub(crate) fn optional_settings(&self) -> impl Iterator<Item = &String> {
-        let traffic = [
+        let kept = [
             "--messages=",
             "--rate=",
             "--batch=",
             "--size=",
             "--trickles=",
+            "--recovery-limit=",
         ];
-        let is_optional = move |it: &&String| !traffic.iter().any(|flag| it.starts_with(flag));
+        let is_optional = move |it: &&String| !kept.iter().any(|flag| it.starts_with(flag));
         self.settings.iter().filter(is_optional)
     }
 

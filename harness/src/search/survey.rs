@@ -151,7 +151,7 @@ pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Re
 }
 
 /// A plan that kills a leader until there is another, and cuts a follower off until the ISR has
-/// shrunk, as far as the cluster has these faults. Chains do not measure their faults, so it begins
+/// shrunk, as far as the cluster has these faults. Chains do not measure their faults, so it ends
 /// with a partition that is measured.
 pub fn calibration(offer: &Offer, brokers: u32, seed: u64) -> Trial {
     let mut plan = Plan::default();
@@ -199,15 +199,6 @@ pub fn calibration(offer: &Offer, brokers: u32, seed: u64) -> Trial {
         },
         Action::Pause { target },
     ];
-    if brokers >= 2 && offer.kinds.contains(&FaultKind::Partition) {
-        let target = Target::Follower { partition: 0 };
-        let mut isolate = cut(&[], &[]);
-        isolate
-            .target_mut()
-            .into_iter()
-            .for_each(|it| *it = target.clone());
-        plan.push(100, 300, isolate);
-    }
     for (actions, until) in [(cuts, Trigger::IsrShrunk), (stops, Trigger::NewLeader)] {
         let mut possible = actions
             .into_iter()
@@ -217,6 +208,15 @@ pub fn calibration(offer: &Offer, brokers: u32, seed: u64) -> Trial {
             let at_ms = 500 + plan.faults.len() as u64;
             plan.push_chain(at_ms, Chain::new(0, MEASURE_WITHIN_MS), vec![step]);
         }
+    }
+    if brokers >= 2 && offer.kinds.contains(&FaultKind::Partition) {
+        let target = Target::Follower { partition: 0 };
+        let mut isolate = cut(&[], &[]);
+        isolate
+            .target_mut()
+            .into_iter()
+            .for_each(|it| *it = target.clone());
+        plan.push(1_000, 300, isolate);
     }
     Trial::new(plan, seed)
 }

@@ -14,6 +14,8 @@ use rand::Rng as _;
 use super::{Dice, Offer, Speed};
 use crate::{Facts, Step};
 
+type Draw<'a> = fn(&mut Chains<'a>) -> Vec<Step>;
+
 pub(super) struct Chains<'a> {
     pub dice: Dice,
     pub facts: &'a Facts,
@@ -115,6 +117,11 @@ impl<'a> Chains<'a> {
         (kind.into_iter().chain(fallbacks)).find_map(|kind| self.aimed(kind, target))
     }
 
+    /// Takes a broker down with its unsynced writes, if the cluster must survive that.
+    fn crash(&mut self, target: &Target) -> Option<Action> {
+        (self.aimed(FaultKind::LoseUnsynced, target)).or_else(|| self.stop(target))
+    }
+
     fn cut(&self, shape: Shape, only: &[Listener], spares: &[Listener]) -> Option<Action> {
         self.offers(Action::Partition {
             shape,
@@ -190,9 +197,9 @@ impl<'a> Chains<'a> {
     /// A chain around one of the transitions.
     pub fn around_replication(&mut self) -> Vec<Step> {
         let has_followers = u32::from(self.facts.replicas > 1);
-        let draws: [(u32, fn(&mut Self) -> Vec<Step>); 5] = [
+        let draws: [(u32, Draw<'a>); 5] = [
             (30, Self::failovers),
-            (20 * has_followers, Self::shrink),
+            (25 * has_followers, Self::shrink),
             (35 * has_followers, Self::expansion),
             (5, Self::coordination),
             (10, Self::random),
@@ -282,6 +289,10 @@ impl<'a> Chains<'a> {
                     .until(NewLeader)
                     .when(PreviousFault, start)
             }));
+        } else if shrunk == LeaderAlone && self.dice.percent(60) {
+            // No other replica is in sync, so only what it has on disk counts.
+            let (stop, for_ms) = (self.crash(&leader), self.pause());
+            steps.extend(stop.map(|it| Step::new(it, for_ms).when(shrunk, wait_ms)));
         } else {
             steps.extend(self.election(shrunk, wait_ms));
         }
@@ -321,6 +332,7 @@ impl<'a> Chains<'a> {
         let (restart, cut) = match self.dice.0.random_range(0..10) {
             0..2 => (self.stop(&follower), None),
             2..6 if is_heard => (None, self.cut_replication(&follower)),
+            2..7 => (self.crash(&follower), self.cut_replication(&follower)),
             _ => (self.stop(&follower), self.cut_replication(&follower)),
         };
         let down_ms = self.moment() / 4;

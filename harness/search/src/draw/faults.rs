@@ -15,6 +15,8 @@ const LEAD_IN_MS: u64 = 700;
 const REQUEST_FAULTS: usize = 8;
 /// A cluster that needs this many times its usual failover is not going to make progress.
 const FAILOVERS_ALLOWED: u64 = 4;
+/// A real cluster has this many times its usual failover to recover after the faults.
+const RECOVERY_FAILOVERS: u64 = 10;
 /// Clients need this long to give up on a broker that does not respond, and to find the next.
 const CLIENT_TIMEOUT_MS: u64 = 12_000;
 
@@ -42,7 +44,8 @@ pub(super) fn draw(
             }
         }
         Theme::Requests => {
-            let steps = request_faults(&mut chains);
+            // Real clients take longer to reconnect, and a real run longer to start and to end.
+            let steps = request_faults(&mut chains, if offer.is_simulated { 1 } else { 3 });
             push(&mut plan, &mut chains, steps.clone());
             if offer.is_simulated || chains.dice.percent(20) {
                 // A retry that meets a new leader is the harder case.
@@ -73,6 +76,13 @@ pub(super) fn draw(
             push(&mut plan, &mut chains, steps);
         }
     }
+    if !offer.is_simulated && !offer.fixed.iter().any(|it| it == "recovery-limit") {
+        // Chains leave more to repair than single faults do, and only a failure waits this long.
+        plan.set(
+            "recovery-limit",
+            (pace_ms * RECOVERY_FAILOVERS / 1_000).max(60),
+        );
+    }
     plan.fit_time();
     if plan.faults.is_empty() {
         plan.time_ms = if offer.is_simulated { 30_000 } else { 8_000 };
@@ -96,7 +106,7 @@ fn alone(plan: &mut Plan, chains: &mut Chains<'_>, kind: FaultKind, speed: Speed
 
 /// Overlapping faults of a few kinds. Requests that change something come first, since only those
 /// can do damage when they are lost, late or repeated.
-fn request_faults(chains: &mut Chains<'_>) -> Vec<Step> {
+fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
     let mut kinds = chains.offered.clone();
     kinds.retain(|kind| kind.is_of_the_wire() && kind.can_affect(Request::Produce));
     let kinds = chains.dice.some(&kinds, 3..=4);
@@ -124,8 +134,8 @@ fn request_faults(chains: &mut Chains<'_>) -> Vec<Step> {
     writes.extend(chains.dice.some(&reads, 1..=2));
     writes.shuffle(&mut chains.dice.0);
     let step = |action| {
-        let for_ms = chains.dice.0.random_range(1_500..=3_500);
-        let wait_ms = chains.dice.0.random_range(800..=2_000);
+        let for_ms = chains.dice.0.random_range(1_500..=3_500) * scale;
+        let wait_ms = chains.dice.0.random_range(800..=1_600) * scale;
         Step::new(action, for_ms).when(Trigger::PreviousFault, wait_ms)
     };
     writes.into_iter().map(step).collect()

@@ -152,8 +152,9 @@ pub fn draw(seed: u64, offer: &Offer, validator: &dyn Validator) -> Result<Plan,
     let mut dice = Dice(plan_stream(seed, 0));
     let mut of_cluster = Dice(plan_stream(seed / offer.seeds_per_cluster.max(1), 1));
     let has = |wanted: fn(FaultKind) -> bool| u32::from(offer.kinds.iter().any(|it| wanted(*it)));
-    // A real run is too expensive for the themes that rarely find anything.
-    let (requests, rare) = if offer.is_simulated { (12, 4) } else { (30, 2) };
+    // A real run is too expensive for the themes that rarely find anything, and far cheaper if it
+    // restarts no broker.
+    let (requests, rare) = if offer.is_simulated { (12, 6) } else { (55, 2) };
     let theme = dice.weighted(&[
         (rare, Theme::Calm),
         (60 * has(FaultKind::stops_brokers), Theme::Replication),
@@ -167,7 +168,8 @@ pub fn draw(seed: u64, offer: &Offer, validator: &dyn Validator) -> Result<Plan,
         cluster.take_if(|_| attempt % 5 == 0);
         let drawn = || settings::of_cluster(&mut of_cluster, offer);
         let (mut settings, speed) = cluster.get_or_insert_with(drawn).clone();
-        settings.extend(settings::of_run(&mut dice, offer, theme));
+        let of_run = settings::of_run(&mut dice, offer, theme, &settings);
+        settings.extend(of_run);
         let plan = validator.facts(&settings).and_then(|facts| {
             let plan = Plan {
                 settings,

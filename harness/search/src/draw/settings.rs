@@ -60,9 +60,15 @@ pub(super) fn of_cluster(dice: &mut Dice, offer: &Offer) -> (Vec<String>, Speed)
     (flags.words, speed)
 }
 
-pub(super) fn of_run(dice: &mut Dice, offer: &Offer, theme: Theme) -> Vec<String> {
+pub(super) fn of_run(
+    dice: &mut Dice,
+    offer: &Offer,
+    theme: Theme,
+    cluster: &[String],
+) -> Vec<String> {
     let mut flags = Flags::new(offer);
-    let replicas = replicas(dice, &mut flags, theme);
+    let syncs = cluster.iter().all(|it| it != "--durability=replicated");
+    let replicas = replicas(dice, &mut flags, theme, syncs && offer.is_simulated);
     traffic(dice, &mut flags, theme);
     let acks_all = producers(dice, &mut flags, theme, replicas);
     consumers(dice, &mut flags, theme, acks_all);
@@ -79,7 +85,7 @@ pub(super) fn of_run(dice: &mut Dice, offer: &Offer, theme: Theme) -> Vec<String
 }
 
 /// Returns the replication factor.
-fn replicas(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme) -> u32 {
+fn replicas(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme, syncs: bool) -> u32 {
     let unusual = u32::from(theme != Theme::Outage);
     let (replicas, min_isr) = dice.weighted(&[
         (66, (3, 2)),
@@ -87,7 +93,8 @@ fn replicas(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme) -> u32 {
         (4 * unusual, (3, 3)),
         (4 * unusual, (2, 1)),
         (4 * unusual, (2, 2)),
-        (10 * unusual, (1, 1)),
+        // A single replica promises little unless it syncs.
+        (if syncs { 22 } else { 3 } * unusual, (1, 1)),
     ]);
     if replicas != 3 {
         flags.set("replication-factor", replicas);
@@ -110,14 +117,15 @@ fn traffic(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme) {
     flags.set("partitions", partitions);
     flags.set("messages", 1);
     flags.set("consumers", dice.pick(&[1, 1, 2]));
-    flags.set(
-        "producers",
-        dice.pick(&[1, 2, 4]) * if theme == Theme::Requests { 2 } else { 1 },
-    );
+    let producers = match theme {
+        Theme::Requests | Theme::Calm => dice.pick(&[4, 8]),
+        _ => dice.pick(&[1, 2, 4]),
+    };
+    flags.set("producers", producers);
     let (batch, batches_per_second) = match theme {
         Theme::Calm if is_simulated => (dice.pick(&[1, 2, 8]), dice.log_uniform(2, 60)),
         _ if is_simulated => (dice.pick(&[1, 2, 8]), dice.log_uniform(5, 30)),
-        Theme::Requests => (dice.pick(&[4, 8]), dice.log_uniform(20, 100)),
+        Theme::Requests => (dice.pick(&[4, 8]), dice.log_uniform(40, 100)),
         _ if dice.percent(15) => (5_000, 1),
         _ => (dice.pick(&[1, 8, 20]), dice.log_uniform(5, 50)),
     };
@@ -145,9 +153,9 @@ fn producers(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme, replicas: u32
     let idempotent = !dice.percent(8);
     flags.switch("no-idempotence", !idempotent);
     // Sequence numbers matter most with several requests in flight, and for a first batch.
-    if idempotent && dice.percent(if is_about_requests { 70 } else { 25 }) {
+    if idempotent && dice.percent(if is_about_requests { 85 } else { 25 }) {
         flags.set("pipeline", dice.pick(&[2, 5, 5]));
-        if dice.percent(if is_about_requests { 70 } else { 20 }) {
+        if dice.percent(if is_about_requests { 80 } else { 20 }) {
             flags.set("new-producer-every", dice.pick(&[1, 1, 3]));
         }
     }
@@ -166,7 +174,7 @@ fn consumers(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme, acks_all: boo
         return;
     }
     flags.switch("seek-by-time", dice.percent(12));
-    if acks_all && dice.percent(35) {
+    if acks_all && dice.percent(60) {
         flags.set("offset-reset", "earliest");
     }
     if theme == Theme::Calm || dice.percent(20) {
