@@ -226,8 +226,10 @@ mod tests {
     use crate::plan::tests::{kill, pause};
 
     fn plan() -> Plan {
-        let mut plan = Plan::default();
-        plan.settings = vec!["--acks=1".to_owned(), "--rate=5".to_owned()];
+        let mut plan = Plan {
+            settings: vec!["--acks=1".to_owned(), "--rate=5".to_owned()],
+            ..Plan::default()
+        };
         plan.push(1_000, 500, kill());
         plan.push(2_000, 500, pause());
         plan

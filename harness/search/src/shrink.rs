@@ -299,10 +299,12 @@ mod tests {
     use crate::plan::tests::pause;
 
     fn large() -> Trial {
-        let mut plan = Plan::default();
-        plan.settings = ["--acks=1", "--zombies", "--producers=4"]
-            .map(str::to_owned)
-            .to_vec();
+        let mut plan = Plan {
+            settings: ["--acks=1", "--zombies", "--producers=4"]
+                .map(str::to_owned)
+                .to_vec(),
+            ..Plan::default()
+        };
         plan.push(2_000, 9_000, pause());
         let target = Target::Leader { partition: 0 };
         let power_loss = Action::PowerLoss { target, torn: true };

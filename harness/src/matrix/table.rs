@@ -331,6 +331,7 @@ mod tests {
                 id: Some("M05".to_owned()),
                 flags: "--nemesis kill".to_owned(),
                 skipped: None,
+                hunts: None,
                 tally,
             }],
             controls: Vec::new(),

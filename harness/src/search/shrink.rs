@@ -175,7 +175,10 @@ pub fn shrink(
     // than a simulation to run.
     let mut best = None;
     let mut on_accept = |ran| match is_simulated {
-        true => Ok(best = Some(ran)),
+        true => {
+            best = Some(ran);
+            Ok(())
+        }
         false => store(ran),
     };
     let mut investigation = Investigation::new(
