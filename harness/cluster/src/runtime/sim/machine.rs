@@ -12,6 +12,7 @@ use broker::node::{Environment, Node};
 use broker::sim::{Fate, Process, World, process};
 use broker::storage::memory::{self, MemoryStorage};
 use broker::types::BrokerId;
+use broker::types::Durability;
 use nemesis::{DiskOrder, NodeId, NodeState, Ports};
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -170,6 +171,19 @@ impl Machine {
             Crash::PowerLoss => self.disk.crash(memory::Crash::LoseUnsynced, &mut self.rng),
             Crash::TornWrites => self.disk.crash(memory::Crash::TearUnsynced, &mut self.rng),
         }
+    }
+
+    /// Makes the disk die between the next write and its fdatasync, and returns how long that may
+    /// take. In fsync mode nothing else is ever unsynced, because a simulated commit is not
+    /// preempted.
+    pub fn interrupt_next_commit(&mut self) -> Option<Duration> {
+        let is_running = matches!(self.state(), NodeState::Running { .. });
+        (is_running && self.config.durability == Durability::Fsync).then(|| {
+            self.may_end = true;
+            self.world.power(self.address(), false);
+            self.disk.blow_fuse_after(2);
+            Duration::from_millis(self.sync_ms.load(Ordering::Relaxed)) + SYNC.1
+        })
     }
 
     pub fn disk_order(&mut self, order: DiskOrder) {

@@ -243,6 +243,12 @@ impl Cluster for SimCluster {
     }
 
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
+        if matches!(order, DiskOrder::LosePower { torn: true }) {
+            let within = self.machine(node)?.interrupt_next_commit();
+            if let Some(within) = within {
+                tokio::time::sleep(within).await;
+            }
+        }
         self.machine(node)?.disk_order(order);
         Ok(())
     }
