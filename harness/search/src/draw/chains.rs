@@ -200,7 +200,7 @@ impl<'a> Chains<'a> {
         let draws: [(u32, Draw<'a>); 5] = [
             (30, Self::failovers),
             (25 * has_followers, Self::shrink),
-            (35 * has_followers, Self::expansion),
+            (45 * has_followers, Self::expansion),
             (5, Self::coordination),
             (10, Self::random),
         ];
@@ -251,7 +251,11 @@ impl<'a> Chains<'a> {
         for _ in 0..self.dice.weighted(&[(2, 0), (4, 1), (4, 2)]) {
             let wait_ms = self.moment();
             if self.dice.percent(70) {
-                steps.extend(self.election(NewLeader, wait_ms));
+                let when = match steps.last().is_some_and(causes_election) {
+                    true => NewLeader,
+                    false => PreviousHealed,
+                };
+                steps.extend(self.election(when, wait_ms));
                 continue;
             }
             // The successor fails while it is being elected.
@@ -304,13 +308,13 @@ impl<'a> Chains<'a> {
         let (leader, follower) = (self.leader(), self.follower());
         let removal = self
             .cut_replication(&follower)
-            .filter(|_| self.dice.percent(70));
+            .filter(|_| self.dice.percent(80));
         let removal = removal.or_else(|| self.stop(&follower));
         let away_ms = self.moment();
         let mut steps = Vec::from_iter(removal.map(|it| Step::new(it, away_ms).until(IsrShrunk)));
         let hidden = self
             .cut_controller(&leader)
-            .filter(|_| self.dice.percent(75));
+            .filter(|_| self.dice.percent(85));
         let is_heard = !matches!(
             &hidden,
             Some(Action::Partition {
@@ -330,9 +334,9 @@ impl<'a> Chains<'a> {
             ),
         };
         let (restart, cut) = match self.dice.0.random_range(0..10) {
-            0..2 => (self.stop(&follower), None),
-            2..6 if is_heard => (None, self.cut_replication(&follower)),
-            2..7 => (self.crash(&follower), self.cut_replication(&follower)),
+            0 => (self.stop(&follower), None),
+            1..7 if is_heard => (None, self.cut_replication(&follower)),
+            1..9 => (self.crash(&follower), self.cut_replication(&follower)),
             _ => (self.stop(&follower), self.cut_replication(&follower)),
         };
         let down_ms = self.moment() / 4;
@@ -444,4 +448,10 @@ impl<'a> Chains<'a> {
         let action = cut.or_else(|| self.aimed(FaultKind::Kill, &target));
         Vec::from_iter(action.map(|it| Step::new(it, for_ms)))
     }
+}
+
+/// A leader that is merely frozen or cut off for a moment stays the leader.
+fn causes_election(step: &Step) -> bool {
+    let kind = step.action.kind();
+    step.timing.until == Some(NewLeader) || kind.stops_brokers() && kind != FaultKind::Pause
 }

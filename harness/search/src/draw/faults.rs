@@ -30,7 +30,7 @@ pub(super) fn draw(
     let mut chains = Chains::new(dice, offer, facts, speed);
     let pace_ms = speed.failover_ms.max(speed.isr_shrink_ms);
     let push = |plan: &mut Plan, chains: &mut Chains<'_>, steps: Vec<Step>| {
-        let chain = Chain::new(chains.partition, pace_ms * 2 + 1_000);
+        let chain = Chain::new(chains.partition, pace_ms * 3 / 2 + 1_500);
         plan.push_chain(plan.end_ms().max(LEAD_IN_MS) + 100, chain, steps);
         chains.next_chain();
     };

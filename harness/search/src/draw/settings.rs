@@ -36,7 +36,7 @@ impl<'a> Flags<'a> {
 /// The settings that need a cluster of their own, and its speed with them.
 pub(super) fn of_cluster(dice: &mut Dice, offer: &Offer) -> (Vec<String>, Speed) {
     let (mut flags, mut speed) = (Flags::new(offer), offer.speed);
-    if dice.percent(45) {
+    if dice.percent(50) {
         flags.set("durability", "replicated");
     }
     if offer.is_simulated && dice.percent(16) {
@@ -131,7 +131,7 @@ fn traffic(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme) {
     };
     flags.set("batch", batch);
     flags.set("rate", batch * batches_per_second);
-    flags.set("size", dice.pick(&["100..200", "100..200", "100..4000"]));
+    flags.set("size", dice.pick(&["100..200", "100..4000"]));
     // A batch waits for all its partitions, so these keep the others busy while one has no leader.
     let has_trickles = !is_simulated && theme != Theme::Requests && partitions > 1;
     flags.set("trickles", if has_trickles { partitions } else { 0 });
