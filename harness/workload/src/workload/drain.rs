@@ -220,9 +220,7 @@ fn follow_log_start(positions: &mut BTreeMap<i32, Position>) -> bool {
     for position in positions.values_mut() {
         let problem = position.problem.as_ref();
         let out_of_range = problem.is_some_and(|it| it.code == "_AUTO_OFFSET_RESET");
-        // Offset 0 is out of range only if the log starts later, whatever end was reported.
-        let is_behind = position.is_short() || position.at == 0;
-        if out_of_range && is_behind && position.overtaken < CATCH_UPS {
+        if out_of_range && position.is_short() && position.overtaken < CATCH_UPS {
             position.overtaken += 1;
             position.from_log_start = true;
             position.problem = None;
