@@ -116,6 +116,8 @@ pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Re
     for (oddity, flag) in [
         (Oddity::OldMetadata, "change-topics"),
         (Oddity::LaggingEnds, "acks"),
+        (Oddity::LaggingEnds, "delete-records"),
+        (Oddity::MovingStart, "delete-records"),
     ] {
         fixed.extend(args.odd().contains(&oddity).then_some(flag));
     }

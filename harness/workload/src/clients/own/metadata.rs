@@ -79,6 +79,14 @@ impl ClusterMetadata {
         true
     }
 
+    /// Queries every broker twice, since any one response may be stale.
+    pub(super) async fn refresh_from_all(&mut self) {
+        for _ in 0..self.bootstrap.len() * 2 {
+            self.mark_stale();
+            self.refresh().await;
+        }
+    }
+
     #[must_use]
     pub fn leader(&self, partition: i32) -> Option<Leader> {
         self.leaders.get(&partition).copied()

@@ -26,8 +26,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::classify::{self, Meaning, Next};
 use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
 use crate::clients::{
-    Acks, BatchOutcome, ClientOptions, ClientSettings, DeliveryOutcome, Outgoing,
-    ProtocolViolations, conclude,
+    Acks, BatchOutcome, ClientOptions, ClientSettings, DeliveryOutcome, Outgoing, conclude,
 };
 use harness_base::payload::{self, Identity};
 use harness_kafka::kafka::{Conn, RequestError};
@@ -72,8 +71,8 @@ struct Sending {
     outcomes: Vec<Option<(DeliveryOutcome, Instant)>>,
     /// Brokers with requests in flight.
     busy: Vec<i32>,
-    /// Where to report a batch that is rejected for its sequence number.
-    violations: Option<ProtocolViolations>,
+    /// By partition, the broker that refused a batch for its sequence number without good reason.
+    refusals: BTreeMap<i32, i32>,
 }
 
 /// The contents of one request: one record batch per partition.
@@ -141,8 +140,7 @@ impl OwnProducer {
             queues: BTreeMap::new(),
             outcomes: vec![None; batch.len()],
             busy: Vec::new(),
-            // Without idempotence there are no sequence numbers to violate.
-            violations: (self.settings.idempotence).then(|| self.settings.manners.breaches.clone()),
+            refusals: BTreeMap::new(),
         };
         if granted {
             self.split_into_chunks(run, batch, &mut sending);
@@ -152,8 +150,35 @@ impl OwnProducer {
             // Whatever is in flight at the deadline may have been stored.
             let _ = timeout_at(deadline, over).await;
         }
+        // Without idempotence there are no sequence numbers to violate.
+        if self.settings.idempotence {
+            self.report(&sending.refusals, &mut metadata).await;
+        }
         self.metadata = Some(metadata);
         sending.outcome()
+    }
+
+    /// Reports the refusals that came from a partition's current leader. A deposed one lacks what
+    /// its successor has stored, and is right to find a gap.
+    async fn report(&self, refusals: &BTreeMap<i32, i32>, metadata: &mut ClusterMetadata) {
+        if !refusals.is_empty() {
+            metadata.refresh_from_all().await;
+        }
+        for (partition, broker) in refusals {
+            if metadata
+                .leader(*partition)
+                .is_some_and(|it| it.id == *broker)
+            {
+                let what = format!(
+                    "partition {partition}: a batch that is next in order, or was stored before, \
+                     is refused for its sequence number"
+                );
+                self.settings
+                    .manners
+                    .breaches
+                    .note("sequence-refused", what);
+            }
+        }
     }
 
     /// Obtains a producer id, if one is needed.
@@ -480,7 +505,7 @@ impl Sending {
                     Ok(results) => {
                         // With acks=0 the response is empty.
                         let (code, base) = results.get(&partition).copied().unwrap_or((0, -1));
-                        let done = self.on_response(partition, *at, code, base);
+                        let done = self.on_response((completed.broker, partition), *at, code, base);
                         again |= !done;
                         done
                     }
@@ -492,7 +517,13 @@ impl Sending {
     }
 
     /// Handles a partition's response. Returns whether the chunk at `at` now has an outcome.
-    fn on_response(&mut self, partition: i32, at: usize, code: i16, base: i64) -> bool {
+    fn on_response(
+        &mut self,
+        (broker, partition): (i32, i32),
+        at: usize,
+        code: i16,
+        base: i64,
+    ) -> bool {
         if code == 0 {
             self.stored(partition, at, base);
             return true;
@@ -503,12 +534,8 @@ impl Sending {
             if at > 0 {
                 // Its predecessor was not stored; it will be in sequence once that is retried.
                 meaning.next = Next::Retry;
-            } else if let Some(violations) = &self.violations {
-                let what = format!(
-                    "partition {partition}: a batch that is next in order, or was \
-                     stored before, is refused for its sequence number"
-                );
-                violations.note("sequence-refused", what);
+            } else {
+                self.refusals.insert(partition, broker);
             }
         }
         self.failed(partition, at, meaning, code)
