@@ -17,7 +17,7 @@
 //! * Messages that were sent twice are ambiguous, and yield no step.
 //! * A poll does not skip records that were deleted before it.
 //! * Without `acks=all`, it does not skip a message that was lost with its leader and replaced by a
-//!   control record; with `acks=0`, any message that was never delivered.
+//!   control record or a gap; with `acks=0`, any message that was never delivered.
 //! * It does not skip a message that the protocol itself may have aborted, if the profile allows
 //!   that.
 //! * An acknowledged send is remembered across an assign, a subscribe or a full read.
@@ -276,7 +276,9 @@ impl Jumps {
                 let position = Some(step.from.0.offset + 1);
                 let retained = |start| skipped >= Some(start) && position >= Some(start);
                 let there = skipped.is_none() || deleted.is_none_or(retained);
-                let may_be_lost = facts.acks == Acks::Nobody || facts.in_transactions(step.key);
+                let may_be_lost = facts.acks == Acks::Nobody
+                    || facts.in_transactions(step.key)
+                    || facts.has_gaps(step.key);
                 let weak = weak && step.delta() > 1 && may_be_lost;
                 there && !(weak && step.skips_only_undelivered(facts))
             });

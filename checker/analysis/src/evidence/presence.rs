@@ -24,12 +24,12 @@ pub(crate) fn about(facts: &Facts, key: KeyId, message: &Message) -> About {
         let from = log.conflicts.partition_point(|&(at, _)| at < index);
         log.conflicts.get(from).is_none_or(|&(at, _)| at != index)
     };
-    let is_dense = |last: u32| log.offsets.at(last).abs_diff(log.offsets.at(0)) == u64::from(last);
     let is_hole = message.index != NONE
         && facts
             .last_read(key)
-            .is_some_and(|last| message.index < last && is_dense(last))
+            .is_some_and(|last| message.index < last)
         && !facts.in_transactions(key)
+        && !facts.has_gaps(key)
         && alone(message.index);
     let writer = message.writer().map(|writer| facts.history.op(writer));
     About::message(key, message.read_ok())

@@ -280,6 +280,13 @@ impl<'h> Facts<'h> {
         all[key.at()]
     }
 
+    /// Whether some offsets of a key's log, up to the last that was read, hold no known message.
+    pub(crate) fn has_gaps(&self, key: KeyId) -> bool {
+        let offsets = &self.key(key).log.offsets;
+        let is_sparse = |last| offsets.at(last).abs_diff(offsets.at(0)) != u64::from(last);
+        self.last_read(key).is_some_and(is_sparse)
+    }
+
     /// Facts of a key.
     #[must_use]
     #[inline]
