@@ -42,11 +42,15 @@ pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
     let executed: Vec<ExecutedFault> = serde_json::from_value(executed).unwrap_or_default();
     let (mut faults, mut chains) = (file.faults(), file.chains().to_vec());
     let began = !schedule["executed"].is_null();
+    let is_exact = args.targets == ReplayTargets::Recorded || args.times == ReplayTimes::Executed;
+    if is_exact && began {
+        check_unedited(&faults, &executed)?;
+    }
     if args.targets == ReplayTargets::Recorded && began {
-        aim_as_recorded(&mut faults, &executed)?;
+        aim_as_recorded(&mut faults, &executed);
     }
     if args.times == ReplayTimes::Executed && began {
-        come_as_executed(&mut faults, &executed)?;
+        come_as_executed(&mut faults, &executed);
         without_triggers(&mut chains, &mut faults);
         let end_ms = faults.iter().map(|fault| fault.at_ms + fault.for_ms).max();
         let end = std::time::Duration::from_millis(end_ms.unwrap_or(0));
@@ -154,11 +158,8 @@ fn resolve_path(word: &str, directory: &Path) -> String {
     }
 }
 
-/// Pairs each fault with its recorded execution. Fails if the record is not of this schedule.
-fn pairs<'a>(
-    faults: &'a mut [Fault],
-    executed: &'a [ExecutedFault],
-) -> anyhow::Result<impl Iterator<Item = (&'a mut Fault, Option<&'a ExecutedFault>)>> {
+/// Fails if the record is not of this schedule.
+fn check_unedited(faults: &[Fault], executed: &[ExecutedFault]) -> anyhow::Result<()> {
     let edited = |done: &ExecutedFault| {
         let fault = faults.iter().find(|fault| fault.id == done.fault.id);
         fault != Some(&done.fault)
@@ -173,14 +174,22 @@ fn pairs<'a>(
     if executed.is_empty() && !faults.is_empty() {
         bail!("schedule.json does not say how the faults were carried out");
     }
-    Ok(faults.iter_mut().map(|fault| {
-        let done = executed.iter().find(|done| done.fault.id == fault.id);
-        (fault, done)
-    }))
+    Ok(())
 }
 
-fn aim_as_recorded(faults: &mut [Fault], executed: &[ExecutedFault]) -> anyhow::Result<()> {
-    for (fault, done) in pairs(faults, executed)? {
+/// Pairs each fault with its recorded execution.
+fn pairs<'a>(
+    faults: &'a mut [Fault],
+    executed: &'a [ExecutedFault],
+) -> impl Iterator<Item = (&'a mut Fault, Option<&'a ExecutedFault>)> {
+    faults.iter_mut().map(|fault| {
+        let done = executed.iter().find(|done| done.fault.id == fault.id);
+        (fault, done)
+    })
+}
+
+fn aim_as_recorded(faults: &mut [Fault], executed: &[ExecutedFault]) {
+    for (fault, done) in pairs(faults, executed) {
         if let (Some(done), Some(target)) = (done, fault.action.target_mut())
             && let Some(node) = done.targets.first()
             // A service has no node number, and its role always picks the same instance.
@@ -189,12 +198,11 @@ fn aim_as_recorded(faults: &mut [Fault], executed: &[ExecutedFault]) -> anyhow::
             *target = Target::Node { node: *node };
         }
     }
-    Ok(())
 }
 
 /// Uses the recorded times, so an enclosing fault again lasts until its last nested fault ends.
-fn come_as_executed(faults: &mut [Fault], executed: &[ExecutedFault]) -> anyhow::Result<()> {
-    for (fault, done) in pairs(faults, executed)? {
+fn come_as_executed(faults: &mut [Fault], executed: &[ExecutedFault]) {
+    for (fault, done) in pairs(faults, executed) {
         if let Some(done) = done
             && let (Some(asked), Some(healed)) = (done.asked_ms, done.healed_ms)
         {
@@ -203,7 +211,6 @@ fn come_as_executed(faults: &mut [Fault], executed: &[ExecutedFault]) -> anyhow:
         }
     }
     faults.sort_by_key(|fault| fault.at_ms);
-    Ok(())
 }
 
 /// Makes the faults of chains start at their own times.
