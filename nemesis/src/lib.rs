@@ -33,13 +33,14 @@ pub mod journal;
 pub mod kind;
 mod layout;
 pub mod node;
+mod replica;
 pub mod roles;
 pub mod schedule;
 mod service;
 pub mod shape;
 pub mod wire;
 
-pub use chain::{Chain, PartitionState, Replica, Timing, Trigger};
+pub use chain::{Chain, Timing, Trigger};
 pub use clients::{Client, ClientControl, ClientFault, FaultedClient};
 pub use clock::{ClockReading, Skew};
 pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, Firewall, NodeState};
@@ -50,6 +51,7 @@ pub use layout::Layout;
 #[doc(inline)]
 pub use nemesis_agent as agent;
 pub use node::{Listener, NodeId, Ports};
+pub use replica::{PartitionState, Replica};
 pub use roles::{Leadership, ReplicaSet, Roles};
 pub use schedule::{Schedule, ScheduleSpec};
 pub use service::Service;

@@ -3,8 +3,8 @@
 
 use async_trait::async_trait;
 
-use crate::chain::{PartitionState, Replica};
 use crate::node::NodeId;
+use crate::replica::{PartitionState, Replica};
 
 /// A partition's leader, according to one response from the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::chain::Replica;
 use crate::node::{NodeId, join};
+use crate::replica::Replica;
 
 /// The target of a fault. A role is resolved to a node when the fault starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use nemesis::{Chain, Schedule, ScheduleSpec};
 
 use super::{Choice, RunArgs, ambush};
 
-/// The entry of [`RunArgs::given`] that holds the chains of given faults, as JSON. It is not a flag.
+/// The entry of [`RunArgs::given`] that holds the chains of given faults, as JSON. It is no flag.
 pub(crate) const CHAINS: &str = "chains";
 
 impl RunArgs {

@@ -63,7 +63,7 @@ impl Hunts {
                 .push(found.map(|group| group.found_after_seconds));
             if let (Some(group), None) = (found, hunts.shrunk) {
                 let shrunk =
-                    search::shrink_run(&group.folder, None, None, false).map_err(failed)?;
+                    search::shrink_run(&group.folder, None, Some(TIME), false).map_err(failed)?;
                 hunts.shrunk = Some((shrunk.faults.len(), shrunk.seconds));
             }
         }
@@ -100,8 +100,9 @@ pub fn headline(all: &[&Hunts]) -> String {
         .map_or("over 30 s".to_owned(), |it| format!("{it:.1} s"));
     let shrunk = Vec::from_iter(all.iter().filter_map(|it| it.shrunk));
     format!(
-        "\n**`{COMMAND}` finds {} of {} bugs** in most of its hunts, and {} in at least one. The median \
-         bug takes {typical}. `harness shrink` reduces {} of these {} failures to at most three faults.\n",
+        "\n**`{COMMAND}` finds {} of {} bugs** in most of its hunts, and {} in at least one. \
+         The median bug takes {typical}. `harness shrink` reduces {} of these {} failures to at \
+         most three faults.\n",
         medians.len(),
         all.len(),
         shrunk.len(),

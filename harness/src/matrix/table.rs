@@ -150,8 +150,9 @@ Alarms are the checker's [anomalies](anomalies.md), the verdict `stalled`, and `
 
 const HUNT_LEGEND: &str = "
 The columns *hunt* are for the one command above, which knows nothing about the bug. A miss counts
-in the median. *Shrunk to* is the number of faults that `harness shrink` left of the first failure,
-and the time that it took. The other columns are for flags that were chosen for the bug.
+in the median. *Shrunk to* is the number of faults that `harness shrink --for 30s` left of the
+first failure, and the time that it took. The other columns are for flags that were chosen for the
+bug.
 ";
 
 /// Lists the known reasons why bugs went undetected on some runtime.

@@ -12,12 +12,12 @@ use serde_json::{Value as Json, json};
 use super::args::{OnRunArgs, shown_time};
 use super::broker_logs::{self, Line};
 use super::executor::Subject;
+use super::files::{CAUSE_FILE, ShrinkFile, publish};
 use super::investigation::{Failure, Investigation};
-use super::shrink::{self, ShrinkFile};
+use super::shrink;
 use super::{Refusal, infrastructure};
 use crate::run::seeds::cores;
 
-pub const FILE: &str = "cause.json";
 /// The logs are shown from this long before the moment, to this long after it.
 const MARGIN_MS: u64 = 1_000;
 /// With fewer runs, not even "always" against "never" is significant among twenty changes.
@@ -87,7 +87,7 @@ pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
         return Err(infrastructure(error));
     }
     drop(executor);
-    shrink::publish(dir, FILE, &file).map_err(infrastructure)?;
+    publish(dir, CAUSE_FILE, &file).map_err(infrastructure)?;
     if args.json {
         to_stdout!("{file}");
     } else {

@@ -175,6 +175,8 @@ impl Validator for Subject {
     }
 }
 
+type Trials<'a> = Box<dyn Iterator<Item = anyhow::Result<Trial>> + Send + 'a>;
+
 /// Runs trials on a [`Subject`].
 pub struct Executor {
     pub subject: Subject,
@@ -217,7 +219,7 @@ impl Executor {
     /// folder of a real run lasts only until the next one begins.
     pub fn run_all<'a>(
         &'a mut self,
-        trials: impl FnOnce(&'a Subject) -> Box<dyn Iterator<Item = anyhow::Result<Trial>> + Send + 'a>,
+        trials: impl FnOnce(&'a Subject) -> Trials<'a>,
         mut each: impl FnMut(&Subject, Ran) -> anyhow::Result<bool> + Send,
     ) -> anyhow::Result<()> {
         let subject = &self.subject;

@@ -10,7 +10,7 @@ use harness_search::Plan;
 use nemesis::FaultKind;
 use serde::Serialize;
 
-use super::shrink::ShrinkFile;
+use super::files::ShrinkFile;
 
 /// The anomalies for which a verdict blames the broker, the most severe first.
 pub fn anomalies(verdict: &Verdict) -> Vec<String> {

@@ -11,7 +11,7 @@ use harness_search::{Experiments, Plan, Trial};
 
 use super::args::{CLUSTER_FLAGS, name_of, shown_time};
 use super::executor::{Executor, Ran, Subject};
-use super::{Refusal, findings, infrastructure, shrink};
+use super::{Refusal, files, findings, infrastructure};
 use crate::args::{RunArgs, chains_of, schedule_of};
 use crate::run::{ReplayArgs, ReplayTargets, ReplayTimes, repeat, replay};
 
@@ -74,7 +74,7 @@ impl Failure {
         let absolute = run.canonicalize().unwrap_or_else(|_| run.to_owned());
         let mut runs = absolute
             .ancestors()
-            .filter(|it| !it.ends_with(shrink::FOLDER));
+            .filter(|it| !it.ends_with(files::SHRUNK));
         let out = runs.next().and_then(Path::parent);
         let subject = Subject::open(flags, out.unwrap_or(run), &kinds)?;
         subject

@@ -4,13 +4,14 @@
 //! * `executor`: turns plans into runs; `survey`: what a cluster offers, and how fast it is
 //! * `findings`, `accepted`: groups of failures; `record`: what the index reads
 //! * `investigation`: the runs that shrinking and the search for a cause ask for
-//! * `broker_logs`: the logs of a simulated run
+//! * `broker_logs`: the logs of a simulated run; `files`: what they add to a run's folder
 
 mod accepted;
 mod args;
 mod broker_logs;
 mod cause;
 mod executor;
+mod files;
 mod findings;
 mod hunt;
 mod investigation;

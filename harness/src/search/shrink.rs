@@ -3,72 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context as _;
-use checker::report::text::plural;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
 use harness_search::shrink::Effort;
 use harness_search::statistics::Rate;
 use harness_search::{Plan, Trial};
-use serde::{Deserialize, Serialize};
 
 use super::args::{OnRunArgs, shown_time};
 use super::executor::{Executor, Ran};
+use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish};
 use super::investigation::{Failure, Investigation};
 use super::{Refusal, infrastructure};
 use crate::run::quoted;
-
-pub const FOLDER: &str = "shrunk";
-pub const FILE: &str = "shrink.json";
-
-/// The contents of `shrink.json`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct ShrinkFile {
-    schema: u32,
-    pub anomaly: String,
-    pub faults_before: usize,
-    pub faults: Vec<String>,
-    settings: Vec<String>,
-    /// How often the shrunk plan fails on fresh runs.
-    pub rate: Rate,
-    /// False if time ran out, or it was interrupted.
-    pub finished: bool,
-    replay: String,
-    runs: u64,
-    pub seconds: f64,
-    #[serde(skip)]
-    pub interrupted: bool,
-}
-
-impl ShrinkFile {
-    pub fn read(dir: &Path) -> Option<Self> {
-        serde_json::from_slice(&std::fs::read(dir.join(FILE)).ok()?).ok()
-    }
-
-    pub fn sentence(&self) -> String {
-        let faults = plural(self.faults.len() as u64, "fault", "faults");
-        let rate = match self.rate.runs {
-            0 => "no time was left to measure how often it fails".to_owned(),
-            _ => format!("fails in {} fresh runs", self.rate),
-        };
-        let end = if self.finished {
-            "not reduced further"
-        } else {
-            "shrinking is not finished"
-        };
-        format!("{faults} of {}; {rate}; {end}", self.faults_before)
-    }
-
-    pub fn lines(&self) -> Vec<String> {
-        let mut lines = vec![format!("shrunk: {}", self.sentence())];
-        lines.extend(self.faults.iter().map(|fault| format!("  {fault}")));
-        lines.push(format!("  settings: {}", self.settings.join(" ")));
-        lines.push(format!("replay: {}", self.replay));
-        lines
-    }
-}
 
 pub fn usual_time(is_simulated: bool) -> Duration {
     Duration::from_secs(if is_simulated { 60 } else { 1_800 })
@@ -81,7 +28,7 @@ pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
         false => file.lines().iter().for_each(|line| to_stdout!("{line}")),
     }
     // Nothing shows that the failure can be repeated.
-    let is_unconfirmed = file.rate.failed == 0 && !args.dir.join(FOLDER).exists();
+    let is_unconfirmed = file.rate.failed == 0 && !args.dir.join(SHRUNK).exists();
     Ok(if is_unconfirmed {
         Exit::Unknown
     } else {
@@ -93,7 +40,7 @@ pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
 pub fn smallest(dir: &Path, anomaly: Option<&str>) -> (std::path::PathBuf, Option<String>) {
     let earlier = ShrinkFile::read(dir).filter(|it| anomaly.is_none_or(|name| name == it.anomaly));
     match earlier {
-        Some(earlier) if dir.join(FOLDER).is_dir() => (dir.join(FOLDER), Some(earlier.anomaly)),
+        Some(earlier) if dir.join(SHRUNK).is_dir() => (dir.join(SHRUNK), Some(earlier.anomaly)),
         Some(earlier) => (dir.to_owned(), Some(earlier.anomaly)),
         None => (dir.to_owned(), anomaly.map(str::to_owned)),
     }
@@ -139,14 +86,14 @@ pub fn shrink(
 ) -> anyhow::Result<(ShrinkFile, Plan)> {
     let (folder, is_simulated) = (Folder::open(dir)?, executor.subject.is_simulated());
     let earlier = ShrinkFile::read(dir).filter(|it| it.anomaly == anomaly);
-    if earlier.is_none() && dir.join(FOLDER).exists() {
+    if earlier.is_none() && dir.join(SHRUNK).exists() {
         // It shows another anomaly.
-        std::fs::remove_dir_all(dir.join(FOLDER))?;
+        std::fs::remove_dir_all(dir.join(SHRUNK))?;
     }
     let faults_before = earlier.map_or(trial.plan.faults.len(), |it| it.faults_before);
     let describe = |plan: &Plan| {
-        let smallest = if dir.join(FOLDER).exists() {
-            FOLDER
+        let smallest = if dir.join(SHRUNK).exists() {
+            SHRUNK
         } else {
             ""
         };
@@ -166,10 +113,10 @@ pub fn shrink(
     };
     let store = |mut ran: Ran| {
         // What was found about the larger plan no longer holds.
-        let _ = [super::cause::FILE, "cause.png"].map(|it| std::fs::remove_file(dir.join(it)));
-        let _ = std::fs::remove_dir_all(dir.join(FOLDER));
-        ran.store(&dir.join(FOLDER))?;
-        anyhow::Ok(folder.write_json(FILE, &describe(&ran.trial.plan))?)
+        let _ = [CAUSE_FILE, "cause.png"].map(|it| std::fs::remove_file(dir.join(it)));
+        let _ = std::fs::remove_dir_all(dir.join(SHRUNK));
+        ran.store(&dir.join(SHRUNK))?;
+        anyhow::Ok(folder.write_json(SHRINK_FILE, &describe(&ran.trial.plan))?)
     };
     // A real run is stored at once, in case the harness is killed. A report takes longer to draw
     // than a simulation to run.
@@ -204,19 +151,6 @@ pub fn shrink(
         interrupted: executor.is_interrupted(),
         ..describe(&shrunk.best.plan)
     };
-    publish(dir, FILE, &file)?;
+    publish(dir, SHRINK_FILE, &file)?;
     error.map_or(Ok((file, shrunk.best.plan)), Err)
-}
-
-/// Writes a result into a run's folder and that of its shrunk run, and draws their reports again.
-pub fn publish(dir: &Path, name: &str, result: &impl Serialize) -> anyhow::Result<()> {
-    for dir in [dir.join(FOLDER), dir.to_owned()]
-        .iter()
-        .filter(|it| it.is_dir())
-    {
-        let written = Folder::open(dir).and_then(|folder| folder.write_json(name, result));
-        written.with_context(|| format!("{} cannot be written", dir.join(name).display()))?;
-        checker::report::render(dir)?;
-    }
-    Ok(())
 }

@@ -95,7 +95,7 @@ fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
         ),
     ] {
         let (code, errors) = run(dir.path(), &CHAIN.replace(right, wrong), "");
-        assert_eq!(code, 65, "{wrong}: {errors}");
+        assert_eq!(code, 64, "{wrong}: {errors}");
         let place = format!("chain.toml:{line}");
         assert!(errors.contains(&place) && errors.contains(fix), "{errors}");
     }

@@ -95,7 +95,8 @@ fn records_that_were_deleted_on_request_are_not_lost_and_all_others_would_be() {
 
 #[test]
 fn every_replica_is_read_as_leader() {
-    for how in ["elect", "restart"] {
+    // With two of three brokers down, the metadata quorum may not publish the last election.
+    for (how, count) in [("elect", 9), ("restart --brokers 5 --partitions 1", 3)] {
         let dir = tempfile::tempdir().expect("temp dir");
         let (code, said) = harness(dir.path(), &format!("{SHORT} --compare-replicas {how}"));
         assert!(code == Some(0) && !said.contains("not compared"), "{said}");
@@ -110,7 +111,7 @@ fn every_replica_is_read_as_leader() {
                 replicas.insert((key.clone(), log["broker"].as_i64()));
             }
         }
-        assert_eq!(replicas.len(), 9, "{how}: {replicas:?}");
+        assert_eq!(replicas.len(), count, "{how}: {replicas:?}");
     }
 }
 

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::chain::{PartitionState, Replica};
 use crate::node::NodeId;
+use crate::replica::{PartitionState, Replica};
 use crate::roles::{Leadership, Roles};
 
 /// The brokers take turns, so this is the time between two requests to any of them.

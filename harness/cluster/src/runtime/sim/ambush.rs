@@ -31,7 +31,7 @@ pub enum Ambush {
 }
 
 impl Ambush {
-    /// Whether it waits for a step inside a broker. The others are chains of faults in the schedule.
+    /// Whether it waits for a step inside a broker. The others are chains in the schedule.
     #[must_use]
     pub fn watches_brokers(self) -> bool {
         !matches!(
