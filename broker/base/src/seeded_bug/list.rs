@@ -235,8 +235,6 @@ macro_rules! with_seeded_bugs {
             shown: ["log/src/tests/seeded.rs": "m24_takes_a_torn_batch_for_a_record"],
             // The torn tail has to be long.
             sim_flags: &["--ambush", "torn"],
-            why_hidden: Some("what is torn was acknowledged to nobody, and a batch's own CRC is \
-                checked whenever it is read from a disk: such a replica fetches it again"),
         }
         /// M25: replay stops one frame early.
         25 RecoveryDropsLast "recovery-drops-last" {
@@ -365,8 +363,8 @@ macro_rules! with_seeded_bugs {
                         "m45_sleeps_through_what_was_published_before_it_registered"],
             // No other append must wake a fetch that missed its records.
             sim_flags: &["--messages", "600", "--partitions", "9", "--fetch-wait", "20000"],
-            why_hidden: Some("tasks of a simulation change places only where one waits, and \
-                between the look and the registration nobody does"),
+            why_hidden: Some("records must become visible in the few milliseconds between a \
+                fetch's check and its registration, and no others for 150 ms after that"),
         }
         /// M46: a connection sends responses as they complete, not in request order.
         46 ResponseOutOfOrder "response-out-of-order" {
