@@ -21,6 +21,9 @@ pub struct Line {
     pub text: String,
     #[serde(skip)]
     fields: BTreeMap<&'static str, String>,
+    /// The id of the run's topic.
+    #[serde(skip)]
+    topic: String,
 }
 
 impl Line {
@@ -31,7 +34,8 @@ impl Line {
             let parts = field(name)?.split(|c: char| !c.is_ascii_digit());
             Some(Vec::from_iter(parts.filter(|it| !it.is_empty())))
         };
-        let partition = field("partition")?;
+        let partition = field("partition")?.strip_prefix(&self.topic)?;
+        let partition = format!("partition {}", partition.trim_start_matches('-'));
         let text = if let Some(leader) = numbers("leader") {
             (leader == [self.broker.to_string()]).then_some(())?;
             format!(
@@ -61,6 +65,8 @@ struct State {
     /// When the main phase began.
     start: Option<Instant>,
     lines: Vec<Line>,
+    /// Brokers log topic ids. The run's topic is the first to be created.
+    topic: Option<String>,
 }
 
 #[derive(Clone, Default)]
@@ -75,16 +81,20 @@ impl Collector {
 impl<S: tracing::Subscriber> Layer<S> for Collector {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
         let (machine, mut state) = (broker::sim::process::machine(), self.state());
-        let Some(start) = state
-            .start
-            .filter(|_| machine != broker::sim::world::OUTSIDE)
-        else {
+        if machine == broker::sim::world::OUTSIDE {
             return;
-        };
+        }
         let mut fields = BTreeMap::new();
         event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| {
             fields.insert(field.name(), format!("{value:?}"));
         });
+        if state.topic.is_none() {
+            let partition = fields.get("partition").and_then(|it| it.rsplit_once('-'));
+            state.topic = partition.map(|(topic, _)| topic.to_owned());
+        }
+        let (Some(start), Some(topic)) = (state.start, state.topic.clone()) else {
+            return;
+        };
         let message = fields.remove("message").unwrap_or_default();
         let mut text = format!("{} {message}", event.metadata().level());
         for (name, value) in &fields {
@@ -96,6 +106,7 @@ impl<S: tracing::Subscriber> Layer<S> for Collector {
             broker: machine.octets()[3],
             text,
             fields,
+            topic,
         });
     }
 }
@@ -115,5 +126,11 @@ pub fn run(config: &Config, schedule: &Schedule) -> anyhow::Result<(Outcome, Vec
     });
     let run = || harness_run::run(config, schedule, observer);
     let outcome = tracing::subscriber::with_default(subscriber, run)?;
-    Ok((outcome, std::mem::take(&mut collector.state().lines)))
+    let mut lines = std::mem::take(&mut collector.state().lines);
+    if let Some(name) = outcome.summary.topics.first() {
+        for line in &mut lines {
+            line.text = line.text.replace(&line.topic, name);
+        }
+    }
+    Ok((outcome, lines))
 }

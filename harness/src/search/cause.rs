@@ -22,6 +22,8 @@ use crate::run::seeds::cores;
 const MARGIN_MS: u64 = 1_000;
 /// With fewer runs, not even "always" against "never" is significant among twenty changes.
 const LEAST_RUNS: u64 = 6;
+/// The default time in simulation. Finding the moment alone takes about 600 runs.
+const SIMULATED_TIME: Duration = Duration::from_secs(180);
 /// The most log lines that are stored.
 const LINES: usize = 200;
 
@@ -43,16 +45,17 @@ pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
         took,
     } = Failure::read(&from, dir, anomaly.as_deref())?;
     let is_simulated = executor.subject.is_simulated();
-    let time = args.time.unwrap_or(shrink::usual_time(is_simulated));
+    let usual = shrink::usual_time(is_simulated).max(SIMULATED_TIME);
+    let time = args.time.unwrap_or(usual);
     let replayed =
         (is_simulated && IS_DETERMINISTIC).then(|| replay(&executor.subject, &trial, &anomaly));
     let replayed = replayed.transpose().map_err(infrastructure)?.flatten();
     let rows = cause::changes(&trial.plan).len() as u32 + 1;
     // The number is fixed before the first run, so that it cannot depend on the results.
     let runs = match &replayed {
-        Some(replayed) => ((time * cores() as u32 / 3).div_duration_f64(replayed.took * rows)
+        Some(replayed) => ((time * cores() as u32 / 4).div_duration_f64(replayed.took * rows)
             as u64)
-            .clamp(20, 200),
+            .clamp(20, 60),
         None => (time.div_duration_f64(took.max(Duration::from_millis(50)) * rows * 6 / 5) as u64)
             .clamp(LEAST_RUNS, 40),
     };

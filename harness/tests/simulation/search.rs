@@ -47,24 +47,17 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
 fn the_shards_of_a_hunt_have_different_seeds_and_one_index() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
-    let first = ok(
-        dir,
-        &format!("{HUNT} --runs 1 --nemesis kill --shard 1/2 --out all/1"),
-        0,
-    );
+    let hunt = "hunt --runtime sim --for 1h --seed 4 --runs 1 --nemesis kill";
+    let first = ok(dir, &format!("{hunt} --shard 1/2 --out all/1"), 0);
     let situations = first["situations"].as_object().expect("situations");
     assert!(situations.values().any(|runs| runs == 0));
     assert!(situations.values().any(|runs| runs == 1));
     ok(dir, "index all --fail-on any", 2);
-    ok(
-        dir,
-        &format!("{HUNT} --runs 1 --nemesis kill --shard 2/2 --out all/2"),
-        0,
-    );
+    ok(dir, &format!("{hunt} --shard 2/2 --out all/2"), 0);
     assert_eq!(ok(dir, "index all --fail-on any", 0)["runs"], 2);
     let junit = read(dir, "all/junit.xml");
     assert!(
-        junit.contains("seed 1") && junit.contains("seed 2"),
+        junit.contains("seed 4") && junit.contains("seed 5"),
         "{junit}"
     );
 }
