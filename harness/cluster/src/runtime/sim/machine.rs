@@ -177,7 +177,7 @@ impl Machine {
     /// take. In fsync mode nothing else is ever unsynced, because a simulated commit is not
     /// preempted.
     pub fn interrupt_next_commit(&mut self) -> Option<Duration> {
-        let is_running = matches!(self.state(), NodeState::Running { .. });
+        let is_running = matches!(self.state(), NodeState::Running);
         (is_running && self.config.durability == Durability::Fsync).then(|| {
             self.may_end = true;
             self.world.power(self.address(), false);
