@@ -83,8 +83,8 @@ pub struct OnRunArgs {
     /// The folder of a run that failed (`results/latest`).
     #[arg(value_name = "RUN")]
     pub dir: PathBuf,
-    /// The time that it may take: 90s, 10m or 2h [default: 30m; in simulation 1m for `shrink` and 3m
-    /// for `cause`].
+    /// The time that it may take: 90s, 10m or 2h [default: 30m; in simulation 1m for `shrink` and
+    /// 3m for `cause`].
     #[arg(long = "for", value_name = "TIME", value_parser = parse_time)]
     pub time: Option<Duration>,
     /// The anomaly to keep [default: the run's most severe one].
