@@ -219,7 +219,8 @@ impl Actor {
         ];
         let image = core.images.clone();
         let handle = MetadataHandle::new(proposals, image, epoch.clone(), controller)
-            .with_quorum(quorum_sender);
+            .with_quorum(quorum_sender)
+            .with_log_claim(log);
         let handles = ActorHandles {
             handle,
             metrics,

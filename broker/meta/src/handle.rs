@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_base::types::{BrokerEpoch, BrokerId};
-use broker_controller::command::{Applied, Command, Rejected};
+use broker_controller::command::{Applied, Command, LogClaim, Rejected};
 use broker_controller::image::MetadataImage;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -59,6 +59,7 @@ pub struct MetadataHandle {
     controller: Latest<Option<BrokerId>>,
     /// Sends quorum status requests to the actor.
     quorum: Option<mpsc::Sender<oneshot::Sender<Quorum>>>,
+    started_uncleanly: bool,
 }
 
 impl MetadataHandle {
@@ -76,12 +77,24 @@ impl MetadataHandle {
             broker_epoch,
             controller,
             quorum: None,
+            started_uncleanly: false,
         }
     }
 
     pub(super) fn with_quorum(self, requests: mpsc::Sender<oneshot::Sender<Quorum>>) -> Self {
         let quorum = Some(requests);
         Self { quorum, ..self }
+    }
+
+    pub(super) fn with_log_claim(mut self, claim: LogClaim) -> Self {
+        self.started_uncleanly = claim == LogClaim::Unclean;
+        self
+    }
+
+    /// Whether this broker's logs may have lost an unsynced tail before it started.
+    #[must_use]
+    pub fn started_uncleanly(&self) -> bool {
+        self.started_uncleanly
     }
 
     /// Queries the active controller for each voter's progress. Returns `None` without a response.

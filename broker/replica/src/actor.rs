@@ -12,16 +12,14 @@ use std::time::Duration;
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{Acks, BrokerId, LeaderEpoch, Offset, TopicPartition};
-use broker_controller::command::{AlterPartition, Applied, Command, Rejected};
 use broker_log::{AppendError, Arrivals, PartitionLog};
-use broker_meta::handle::ProposeError;
 use broker_records::batch::{BatchHeader, ProducedBatch};
 use broker_replication::alarm::{AlarmWatch, Change, Facts};
 use broker_replication::core::{Effect, ReplicaCore};
 use broker_replication::follower::{FetchAnswer, FollowStep, LeaderSaid};
-use broker_replication::isr::{AlterReply, Proposal};
 use broker_replication::leader::{AppendRefusal, Completion, FetchOutcome, FollowerFetch};
 use broker_replication::producers::{AppendedBatch, SequencedBatch, Verdict};
+use broker_replication::unclean_recovery::UncleanRecovery;
 use broker_runtime::moments;
 use broker_runtime::moments::Moment;
 use bytes::Bytes;
@@ -38,8 +36,10 @@ use crate::view::{Published, SWEEP_FROM, VisibleHw};
 use crate::waiters::ProduceWaiters;
 
 mod deletion;
+mod proposals;
 mod remembering;
 mod repair;
+mod unclean_recovery;
 
 /// Maximum messages handled between two views.
 const MESSAGES_PER_TURN: usize = 256;
@@ -67,8 +67,11 @@ pub(super) struct Actor {
     retry_rebuild_at: Duration,
     /// The first offset whose read fails with an IO error, and since when.
     unreadable: Option<(Offset, Duration)>,
-    /// A request to resign the leadership is in flight.
-    resigning: Arc<AtomicBool>,
+    /// A request to hand the leadership over is in flight.
+    handing_over: Arc<AtomicBool>,
+    /// The broker restarted uncleanly, and this replica has not been in sync since.
+    may_be_incomplete: bool,
+    recovery: Option<UncleanRecovery>,
     /// Batches appended but not yet folded; only with the seeded bug check-then-act-sequences.
     unfolded: Vec<(SequencedBatch, Offset)>,
     mailbox: mpsc::UnboundedReceiver<Message>,
@@ -131,7 +134,9 @@ impl Actor {
             producers: None,
             retry_rebuild_at: Duration::ZERO,
             unreadable: None,
-            resigning: Arc::default(),
+            handing_over: Arc::default(),
+            may_be_incomplete: shared.meta.started_uncleanly(),
+            recovery: None,
             unfolded: Vec::new(),
             published: Arc::new(Publication::new(Arc::new(view), SWEEP_FROM)),
             shared,
@@ -232,10 +237,7 @@ impl Actor {
                     let _ = taken.send(FollowOutcome::Refused);
                 }
             }
-            Message::Image(meta) => {
-                let effects = self.core.adopt(&meta, &self.log, now);
-                self.apply_effects(effects);
-            }
+            Message::Image(meta) => self.adopt(&meta),
             Message::Held => {
                 self.held_pending.store(false, Ordering::Release);
                 self.grew = true;
@@ -245,6 +247,7 @@ impl Actor {
                 self.apply_effects(effects);
             }
             Message::Tick => {
+                self.recover();
                 self.repair_as_leader();
                 let effects = self.core.tick(&self.log, now);
                 self.apply_effects(effects);
@@ -263,6 +266,10 @@ impl Actor {
 
     /// Handles a fetch from a follower whose log starts at `follower_start`.
     fn serve(&mut self, fetch: &FollowerFetch, follower_start: Offset) -> FetchOutcome {
+        if let Some(recovery) = &mut self.recovery {
+            recovery.record(fetch);
+            self.recover();
+        }
         self.starts.insert(fetch.replica, follower_start);
         let (outcome, effects) = self.core.fetch(fetch, &self.log, self.now());
         self.apply_effects(effects);
@@ -535,36 +542,6 @@ impl Actor {
         }
     }
 
-    /// Sends AlterPartition to the controller asynchronously. The response arrives as a message.
-    fn propose(&self, proposal: Proposal) {
-        let Some(mailbox) = self.own_mailbox.upgrade() else {
-            return;
-        };
-        let meta = self.shared.meta.clone();
-        let command = Command::AlterPartition(AlterPartition {
-            leader: self.shared.settings.me,
-            leader_broker_epoch: self.shared.settings.broker_epoch,
-            partition: self.tp,
-            leader_epoch: proposal.leader_epoch,
-            partition_epoch: proposal.partition_epoch,
-            new_isr: proposal.new_isr.clone(),
-        });
-        info!(partition = %self.tp, isr = ?proposal.new_isr, "proposing an ISR");
-        if let Some(joiner) = self
-            .core
-            .as_leader()
-            .and_then(|leader| leader.isr().joiner())
-        {
-            let partition = self.tp;
-            moments::reached(Moment::ExpandProposed { partition, joiner });
-        }
-        broker_runtime::exec::spawn("alter-partition", async move {
-            let reply = alter_reply(meta.propose(command).await);
-            // The actor may have exited.
-            let _ = mailbox.send(Message::Altered(proposal, reply));
-        });
-    }
-
     fn complete_produces(&mut self) {
         if self.produces.is_empty() {
             return;
@@ -658,40 +635,6 @@ impl Actor {
 
     fn now(&self) -> Duration {
         self.shared.started.elapsed()
-    }
-}
-
-/// R9: translates the outcome of a proposal for the core.
-fn alter_reply(outcome: Result<Applied, ProposeError>) -> AlterReply {
-    match outcome {
-        Ok(Applied::PartitionAltered {
-            partition_epoch,
-            isr,
-        }) => AlterReply::Committed {
-            partition_epoch,
-            isr: isr.into_iter().collect(),
-        },
-        Ok(_) => AlterReply::Outdated,
-        Err(ProposeError::Rejected(rejected)) => match rejected {
-            Rejected::IneligibleReplica(_) => AlterReply::Ineligible,
-            Rejected::FencedLeaderEpoch { .. }
-            | Rejected::InvalidUpdateVersion { .. }
-            | Rejected::UnknownPartition
-            | Rejected::InvalidRequest(_) => AlterReply::Outdated,
-            Rejected::UnknownBroker(_)
-            | Rejected::StaleBrokerEpoch { .. }
-            | Rejected::TopicExists(_)
-            | Rejected::InvalidTopicName(_)
-            | Rejected::InvalidPartitions(_)
-            | Rejected::InvalidReplicationFactor { .. }
-            | Rejected::InvalidConfig(_)
-            | Rejected::TooManyPartitions { .. }
-            | Rejected::InvalidAssignment(_)
-            | Rejected::HasPartitions(_)
-            | Rejected::ConfigsChanged
-            | Rejected::NotUpgraded => AlterReply::TryAgain,
-        },
-        Err(ProposeError::Unknown(_) | ProposeError::Stopping) => AlterReply::Unknown,
     }
 }
 

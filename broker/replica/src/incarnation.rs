@@ -162,11 +162,11 @@ impl Incarnation {
     /// and there may be thousands of them.
     fn tick(&self) {
         for held in self.held.values() {
-            let has_followers = held
-                .sent_meta
-                .as_ref()
-                .is_some_and(|sent_meta| sent_meta.replicas.len() > 1);
-            if has_followers && held.partition.view().is_leader() {
+            // The view lacks a leader that is still in unclean recovery.
+            let leads_others = |meta: &PartitionMeta| {
+                meta.replicas.len() > 1 && meta.leader == Some(self.shared.settings.me)
+            };
+            if held.sent_meta.as_deref().is_some_and(leads_others) {
                 held.partition.send(Message::Tick);
             }
         }

@@ -12,6 +12,7 @@ pub mod producers;
 pub mod progress;
 pub mod rules;
 mod settings;
+pub mod unclean_recovery;
 pub mod watermark;
 
 pub use broker_base::log_facts;

@@ -101,15 +101,16 @@ fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
     }
 }
 
-/// The limit that `docs/durability.md` states for `replicated` mode.
+/// Without unclean recovery, more than half of the seeds lose acknowledged writes.
 #[test]
-fn only_fsync_survives_a_power_loss_of_the_leader_while_its_followers_crash() {
+fn writes_survive_a_power_loss_of_the_leader_while_its_followers_crash() {
     let dir = tempfile::tempdir().expect("a folder");
     let schedule = include_str!("crash-and-power-loss.toml");
     std::fs::write(dir.path().join("plan.toml"), schedule).expect("a schedule file");
-    for (durability, expected) in [("fsync", 0), ("replicated", 1)] {
-        let line = format!("--schedule plan.toml --seed 1 --durability {durability} --out out");
+    // This seeded bug switches all of KIP-966 off, and shows that the plan still hits.
+    for (flags, expected) in [("--seeds 4", 0), ("--seeded-bug last-replica-standing", 1)] {
+        let line = format!("--schedule plan.toml --seed 1 {flags} --out out");
         let (code, _, errors) = step(dir.path(), &line);
-        assert_eq!(code, expected, "{durability}: {errors}");
+        assert_eq!(code, expected, "{flags}: {errors}");
     }
 }

@@ -1,11 +1,7 @@
 //! Repair of corrupt records in the partition actor. A follower refetches them, and a leader
 //! rewrites those with a single flipped bit.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-
 use broker_base::types::Offset;
-use broker_controller::command::Command;
 use broker_log::{AppendError, RepairOutcome};
 use bytes::Bytes;
 use tracing::{error, info, warn};
@@ -81,7 +77,7 @@ impl Actor {
             return;
         }
         match self.log.restore_flipped() {
-            Ok(false) => self.resign(),
+            Ok(false) => self.resign_if_replaceable(),
             Ok(true) => {
                 info!(partition = %self.tp, "damaged records were written again as they were");
                 self.grew = true;
@@ -91,31 +87,11 @@ impl Actor {
         }
     }
 
-    /// Requests that another in-sync replica take over, if there is one. The request is repeated
-    /// periodically until an image shows the new leader.
-    fn resign(&self) {
-        let Some(leader) = self.core.as_leader() else {
-            return;
-        };
-        let me = self.shared.settings.me;
-        let alone = leader.isr().committed().iter().all(|id| *id == me);
-        if alone || self.resigning.swap(true, Ordering::Relaxed) {
-            return;
+    /// Resigns if another replica is in sync.
+    fn resign_if_replaceable(&self) {
+        let isr = self.core.as_leader().map(|leader| leader.isr().committed());
+        if isr.is_some_and(|isr| isr.len() > 1) {
+            self.resign(self.core.epoch());
         }
-        info!(partition = %self.tp, epoch = %self.core.epoch(), "leadership is to go elsewhere");
-        let (meta, partition) = (self.shared.meta.clone(), self.tp);
-        let resigning = Arc::clone(&self.resigning);
-        let command = Command::Resign {
-            partition,
-            leader: me,
-            leader_broker_epoch: self.shared.settings.broker_epoch,
-            leader_epoch: self.core.epoch(),
-        };
-        broker_runtime::exec::spawn("resign", async move {
-            if let Err(error) = meta.propose(command).await {
-                warn!(%partition, %error, "leadership stays here for now");
-            }
-            resigning.store(false, Ordering::Relaxed);
-        });
     }
 }

@@ -1,0 +1,131 @@
+//! Unclean recovery (KIP-966): finds the most complete log when no replica is known to be complete.
+//!
+//! If the whole ISR and ELR restart uncleanly, the controller elects the last known leader. It may
+//! have lost power while the others merely crashed. So before it serves, it compares its log with
+//! the positions in their fetch requests, and hands the partition over to a longer log.
+//!
+//! In KIP-966 the controller compares the logs. Doing it on the leader needs no new request and no
+//! new metadata, so it also works during a rolling upgrade.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_base::seeded_bug::SeededBug;
+use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch};
+
+use crate::cluster::PartitionMeta;
+use crate::leader::FollowerFetch;
+use crate::log_facts::LogFacts;
+use crate::settings::Settings;
+
+/// The state of a leader that has not begun to serve its leader epoch.
+#[derive(Clone, Debug)]
+pub struct UncleanRecovery {
+    meta: PartitionMeta,
+    /// When it stops waiting for replicas that do not fetch.
+    deadline: Duration,
+    fetches: BTreeMap<BrokerId, FollowerFetch>,
+}
+
+/// What the elected replica does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecoveryStep {
+    /// A replica has not fetched yet.
+    Wait,
+    /// Adds this replica, whose log is longer, to the ISR.
+    Expand(BrokerId, BrokerEpoch),
+    /// Resigns, which elects the replica that it added.
+    Resign,
+    /// Begins to serve.
+    Lead,
+}
+
+impl UncleanRecovery {
+    /// Begins a recovery if `meta` elects this replica as the last known leader. Call it only for a
+    /// replica that has not been in sync since its unclean restart.
+    #[must_use]
+    pub fn begin(settings: &Settings, meta: &PartitionMeta, now: Duration) -> Option<Self> {
+        let is_needed = meta.leader == Some(settings.me)
+            && meta.isr.len() == 1
+            && meta.leader_epoch > LeaderEpoch(0)
+            // A minimum of 1 asks for availability, and promises nothing after a power loss.
+            && meta.min_isr > 1
+            && !settings.bugs.has(SeededBug::LastReplicaStanding);
+        is_needed.then(|| Self {
+            meta: meta.clone(),
+            deadline: now + settings.lag_time_max,
+            fetches: BTreeMap::new(),
+        })
+    }
+
+    /// The latest metadata, which the core has not seen.
+    #[must_use]
+    pub fn meta(&self) -> &PartitionMeta {
+        &self.meta
+    }
+
+    /// Continues with newer metadata, unless that ends the leader epoch.
+    #[must_use]
+    pub fn adopt(self, meta: &PartitionMeta) -> Option<Self> {
+        (meta.leader_epoch == self.meta.leader_epoch).then(|| Self {
+            meta: meta.clone(),
+            ..self
+        })
+    }
+
+    /// Records a follower's position. Only in this leader epoch is its log certain not to change.
+    pub fn record(&mut self, fetch: &FollowerFetch) {
+        if fetch.leader_epoch == self.meta.leader_epoch {
+            self.fetches.insert(fetch.replica, *fetch);
+        }
+    }
+
+    /// Decides the next step.
+    #[must_use]
+    pub fn step(&self, log: &impl LogFacts, now: Duration) -> RecoveryStep {
+        if self.meta.isr.len() > 1 {
+            return RecoveryStep::Resign;
+        }
+        let is_current = |fetch: &&FollowerFetch| {
+            let peer = self.meta.peers.get(&fetch.replica);
+            peer.is_some_and(|it| it.eligible && it.broker_epoch == fetch.broker_epoch)
+        };
+        let fetches: Vec<_> = self.fetches.values().filter(is_current).collect();
+        let missing = (self.meta.replicas.len() - 1).saturating_sub(fetches.len());
+        if missing > 0 && now < self.deadline {
+            return RecoveryStep::Wait;
+        }
+        let prefixes = fetches.iter().filter(|it| is_prefix(it, log)).count();
+        let may_have_committed = 1 + missing + prefixes >= self.meta.min_isr;
+        let position = |fetch: &&FollowerFetch| (fetch.last_epoch, fetch.offset);
+        let longest = (fetches.into_iter())
+            .filter(|it| position(it) > (log.last_epoch(), log.log_end()))
+            // A deposed leader can have a higher epoch and yet lack records, which this replica
+            // committed later without writing any of its own. Mere crashes must never lose those.
+            .filter(|it| self.extends(it, log) || !may_have_committed)
+            .max_by_key(position);
+        longest.map_or(RecoveryStep::Lead, |it| {
+            RecoveryStep::Expand(it.replica, it.broker_epoch)
+        })
+    }
+
+    /// Whether a longer log is certain to contain all of this one.
+    fn extends(&self, fetch: &FollowerFetch, log: &impl LogFacts) -> bool {
+        // One leader epoch without a leader lies between this replica's last two.
+        let last_led = LeaderEpoch(self.meta.leader_epoch.get() - 2);
+        log.last_epoch().is_none() || [log.last_epoch(), Some(last_led)].contains(&fetch.last_epoch)
+    }
+}
+
+/// Whether the follower has records, and `log` has them all.
+fn is_prefix(fetch: &FollowerFetch, log: &impl LogFacts) -> bool {
+    fetch.last_epoch.is_some_and(|epoch| {
+        let own = log.end_offset_for(epoch);
+        own.epoch == epoch && fetch.offset <= own.end
+    })
+}
+
+#[cfg(test)]
+#[path = "unclean_recovery_test.rs"]
+mod tests;
