@@ -32,6 +32,9 @@ pub fn expects_response(head: RequestHead, frame: &Bytes) -> bool {
                     break at + length.saturating_sub(1);
                 }
             }
+        } else if head.version < 3 {
+            // Before Kafka 0.11 there is no transactional id.
+            0
         } else {
             let length = i16::from_be_bytes(*body.first_chunk::<2>()?);
             2 + usize::try_from(length).unwrap_or(0)

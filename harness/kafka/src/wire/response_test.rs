@@ -149,6 +149,17 @@ fn only_acks_0_has_no_response() {
     }
 }
 
+#[test]
+fn acks_are_read_from_a_request_of_kafka_0_10() {
+    for acks in [-1_i16, 0, 1] {
+        // API key, version, correlation id, no client id, acks, and a timeout of 30 s.
+        let fields = [0, 2, 0, 77, -1, acks, 0, 30_000];
+        let frame = Bytes::from(fields.map(i16::to_be_bytes).concat());
+        let head = RequestHead::of(&frame).unwrap();
+        assert_eq!(expects_response(head, &frame), acks != 0, "acks {acks}");
+    }
+}
+
 proptest! {
     #[test]
     fn no_bytes_make_anything_here_panic(
