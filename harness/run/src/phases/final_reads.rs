@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use checker::history::observation::BROKER_UNAVAILABLE;
 use futures_util::future::join_all;
 use harness_base::flag::Flag;
 use harness_workload::clients::Library;
@@ -192,20 +193,28 @@ impl Run<'_> {
         let stops = join_all(nodes.iter().map(|node| cluster.stop(*node, STOP_WITHIN))).await;
         let failed = |error| format!("a broker could not be stopped: {error}");
         let mut failures = Vec::from_iter(stops.into_iter().filter_map(Result::err).map(failed));
+        // A real disk can be out of reach for reasons of its own. A simulated one cannot.
+        let is_simulated = self.config.is_simulated();
+        for failure in failures.iter().filter(|_| is_simulated) {
+            self.testbed_failed(failure.clone());
+        }
         let reads = nodes.iter().map(|it| self.backend.read_log(*it, topics));
         for (node, read) in nodes.iter().zip(join_all(reads).await) {
-            if let Err(error) = audit::record(&self.session.recorder, read) {
-                failures.push(format!(
-                    "the log of broker {node} could not be audited: {error:#}"
-                ));
+            let Err(error) = audit::record(&self.session.recorder, read) else {
+                continue;
+            };
+            if is_simulated {
+                // The audit reads as recovery does, so the broker would not start again.
+                let what = format!("broker {} cannot recover its log: {error:#}", node.0);
+                let recorder = &self.session.recorder;
+                recorder.observe_with(BROKER_UNAVAILABLE, what, json!({"broker": node.0}));
             }
+            failures.push(format!(
+                "the log of broker {node} could not be audited: {error:#}"
+            ));
         }
         for failure in &failures {
             self.emit(Event::Irregular(failure));
-            // A real disk can be out of reach for reasons of its own. A simulated one cannot.
-            if self.config.is_simulated() {
-                self.testbed_failed(failure.clone());
-            }
         }
         let note = json!({"failures": failures, "seconds": began.elapsed().as_secs_f64()});
         self.summary.note("audit", note);
