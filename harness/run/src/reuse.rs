@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use checker::analysis::Kind;
 use checker::verdict::Conclusion;
 use harness_base::folder::Folder;
 use harness_base::notice::{self, Scope};
@@ -138,6 +139,8 @@ impl ReusedCluster {
         let is_healthy = outcome.as_ref().is_ok_and(|outcome| {
             let verdict = outcome.verdict.verdict;
             !matches!(verdict, Conclusion::Stalled | Conclusion::Infrastructure)
+                // An invalid run may not have recovered either.
+                && !outcome.verdict.anomalies.contains_key(Kind::NotWhole.name())
                 && outcome.summary.exits.is_empty()
                 && outcome.summary.testbed_failures.is_empty()
                 && tokio
