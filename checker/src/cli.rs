@@ -8,14 +8,14 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use crate::simulate::{Injection, Plan};
 use crate::{Model, Options, SubVia};
 
-const EXIT_CODES: &str = "\
-Exit codes: 0 valid, 1 invalid (an anomaly that the profile forbids), 2 unknown (too little data, \
-or a bound was hit), 3 vacuous (what the run was to exercise did not happen), 4 stalled (slow, not \
-lost), 5 infrastructure (the cluster never came up, or a fault could not be healed), 64 usage, \
-65 bad input, 70 internal error.";
+const EXIT_CODES: &str = "Exit codes: 0 valid, 1 invalid (an anomaly that the profile forbids), 2 \
+                          unknown (too little data, or a limit was hit), 3 vacuous (the run did \
+                          not exercise what it was meant to), 4 stalled (progress stopped, but no \
+                          loss is proven), 5 infrastructure (the test bed failed), 64 usage, 65 \
+                          bad input, 70 internal error.";
 
-/// Checks histories of Kafka-like logs: reads what clients saw, proves what went wrong, and says so
-/// in plain words.
+/// Checks histories of Kafka-like logs for lost, duplicated and reordered messages, and for other
+/// anomalies.
 #[derive(Debug, Parser)]
 #[command(name = "checker", version, after_help = EXIT_CODES, infer_subcommands = true)]
 pub struct Cli {
@@ -29,9 +29,9 @@ pub enum Command {
     Check(Check),
     /// Explains one finding: step by step, with the operations behind it and a picture.
     Explain(Explain),
-    /// Tells the whole story of one message.
+    /// Shows everything that the history records about one message.
     Trace(Trace),
-    /// Counts how often each consumer of a group was given each message: a measure, no verdict.
+    /// Counts how often each consumer of a group polled each message. Gives no verdict.
     ConsumeCounts {
         /// A history file, a run's folder, or - for standard input.
         path: PathBuf,
@@ -39,37 +39,37 @@ pub enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Translates a history between history.jsonl and Jepsen's history.edn, without loss, and
-    /// between compressions.
+    /// Converts a history losslessly between history.jsonl and Jepsen's history.edn, and between
+    /// compression formats.
     Convert {
         /// A history file, a run's folder, or - for standard input.
         path: PathBuf,
-        /// Where to write, or - for standard output. `.jsonl` or `.edn` says in which format, `.gz`
-        /// or `.zst` after it how to compress it.
+        /// Where to write, or - for standard output. `.jsonl` or `.edn` selects the format, and a
+        /// further `.gz` or `.zst` the compression.
         output: PathBuf,
     },
     /// Renders a run's report again (HTML, PNG, junit.xml, summary.md) from what is in its folder.
     Report {
         /// The run's folder.
         dir: PathBuf,
-        /// Thins single operations out until the page has so many megabytes at most; all of them
-        /// are in operations.bin then, which the page can open [default: 9.5].
+        /// The maximum size of the page in megabytes. Operations that do not fit are in
+        /// operations.bin, which the page can open [default: 9.5].
         #[arg(long, value_name = "MB", value_parser = megabytes)]
         max_size: Option<usize>,
     },
-    /// Writes the history of a simulated correct cluster: something to try the checker on.
+    /// Writes the history of a simulated correct cluster, to try the checker on.
     Generate(Generate),
     /// Prints the profiles: which anomalies each configuration allows, and why.
     Profiles {
-        /// Only this one.
+        /// Prints only this profile.
         name: Option<String>,
-        /// As JSON.
+        /// Prints JSON.
         #[arg(long)]
         json: bool,
     },
 }
 
-/// What one finding or message is shown as.
+/// Output options for one finding or message.
 #[derive(Debug, Args)]
 pub struct Shown {
     /// Prints one JSON object and nothing else.
@@ -87,11 +87,10 @@ pub struct Shown {
 pub struct Explain {
     /// A history file, a run's folder, or - for standard input.
     pub path: PathBuf,
-    /// Type and number, as `lost-write/3`: the third of them.
+    /// Type and number, such as `lost-write/3` for the third lost write.
     pub finding: String,
-    /// Also writes the fewest operations that show it, as a history of their own (`.jsonl` or
-    /// `.edn`, and `.gz` or `.zst` after it). Messages that have nothing to do with it are left
-    /// out.
+    /// Also writes a minimal history that shows the finding, without unrelated messages (`.jsonl`
+    /// or `.edn`, optionally followed by `.gz` or `.zst`).
     #[arg(long, value_name = "FILE")]
     pub witness: Option<PathBuf>,
     #[command(flatten)]
@@ -127,86 +126,86 @@ pub struct Check {
     pub by: By,
 }
 
-/// By what a history is judged.
+/// Options that decide how a history is checked.
 #[derive(Debug, Args)]
 pub struct By {
-    /// What the history is a history of.
+    /// The data model of the history.
     #[arg(long, value_enum, default_value_t = ModelName::Kafka)]
     pub model: ModelName,
     /// Which anomalies are allowed: see `checker profiles`. By default the one that fits the run's
     /// own settings, which is `safe` unless they say otherwise.
     #[arg(long, value_name = "NAME")]
     pub profile: Option<String>,
-    /// How consumers were attached (by default read from the history).
+    /// How consumers got their partitions (by default read from the history).
     #[arg(long, value_enum, value_delimiter = ',')]
     pub sub_via: Vec<Via>,
     /// Infers write-write dependencies from offsets.
     #[arg(long)]
     pub ww_deps: bool,
-    /// Forbids these types in any case. list-append: these alone, where no --consistency-model is
-    /// given.
+    /// Forbids these types regardless of the profile. For list-append without --consistency-model,
+    /// forbids only these.
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     pub anomalies: Vec<String>,
     /// Forbids rw cycles on polls.
     #[arg(long)]
     pub strict_reads: bool,
-    /// How long the cluster may take to get going again after the last fault [default: what the run
-    /// was held to, or 30].
+    /// How long the cluster may take to recover after the last fault [default: the run's own limit,
+    /// or 30].
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = seconds)]
     pub recovery_limit: Option<f64>,
     /// list-append: a consistency model that must hold (repeatable).
     #[arg(long = "consistency-model", value_name = "M")]
     pub consistency_models: Vec<String>,
-    /// Takes about this much memory at most. A file that needs more is read several times, some of
-    /// its keys at a time; what spans such parts is left open, and the verdict says so. By default
-    /// most of what is available.
+    /// The approximate memory limit. A file that needs more is checked in parts, a few keys at a
+    /// time; anomalies that span parts are not checked, and the verdict says so. By default, most
+    /// of the available memory.
     #[arg(long, value_name = "GIB", value_parser = gib)]
     pub memory: Option<u64>,
-    /// Lists at most this many details of each type; totals always count all.
+    /// Lists at most this many findings of each type; the totals always count all.
     #[arg(long, value_name = "N", default_value_t = Options::default().limit)]
     pub limit: usize,
 }
 
 #[derive(Debug, Args)]
 pub struct Generate {
-    /// Where all chance comes from.
+    /// The random seed.
     #[arg(long, default_value_t = 0)]
     pub seed: u64,
-    /// What kind of history. For list-append, partitions are the keys in use at a time.
+    /// The data model. For list-append, --partitions is the number of keys in use at a time.
     #[arg(long, value_enum, default_value_t = ModelName::Kafka)]
     pub model: ModelName,
-    /// Client operations, about.
+    /// The approximate number of client operations.
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     pub operations: u64,
-    /// Producers and consumers at work at any time.
+    /// The number of concurrent producers and consumers.
     #[arg(long, value_name = "N", default_value_t = Plan::default().clients)]
     pub clients: u32,
-    /// Partitions.
+    /// The number of partitions.
     #[arg(long, value_name = "N", default_value_t = Plan::default().partitions)]
     pub partitions: u32,
-    /// Messages in a batch, at most.
+    /// The maximum number of messages in a batch.
     #[arg(long, value_name = "N", default_value_t = Plan::default().batch)]
     pub batch: u32,
-    /// Records that one poll returns, at most.
+    /// The maximum number of messages that a poll returns.
     #[arg(long, value_name = "N", default_value_t = Plan::default().poll)]
     pub poll: u32,
-    /// Share of operations that are transactions, 0 to 1.
+    /// The fraction of operations that are transactions, 0 to 1.
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = share)]
     pub transactions: f64,
-    /// Share of operations left without an answer, and as many again that fail, 0 to 1.
+    /// The fraction of operations that are indeterminate, 0 to 1. The same fraction fails.
     #[arg(long, value_name = "SHARE", default_value_t = Plan::default().trouble,
         value_parser = share)]
     pub trouble: f64,
-    /// Chance, at each operation, that the sampler asks a broker for its offsets.
+    /// The probability of a ListOffsets request at each operation.
     #[arg(long, value_name = "SHARE", default_value_t = 0.01, value_parser = share)]
     pub sampling: f64,
-    /// No complete passes and audits at the end.
+    /// Omits the final reads and the audits of replicas.
     #[arg(long)]
     pub no_drains: bool,
-    /// Puts in faults that must be found as this anomaly (repeatable), or `all`.
+    /// Injects this anomaly (repeatable), or `all`.
     #[arg(long, value_name = "ANOMALY", value_parser = injections)]
     pub inject: Vec<Injections>,
-    /// Chance of each of them at each operation.
+    /// The probability of each injection at each operation.
     #[arg(long, value_name = "RATE", default_value_t = 1e-6, value_parser = share)]
     pub inject_rate: f64,
     /// Where to write, compressed if its name ends in .gz or .zst; standard output without it, or
@@ -236,7 +235,7 @@ impl Generate {
                 "no {name} was injected: histories of this --model cannot show it; try the other one"
             ),
             true => format!(
-                "no {name} was injected: chance had it so; try a higher --inject-rate (now {}), more \
+                "no {name} was injected, by chance; try a higher --inject-rate (now {}), more \
                  --operations or another --seed",
                 self.inject_rate
             ),
@@ -291,7 +290,7 @@ fn injections(text: &str) -> Result<Injections, String> {
 fn share(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err("give a share between 0 and 1".to_owned()),
+        _ => Err("give a fraction between 0 and 1".to_owned()),
     }
 }
 
@@ -314,9 +313,9 @@ impl ModelName {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Via {
-    /// By hand.
+    /// Manual assignment.
     Assign,
-    /// By group.
+    /// Consumer group subscription.
     Subscribe,
 }
 

@@ -236,7 +236,7 @@ fn run_convert(path: &Path, output: &Path) -> anyhow::Result<u8> {
         false => into_file(output, translate)?,
     };
     if !whole {
-        eprintln!("checker: {name} was cut off: it is translated up to there");
+        eprintln!("checker: {name} is truncated; the complete events were converted");
     }
     Ok(0)
 }
@@ -251,8 +251,8 @@ fn convert_to(output: &Path, from: Format) -> Result<Format, CheckError> {
     }
     Format::of(output).ok_or_else(|| {
         CheckError::Usage(format!(
-            "{} says no format: its name must end in .jsonl or .edn, and may have .gz or .zst after \
-             it",
+            "cannot tell the format of {}: its name must end in .jsonl or .edn, optionally \
+             followed by .gz or .zst",
             output.display()
         ))
     })

@@ -47,10 +47,7 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
             names.partition(|name| clause(name).starts_with(PROTOCOL));
         for (title, names) in [
             ("allowed", others),
-            (
-                "permitted by the protocol itself, before KIP-890",
-                protocols,
-            ),
+            ("permitted by the protocol before KIP-890", protocols),
         ] {
             if !names.is_empty() {
                 text += &format!("\nFound, and {title}:\n");
@@ -95,13 +92,13 @@ fn counted(verdict: &Verdict) -> String {
     let counts = &verdict.counts;
     let events = if counts.ops == 1 { "event" } else { "events" };
     let mut text = format!(
-        "{} {events}: {} ok, {} failed, {} undecided",
+        "{} {events}: {} ok, {} failed, {} indeterminate",
         counts.ops, counts.ok, counts.fail, counts.info
     );
     // Lists have no messages.
     if (counts.acknowledged, counts.polled, counts.indeterminate) != (0, 0, 0) {
         text += &format!(
-            "; {} messages acknowledged, {} read, {} of unknown fate",
+            "; {} messages acknowledged, {} polled, {} indeterminate",
             counts.acknowledged, counts.polled, counts.indeterminate
         );
     }
@@ -117,7 +114,7 @@ fn evidence(text: &mut String, evidence: &[Evidence]) {
         } else {
             " ".repeat(12)
         };
-        let mut line = format!("  {time}  {:<12} {}", first.actor, plain(&first.says));
+        let mut line = format!("  {time}  {:<12} {}", first.who(), plain(&first.says));
         if same.len() > 1 {
             line += &format!(" ({} times", same.len());
             if last.time >= 0 {
@@ -156,13 +153,13 @@ pub fn explanation(result: &Explanation) -> String {
     }
     if !witness.is_empty() {
         let few = match result.witness_is_minimal {
-            true => "The fewest operations that show it",
-            false => "Operations that show it (the search for fewer was given up)",
+            true => "Minimal set of operations that shows it",
+            false => "Operations that show it (the search for a smaller set was abandoned)",
         };
         write_line(&mut text, &format!("\n{few}: {}.", witness.join(", ")));
     }
     if !result.evidence.is_empty() {
-        text += "\nWhat is known of the message:\n";
+        text += "\nEvidence about the message:\n";
         evidence(&mut text, &result.evidence);
     }
     // Skip the many polls of a full read, which no step refers to.
@@ -179,7 +176,7 @@ pub fn trace(result: &Trace) -> String {
     let mut text = format!("{}\n\n", plain(&result.story.sentence));
     evidence(&mut text, &result.story.evidence);
     match result.findings.is_empty() {
-        true => text += "\nNo finding is about it.\n",
+        true => text += "\nNo finding involves this message.\n",
         false => write_line(
             &mut text,
             &format!("\nFindings: {}", result.findings.join(", ")),
@@ -195,17 +192,16 @@ const AGAIN_SHOWN: usize = 20;
 /// Formats how often messages were delivered to consumers.
 pub fn consume_counts(counts: &ConsumeCounts) -> String {
     if counts.distribution.is_empty() {
-        return "Nobody who had subscribed was given a message.\n".to_owned();
+        return "No subscribed consumer polled a message.\n".to_owned();
     }
-    let mut text =
-        "Messages, by how often one and the same subscriber was given them:\n".to_owned();
+    let mut text = "Messages, by how often the same subscribed consumer polled them:\n".to_owned();
     for (times, messages) in &counts.distribution {
         write_line(&mut text, &format!("  {times:>4} x  {messages:>12}"));
     }
     for again in counts.dup_counts.iter().take(AGAIN_SHOWN) {
         let (key, value, process) = (&again.key, &again.value, &again.process);
         let line = format!(
-            "{key}: process {process} was given {value} {} times",
+            "{key}: consumer {process} polled message {value} {} times",
             again.count
         );
         write_line(&mut text, &plain(&line));
@@ -246,7 +242,10 @@ fn operations<'a>(text: &mut String, operations: impl Iterator<Item = &'a Operat
         };
         let line = format!(
             "  {:>8}  {:<12} {:<5} {:<6} {value}",
-            operation.index, operation.process, operation.outcome, operation.f
+            operation.index,
+            operation.who(),
+            operation.outcome,
+            operation.f
         );
         write_line(text, &plain(&line));
     }
@@ -297,8 +296,8 @@ pub fn profiles(profiles: &[&Profile]) -> String {
 
 /// Describes how the default profile is chosen (`Profile::fitting`).
 const CHOSEN: &str = "\
-Without --profile the settings in the history's `config` choose: its `profile`, else `acks` 0
-at-most-once, `acks` 1 acks1, and else safe. The others must be asked for.
+Without --profile, the history's `config` decides: its `profile` if it has one, at-most-once for
+`acks` 0, acks1 for `acks` 1, and otherwise safe. The other profiles must be named.
 ";
 
 /// Profiles as one JSON object.

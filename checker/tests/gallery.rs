@@ -340,8 +340,11 @@ fn row(case: &Case) -> String {
     let anomaly = case.kind.definition();
     let name = anomaly.name;
     let (meaning, cause) = match name.rsplit_once('-') {
-        Some((class, "process")) => (format!("`{class}` with the order of one process."), ""),
-        Some((class, "realtime")) => (format!("`{class}` with the order of real time."), ""),
+        Some((class, "process")) => (
+            format!("`{class}` with one client's order of operations."),
+            "",
+        ),
+        Some((class, "realtime")) => (format!("`{class}` with real-time order."), ""),
         _ => (anomaly.meaning.to_owned(), anomaly.cause),
     };
     let judged = match case.model {

@@ -115,7 +115,7 @@ pub fn not_checked(
         let reason = if findings.total(kind) > 0 {
             None
         } else if excerpt.is_some_and(|shown| shown != kind) {
-            Some("this is an excerpt, made to show another anomaly")
+            Some("this history is an excerpt that shows another anomaly")
         } else if facts.dialect == Dialect::Jepsen && kind.is_ours() {
             Some("the profile `jepsen` does not include it")
         } else {

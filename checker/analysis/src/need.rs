@@ -35,9 +35,9 @@ impl Need {
     pub(crate) fn lacking(self) -> &'static str {
         match self {
             Need::Acknowledgements => "no message was acknowledged",
-            Need::Deliveries => "no message was read",
-            Need::FailedSends => "no send failed for certain",
-            Need::FullRead => "the logs were not read again from start to end",
+            Need::Deliveries => "no message was polled",
+            Need::FailedSends => "no send definitely failed",
+            Need::FullRead => "there was no final read",
             Need::SeveralReplicas => "each partition has one replica",
             Need::ReplicaLogs => "the replicas' logs were not read",
             Need::ListOffsets => "no ListOffsets response was recorded",

@@ -29,22 +29,23 @@ pub static PROFILES: &[Profile] = &[
     },
     Profile {
         name: "acks1",
-        says: "acks=1: what only the leader had may be lost with it",
+        says: "acks=1: messages that only the leader had may be lost in a leader change",
         id: ProfileId::Acks1,
     },
     Profile {
         name: "at-most-once",
-        says: "acks=0: any message may be lost that nobody has read",
+        says: "acks=0: any message that no consumer has polled may be lost",
         id: ProfileId::AtMostOnce,
     },
     Profile {
         name: "one-copy",
-        says: "acks=all, min.insync.replicas = 1: what one broker alone had may be lost with its disk",
+        says: "acks=all, min.insync.replicas = 1: messages that only one broker had may be lost \
+               with its disk",
         id: ProfileId::OneCopy,
     },
     Profile {
         name: "txn",
-        says: "transactions, consumers at read_committed",
+        says: "transactions, with read_committed consumers",
         id: ProfileId::Txn,
     },
     Profile {
@@ -58,18 +59,18 @@ pub static PROFILES: &[Profile] = &[
 static PROMISES: &[(Allowed, &str, &str)] = &[
     (
         Allowed::Rebalanced,
-        "a consumer reads on where it stopped, and after a rebalance where its group had committed",
+        "a consumer continues where it stopped, or at the committed offset after a rebalance",
         source::GROUPS,
     ),
     (
         Allowed::NotIsolated,
-        "without writes between them, operations do not learn from each other in a circle",
+        "write-read dependencies alone never form a cycle",
         source::G1C,
     ),
     (
         Allowed::UnlessStrictReads,
-        "what polls see is of one moment",
-        "asked for with --strict-reads; Kafka does not promise it",
+        "polls see all partitions at one point in time",
+        "required by --strict-reads; Kafka does not promise it",
     ),
 ];
 
@@ -97,7 +98,7 @@ static CLAUSES: LazyLock<Vec<Vec<Option<Clause>>>> = LazyLock::new(|| {
 });
 
 /// The prefix, in a verdict, of a clause about behaviour that the protocol itself permits.
-pub const PROTOCOL: &str = "the protocol's own";
+pub const PROTOCOL: &str = "permitted by the protocol";
 
 /// One row of a profile.
 #[derive(Clone, Copy, Debug)]
@@ -152,7 +153,7 @@ impl Profile {
             return format!("{why} ({source})");
         }
         let excuse = match clause.allowed {
-            Allowed::BeforeKip890 => "the protocol's own only before KIP-890",
+            Allowed::BeforeKip890 => "permitted by the protocol only before KIP-890",
             other => other.says(),
         };
         format!("{why} ({source}); {excuse}")
@@ -238,8 +239,8 @@ impl AppliedProfile {
         let always_forbidden = always_forbidden.concat();
         if let Some(kind) = always_forbidden.iter().find(|kind| !profile.judges(**kind)) {
             return Err(CheckError::Usage(format!(
-                "`{}` is not looked for under --profile jepsen, which judges as jepsen.tests.kafka \
-                 does and by nothing else: leave out --profile, or this type",
+                "`{}` is not checked under --profile jepsen, which checks only what \
+                 jepsen.tests.kafka does: omit --profile, or this type",
                 kind.name()
             )));
         }
@@ -293,7 +294,7 @@ impl AppliedProfile {
     #[must_use]
     pub fn explain(&self, kind: Kind, allowed: bool) -> String {
         match !allowed && self.always_forbidden.contains(&kind) {
-            true => "--anomalies forbids it, whatever the profile says".to_owned(),
+            true => "--anomalies forbids it, regardless of the profile".to_owned(),
             false => self.profile.explain(kind, allowed),
         }
     }

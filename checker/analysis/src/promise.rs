@@ -47,17 +47,21 @@ impl Allowed {
             Allowed::Subscribed => "allowed under subscribe",
             Allowed::Rebalanced => "allowed where a rebalance may explain it",
             Allowed::WriteDependencies => "allowed with --ww-deps",
-            Allowed::NotIsolated => "allowed with a write dependency, or under read_uncommitted",
+            Allowed::NotIsolated => {
+                "allowed with a write-write dependency, or under read_uncommitted"
+            }
             Allowed::NotIdempotent => "allowed without idempotence",
             Allowed::ReadUncommitted => "allowed under read_uncommitted",
-            Allowed::LeaderChangedUnread => "allowed if the leader changed and nobody read it",
+            Allowed::LeaderChangedUnread => {
+                "allowed if the leader changed and no consumer polled it"
+            }
             Allowed::LeaderChanged => "allowed if the leader changed",
             Allowed::LeaderChangedOrRebalanced => {
                 "allowed if the leader changed, or where a rebalance may explain it"
             }
-            Allowed::Unread => "allowed if nobody read it",
+            Allowed::Unread => "allowed if no consumer polled it",
             Allowed::UnlessStrictReads => "allowed without --strict-reads",
-            Allowed::BeforeKip890 => "forbidden; the protocol's own before KIP-890",
+            Allowed::BeforeKip890 => "forbidden, but permitted by the protocol before KIP-890",
         }
     }
 }
@@ -125,16 +129,17 @@ pub(crate) mod source {
         "Kafka documentation, producer config `max.in.flight.requests.per.connection`";
     pub const IDEMPOTENCE: &str = "Kafka documentation, producer config `enable.idempotence`";
     pub const DESIGN: &str = "Kafka documentation, design 4.7 (replication)";
-    pub const COMMITTED: &str = "Kafka documentation, design 4.7 (a message is committed, and given to \
-                         consumers, when all in-sync replicas have it), and producer config `acks`";
-    pub const DELETION: &str = "Kafka documentation, topic configs `cleanup.policy` and `retention.ms`; \
-                        KIP-107 (deletion by request)";
+    pub const COMMITTED: &str = "Kafka documentation, design 4.7 (a message is committed, and \
+                                 visible to consumers, when the whole ISR has it), and producer \
+                                 config `acks`";
+    pub const DELETION: &str = "Kafka documentation, topic configs `cleanup.policy` and \
+                                `retention.ms`; KIP-107 (DeleteRecords)";
     pub const KIP_98: &str = "KIP-98 (idempotent and transactional producers)";
-    pub const KIP_101: &str = "KIP-101 (leader epochs instead of watermarks for truncation)";
+    pub const KIP_101: &str = "KIP-101 (truncation by leader epoch instead of high watermark)";
     pub const KIP_320: &str = "KIP-320 (fencing by leader epoch)";
     pub const KIP_207: &str = "KIP-207 (offsets of a new leader)";
     pub const OWNERS: &str =
-        "Kafka documentation, design 4.5 (a partition has one consumer of a group); KIP-848";
+        "Kafka documentation, design 4.5 (one consumer per partition in a group); KIP-848";
     pub const KIP_447: &str = "KIP-447 (offsets of consumer groups in transactions)";
     pub const KIP_890: &str = "KAFKA-17754, closed by KIP-890 (an epoch for each transaction)";
     pub const GROUPS: &str = "Kafka documentation, design 4.5 (consumer position)";

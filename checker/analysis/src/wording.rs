@@ -66,7 +66,9 @@ pub(crate) fn message(witness: &Json) -> String {
 pub(crate) fn low_watermark_response(witness: &Json) -> String {
     let [asked, op, key, end] =
         ["asked", "op", "key", "high-watermark"].map(|name| field(witness, name));
-    format!("broker {asked} answered (operation {op}) that {key} is readable up to {end} only")
+    format!(
+        "ListOffsets on broker {asked} returned high watermark {end} for {key} (operation {op})"
+    )
 }
 
 /// Describes a read or append: `it read 1, 2 of x`.
@@ -80,7 +82,7 @@ pub(crate) fn micro_op(witness: &Json) -> String {
     };
     match part(0).and_then(Json::as_str) {
         Some("append") => format!("it appended {what} to {key}"),
-        _ => format!("it read {what} of {key}"),
+        _ => format!("it read {what} from {key}"),
     }
 }
 

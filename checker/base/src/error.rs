@@ -33,7 +33,7 @@ pub enum CheckError {
         found: String,
     },
     /// A folder without a history.
-    #[error("{path} holds no history.jsonl: it is not a run's folder")]
+    #[error("{path} is not a run's folder: it has no history.jsonl")]
     NoHistory {
         /// The folder.
         path: PathBuf,

@@ -18,6 +18,13 @@ pub enum Position {
 }
 
 impl Position {
+    pub fn offset(self) -> Option<i64> {
+        match self {
+            Position::Offset(offset) => Some(offset),
+            Position::Unknown => None,
+        }
+    }
+
     pub fn label(self) -> String {
         match self {
             Position::Offset(offset) => offset.to_string(),
@@ -64,7 +71,7 @@ impl Mark {
             Mark::Watermark => "hw".to_owned(),
             Mark::Held(value, epoch) => format!("{} (e{epoch})", name(value)),
             Mark::Committed => "committed".to_owned(),
-            Mark::Fetched => "told".to_owned(),
+            Mark::Fetched => "fetched".to_owned(),
         }
     }
 }
@@ -154,21 +161,21 @@ pub fn head(history: &History, id: OpId, key: KeyId) -> String {
         let sample = sample.clone().find(|s| s.op == id && s.key == key);
         let broker = sample.and_then(|sample| sample.asked);
         let epoch = sample.and_then(|sample| sample.epoch);
-        let whom = broker.map_or_else(|| "the end".to_owned(), |id| format!("broker {id}"));
-        let epoch = epoch.map_or_else(String::new, |epoch| format!(" (epoch {epoch})"));
-        return format!("{index} asked {whom}{epoch}");
+        let whom = broker.map_or_else(|| "a broker".to_owned(), |id| format!("broker {id}"));
+        let epoch = epoch.map_or_else(String::new, |epoch| format!(" (leader epoch {epoch})"));
+        return format!("{index} ListOffsets to {whom}{epoch}");
     }
     let audit = history.audits.iter();
     if let Some(audit) = audit.clone().find(|a| a.op == id && a.key == key) {
         let watermark = audit.high_watermark;
-        let watermark = watermark.map_or_else(String::new, |hw| format!(" (watermark {hw})"));
-        return format!("{index} replica of broker {}{watermark}", audit.broker);
+        let watermark = watermark.map_or_else(String::new, |hw| format!(" (high watermark {hw})"));
+        return format!("{index} replica on broker {}{watermark}", audit.broker);
     }
     let function = match op.function {
-        Function::Drain => "complete pass",
+        Function::Drain => "final read",
         other => other.name(),
     };
-    let who = history.process(op.process).to_string();
+    let who = history.client_name(op);
     let entry = history.group_offsets.iter().find(|entry| entry.op == id);
     let group = entry.map_or_else(String::new, |entry| {
         format!(", group {}", clip(&entry.group, 16))
@@ -194,7 +201,7 @@ fn beside(history: &History, op: &Op) -> String {
         detail.generation.map(|n| format!(", generation {n}")),
         detail
             .producer
-            .map(|(id, n)| format!(", producer {id} epoch {n}")),
+            .map(|(id, n)| format!(", producer id {id} epoch {n}")),
     ];
     parts.into_iter().flatten().collect()
 }

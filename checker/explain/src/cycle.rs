@@ -124,7 +124,7 @@ pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step
         ..Scene::default()
     };
     background(&mut scene);
-    let title = format!("{}: orders that contradict each other", kind.name());
+    let title = format!("{}: a dependency cycle", kind.name());
     scene.words((MARGIN, 34.0), title, TextStyle::TITLE.sized(16.0));
     let labels = detail.get("steps").and_then(Json::as_array);
     for (at, &place) in layout.places.iter().enumerate() {
@@ -187,7 +187,7 @@ fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, 
     scene.fixed(outline(&frame, Ink::Series(0)));
     let who = match operations.op(index) {
         Some(op) => {
-            let process = operations.history.process(op.process).to_string();
+            let process = operations.history.client_name(op);
             format!(
                 "{process}, {}, {}",
                 function(operations.history, op),

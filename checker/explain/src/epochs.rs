@@ -56,18 +56,24 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
         ..row(history, sample, &epochs, wrong(sample))
     });
     let rule = match epoch.is_some() {
-        true => "an epoch has one leader",
-        false => "one broker's epochs only grow",
+        true => "a leader epoch has one leader",
+        false => "the leader epoch that a broker reports never decreases",
     };
     let table = Table {
-        title: format!("{}: who led {name}, by their answers", kind.name()),
-        hint: format!("{rule}; time goes down, epochs go across"),
-        summary: format!("{}: leaders of {name} by answer and epoch", kind.name()),
+        title: format!(
+            "{}: leaders of {name}, as the brokers reported them",
+            kind.name()
+        ),
+        hint: format!("{rule}; time runs down, leader epochs run across"),
+        summary: format!(
+            "{}: leaders of {name} by response and leader epoch",
+            kind.name()
+        ),
         columns: columns.collect(),
         rows: rows.collect(),
         legend: vec![
-            (Ink::Series(0), "an answer"),
-            (Ink::Alarm, "it contradicts another"),
+            (Ink::Series(0), "response"),
+            (Ink::Alarm, "conflicting response"),
         ],
     };
     Some(table.draw())
@@ -79,9 +85,9 @@ fn row(history: &History, sample: &Sample, epochs: &[i64], wrong: bool) -> Row {
     let at = epochs.iter().position(|of| Some(*of) == sample.epoch);
     let cell = Cell {
         text: match sample.leader {
-            Some(..0) => "nobody leads".to_owned(),
+            Some(..0) => "no leader".to_owned(),
             Some(leader) => format!("broker {leader} leads"),
-            None => "answered".to_owned(),
+            None => "responded".to_owned(),
         },
         ink: match wrong {
             true => Ink::Alarm,
@@ -91,9 +97,9 @@ fn row(history: &History, sample: &Sample, epochs: &[i64], wrong: bool) -> Row {
     let broker = sample.asked.map(|broker| format!("broker {broker}"));
     Row {
         head: format!(
-            "{} asked {}",
+            "{} ListOffsets to {}",
             op.index,
-            broker.as_deref().unwrap_or("somebody")
+            broker.as_deref().unwrap_or("a broker")
         ),
         named: false,
         outcome: Some(outcome_ink(op.outcome)),

@@ -43,7 +43,7 @@ pub fn explain_path(
         )));
     };
     let key = detail.get("key").map(in_words);
-    let key = key.ok_or_else(|| too_large(&format!("this {what} is not about one key")))?;
+    let key = key.ok_or_else(|| too_large(&format!("this {what} spans several keys")))?;
     let history = of_key(path, &options, &key)?;
     // The finding has a different number within its key.
     let alone = check(&history, &options)?;
@@ -96,7 +96,7 @@ fn of_key(path: &Path, options: &Options, key: &str) -> Result<History, CheckErr
     let (history, selection) = read_part(path, Selection::new(bound(options), Some(wanted)))?;
     match selection.too_large.is_empty() {
         true => Ok(history),
-        false => Err(too_large(&format!("nor does key {key} alone"))),
+        false => Err(too_large(&format!("key {key} alone does not fit either"))),
     }
 }
 

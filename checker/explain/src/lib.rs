@@ -62,7 +62,7 @@ impl std::str::FromStr for Name {
         match number.parse() {
             Ok(number) if number >= 1 => Ok(Name { kind, number }),
             _ => Err(CheckError::Usage(format!(
-                "`{number}` is no number of a finding: give {name}/1 for the first"
+                "`{number}` is not a finding's number: use {name}/1 for the first"
             ))),
         }
     }
@@ -204,8 +204,8 @@ fn pick<'f>(
     let what = name.kind.name();
     let mut message = match total {
         0 => format!("the history shows no {what}"),
-        1 => format!("there is one {what}: give {what}/1"),
-        n => format!("there are {n} {what}: give {what}/1 to {what}/{n}"),
+        1 => format!("there is one {what}: use {what}/1"),
+        n => format!("there are {n} {what}: use {what}/1 to {what}/{n}"),
     };
     if total == 0 {
         let found = findings.forbidden().chain(findings.allowed());
@@ -213,11 +213,11 @@ fn pick<'f>(
             .map(|(kind, found)| format!("{} ({})", kind.name(), found.total))
             .collect();
         message += &match found.is_empty() {
-            true => ", nor anything else".to_owned(),
+            true => ", or any other anomaly".to_owned(),
             false => format!("; it shows {}", found.join(", ")),
         };
         if needs_ww_deps {
-            message += "; cycles of writes are looked for with --ww-deps";
+            message += "; write cycles are checked only with --ww-deps";
         }
     }
     Err(CheckError::Usage(message))

@@ -168,10 +168,10 @@ impl<'h> Lists<'h> {
             highlighted: false,
         });
         Table {
-            title: format!("{}: who read and appended what of {name}", self.kind.name()),
+            title: format!("{}: reads and appends of {name}", self.kind.name()),
             hint:
-                "lists from left to right, element by element; time goes down; + appended, at its \
-                   place in what was read"
+                "elements run across, time runs down; + marks an append, at the position where it \
+                 was read"
                     .to_owned(),
             summary: format!("{}: the list {name} by transaction", self.kind.name()),
             columns: labels.collect(),
@@ -179,9 +179,9 @@ impl<'h> Lists<'h> {
             legend: vec![
                 (Ink::Series(0), "appended"),
                 (Ink::Read, "read"),
-                (Ink::Alarm, "what is wrong"),
-                (Ink::Ok, "ended ok"),
-                (Ink::Info, "nobody knows how"),
+                (Ink::Alarm, "anomaly"),
+                (Ink::Ok, "ok"),
+                (Ink::Info, "indeterminate"),
                 (Ink::Fail, "failed"),
             ],
         }
@@ -194,7 +194,7 @@ impl<'h> Lists<'h> {
             RunKind::Read => "read",
             _ => "read nothing (null)",
         };
-        let who = self.history.process(op.process).to_string();
+        let who = self.history.client_name(op);
         let elements = self.elements(run);
         let read = run.kind != RunKind::Append;
         let cells = elements.iter().enumerate().filter_map(|(at, element)| {

@@ -4,6 +4,7 @@ use checker_analysis::Kind;
 use checker_base::text::{clip, moment};
 use checker_draw::{Ink, Scene};
 use checker_history::{FaultStage, History, Moment, Op};
+use checker_verdict::fault_label;
 use serde_json::Value as Json;
 
 use crate::table::{Cell, Column, Row, Table};
@@ -32,7 +33,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
         };
         Some((
             step.at,
-            format!("fault {} ({}) {what}", step.id, step.fault),
+            format!("{} {what}", fault_label(&step.id, &step.fault)),
         ))
     });
     let mut before: Vec<(Moment, String)> = phases.chain(faults).collect();
@@ -56,7 +57,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
     let table = Table {
         summary: title.clone(),
         title,
-        hint: "what the test bed did and saw; time goes down".to_owned(),
+        hint: "phases, faults and the observation; time runs down".to_owned(),
         columns: vec![Column {
             label: "time".to_owned(),
             highlighted: false,

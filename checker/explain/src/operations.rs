@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use checker_base::text::moment;
 use checker_history::deletion::DELETE_RECORDS;
-use checker_history::{History, Op, OpId, Outcome};
+use checker_history::{Function, History, Op, OpId, Outcome};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
@@ -30,6 +30,17 @@ pub struct Operation {
     /// Its other fields: `error`, `group`, `producer`, ...
     #[serde(flatten)]
     pub beside: Map<String, Json>,
+}
+
+impl Operation {
+    /// [`Operation::process`] for readers: `producer 3` instead of `process 3`.
+    #[must_use]
+    pub fn who(&self) -> String {
+        match self.process.strip_prefix("process ") {
+            Some(number) => format!("{} {number}", Function::role_of(self.f)),
+            None => self.process.clone(),
+        }
+    }
 }
 
 /// Finds operations by the index of their completion.
@@ -62,7 +73,7 @@ impl<'h> Operations<'h> {
         recorded(self.history, ids.map(|(_, &id)| id).collect())
     }
 
-    /// `operation 7 (process 3, send, ok at 1.20 s)`.
+    /// `operation 7 (producer 3, send, ok at 1.20 s)`.
     pub fn name(&self, index: i64) -> String {
         let Some(op) = self.op(index) else {
             return format!("operation {index}");
@@ -74,7 +85,7 @@ impl<'h> Operations<'h> {
         };
         format!(
             "operation {index} ({}, {}, {}{at})",
-            self.history.process(op.process),
+            self.history.client_name(op),
             function(self.history, op),
             outcome(op)
         )
@@ -114,7 +125,7 @@ pub fn function(history: &History, op: &Op) -> &'static str {
     match op.function {
         // Deletions and observations are the only such operations that the history keeps.
         _ if history.function_name(op) == DELETE_RECORDS => DELETE_RECORDS,
-        checker_history::Function::Other => checker_history::observation::OBSERVATION,
+        Function::Other => checker_history::observation::OBSERVATION,
         function => function.name(),
     }
 }

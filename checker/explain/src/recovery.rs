@@ -4,6 +4,7 @@ use checker_analysis::Kind;
 use checker_base::text::{clip, duration, in_words, moment};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 use checker_history::{FaultStage, History, Moment, Op, RunKind};
+use checker_verdict::fault_label;
 use serde_json::Value as Json;
 
 use crate::cells::outcome_ink;
@@ -66,7 +67,7 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
         None => format!("nothing was acknowledged for {}", duration(waited)),
     };
     let hint = format!(
-        "there were {}; {recovered}; time goes right",
+        "the recovery limit was {}; {recovered}; time runs across",
         duration(limit)
     );
     scene.words((MARGIN, 54.0), hint, TextStyle::SMALL.sized(11.5));
@@ -92,7 +93,7 @@ fn faults(history: &History) -> Vec<Bar> {
             from: time(asked.at),
             to: over.map_or(time(asked.at), |step| time(step.at)),
             ink: Ink::Muted,
-            head: format!("fault {} ({})", clip(&asked.fault, 20), clip(&asked.id, 12)),
+            head: fault_label(&clip(&asked.id, 12), &clip(&asked.fault, 20)),
         }
     });
     let all: Vec<Bar> = all.collect();
@@ -102,7 +103,7 @@ fn faults(history: &History) -> Vec<Bar> {
 
 fn attempt(history: &History, op: &Op, until: i64) -> Bar {
     let completed = op.completed.time;
-    let who = history.process(op.process).to_string();
+    let who = history.client_name(op);
     Bar {
         from: op.invoked.time,
         to: if completed < 0 { until } else { completed },
@@ -133,9 +134,9 @@ fn allowed(scene: &mut Scene, (from, to): (f64, f64), bottom: f64) {
     });
     let words = TextStyle::SMALL.inked(Ink::Alarm).bold().haloed();
     let words = words.anchored(Anchor::Middle);
-    let half = words.width("the time that there was") / 2.0;
+    let half = words.width("recovery limit") / 2.0;
     let middle = ((from + to) / 2.0).clamp(HEAD + half, HEAD + PLOT - half);
-    scene.words((middle, TOP - 14.0), "the time that there was", words);
+    scene.words((middle, TOP - 14.0), "recovery limit", words);
 }
 
 fn draw(scene: &mut Scene, bar: &Bar, y: f64, x: &impl Fn(i64) -> f64) {

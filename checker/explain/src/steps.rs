@@ -17,7 +17,8 @@ pub fn contradiction(kind: Kind, detail: &Json) -> String {
     let names = once.iter().enumerate();
     let names = names.map(|(at, index)| format!("{} (operation {index})", short(at)));
     format!(
-        "{}: {} operations, each of which came before the next, and the last before the first: {}.",
+        "{}: {} operations form a cycle, in which each comes before the next and the last before \
+         the first: {}.",
         kind.name(),
         once.len(),
         names.collect::<Vec<_>>().join(", ")
@@ -51,7 +52,7 @@ pub fn of_cycle(operations: &Operations, detail: &Json, witness: &[i64]) -> Vec<
     let witnesses = witness.iter().filter(|index| !cycle.contains(index));
     let seen = witnesses.map(|&index| Step {
         says: format!(
-            "In which order they wrote is known from {}{}.",
+            "The order of their writes is known from {}{}.",
             operations.name(index),
             did(operations, index, &about)
         ),
@@ -105,8 +106,8 @@ fn because(operations: &Operations, step: &Json, a: (i64, &str), b: (i64, &str))
         Some("process") => {
             let who = operations
                 .op(a.0)
-                .map(|op| operations.history.process(op.process).to_string());
-            format!("{} did one after the other", who.unwrap_or_default())
+                .map(|op| operations.history.client_name(op));
+            format!("{} ran them in that order", who.unwrap_or_default())
         }
         _ => realtime(operations, a, b),
     }
@@ -114,7 +115,7 @@ fn because(operations: &Operations, step: &Json, a: (i64, &str), b: (i64, &str))
 
 fn realtime(operations: &Operations, a: (i64, &str), b: (i64, &str)) -> String {
     let (Some(first), Some(second)) = (operations.op(a.0), operations.op(b.0)) else {
-        return format!("{} was over when {} began", a.1, b.1);
+        return format!("{} completed before {} began", a.1, b.1);
     };
     let between = second.invoked.time - first.completed.time;
     let known = first.completed.time >= 0 && second.invoked.time >= 0 && between > 0;
@@ -122,7 +123,7 @@ fn realtime(operations: &Operations, a: (i64, &str), b: (i64, &str)) -> String {
         true => format!("{} before ", checker_base::text::duration(between)),
         false => "before ".to_owned(),
     };
-    format!("{} was over {lead}{} began", a.1, b.1)
+    format!("{} completed {lead}{} began", a.1, b.1)
 }
 
 fn is_list(operations: &Operations, op: i64) -> bool {
@@ -152,10 +153,10 @@ fn offset(operations: &Operations, op: &Op, key: &str, value: &str) -> Option<i6
 const ROLES: [(&str, &str); 6] = [
     ("writer", "It was sent by"),
     ("reader", "It was read by"),
-    ("max-read", "Its place was passed by"),
-    ("op", "It shows in"),
-    ("ops", "It shows in"),
-    ("txns", "It shows in"),
+    ("max-read", "A consumer read past its offset in"),
+    ("op", "It appears in"),
+    ("ops", "It appears in"),
+    ("txns", "It appears in"),
 ];
 
 /// One sentence for each operation that the finding names or the witness needs: its process, and
@@ -173,7 +174,7 @@ pub fn of_operations(operations: &Operations, detail: &Json, witness: &[i64]) ->
     };
     for (index, role) in roles {
         let role = match role {
-            "It was sent by" if commits(index) => "It was to be committed by",
+            "It was sent by" if commits(index) => "Its commit was attempted by",
             _ => role,
         };
         if named.iter().all(|&(known, _)| known != index) {
@@ -183,8 +184,8 @@ pub fn of_operations(operations: &Operations, detail: &Json, witness: &[i64]) ->
     // In order of completion.
     named.sort_by_key(|&(index, _)| operations.op(index).map(|op| op.completed.seq));
     let role = match named.is_empty() {
-        true => "It shows in",
-        false => "It also takes",
+        true => "It appears in",
+        false => "It also involves",
     };
     let known: Vec<i64> = named.iter().map(|&(index, _)| index).collect();
     let polls = polls_by_pass(operations, witness);
@@ -306,7 +307,7 @@ fn did(operations: &Operations, index: i64, about: &About) -> String {
         }
         let verb = match run.kind {
             RunKind::Send => "sent",
-            RunKind::Poll => "was given",
+            RunKind::Poll => "polled",
             RunKind::Append => "appended",
             RunKind::Read => "read",
             RunKind::Assign | RunKind::ReadUnknown => continue,
@@ -331,12 +332,21 @@ fn did(operations: &Operations, index: i64, about: &About) -> String {
             let name = history.keys().name(key);
             let shown = listed(operations, name, &records, about);
             let name = clip(name, 60);
-            let to = if verb == "appended" { "to" } else { "of" };
-            format!("{verb} {shown} {to} {name}")
+            let messages = if records.len() == 1 {
+                "message"
+            } else {
+                "messages"
+            };
+            match verb {
+                "sent" => format!("sent {messages} {shown} to {name}"),
+                "polled" => format!("polled {messages} {shown} from {name}"),
+                "appended" => format!("appended {shown} to {name}"),
+                _ => format!("{verb} {shown} from {name}"),
+            }
         });
     let mut parts: Vec<String> = actions.collect();
     if keys > LISTED {
-        parts.push(format!("and did so to {} more keys", keys - LISTED));
+        parts.push(format!("and likewise for {} more keys", keys - LISTED));
     }
     parts.extend(sampled(operations, index, about));
     parts.extend(held(operations, index, about));
@@ -362,13 +372,13 @@ fn who(operations: &Operations, op: &Op) -> Option<String> {
     let parts = [
         detail
             .producer
-            .map(|(id, epoch)| format!("producer {id} with epoch {epoch}")),
+            .map(|(id, epoch)| format!("producer id {id} with epoch {epoch}")),
         text("member", &detail.member),
         detail.generation.map(|n| format!("generation {n}")),
         text("group", &detail.group),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
-    (!parts.is_empty()).then(|| format!("was {}", parts.join(", ")))
+    (!parts.is_empty()).then(|| format!("acted as {}", parts.join(", ")))
 }
 
 fn listed(operations: &Operations, key: &str, records: &[Record], about: &About) -> String {
@@ -385,12 +395,12 @@ fn listed(operations: &Operations, key: &str, records: &[Record], about: &About)
     let first = place.unwrap_or(0).saturating_sub(LISTED / 2).min(last);
     let shown = records.iter().skip(first).take(LISTED);
     let shown = shown.map(|record| match record.offset() {
-        Some(offset) => format!("{} at {offset}", value(record)),
+        Some(offset) => format!("{} at offset {offset}", value(record)),
         None => value(record),
     });
     let mut shown: Vec<String> = shown.collect();
     if last > 0 {
-        shown.push(format!("{last} more"));
+        shown.push(format!("and {last} more"));
     }
     shown.join(", ")
 }
@@ -410,13 +420,13 @@ fn held(operations: &Operations, index: i64, about: &About) -> Vec<String> {
         });
         let what = match (asked, about.offset) {
             (Some(record), _) => format!(
-                "holds {} at offset {}, of epoch {}",
+                "holds message {} at offset {}, from leader epoch {}",
                 clip(&value(record.value), 60),
                 record.offset,
                 record.epoch
             ),
             (None, Some(offset)) => format!("holds nothing at offset {offset}"),
-            (None, None) => format!("holds {} records", audit.records.len()),
+            (None, None) => format!("holds {} messages", audit.records.len()),
         };
         format!("found that broker {} {what}", audit.broker)
     });
@@ -430,7 +440,7 @@ fn committed(operations: &Operations, index: i64, about: &About) -> Vec<String> 
         return Vec::new();
     };
     let verb = match (op.function, op.outcome) {
-        (Function::FetchOffsets, _) => "was told",
+        (Function::FetchOffsets, _) => "fetched committed",
         (_, Outcome::Ok) => "committed",
         (_, Outcome::Fail) => "failed to commit",
         _ => "may have committed",
@@ -471,23 +481,31 @@ fn sampled(operations: &Operations, index: i64, about: &About) -> Vec<String> {
     let responses = samples.map(|sample| {
         let number = |name: &str, of: Option<i64>| of.map(|n| format!("{name} {n}"));
         let fields = [
-            number("log start", sample.log_start.filter(|&start| start > 0)),
+            number(
+                "log start offset",
+                sample.log_start.filter(|&start| start > 0),
+            ),
             number("high watermark", sample.high_watermark),
             number("last stable offset", sample.last_stable),
             number("leader", sample.leader.filter(|&leader| leader >= 0)),
-            number("epoch", sample.epoch),
+            number("leader epoch", sample.epoch),
         ];
         let fields: Vec<_> = fields.into_iter().flatten().collect();
         let who = sample
             .asked
-            .map_or_else(String::new, |broker| format!(" broker {broker}"));
-        format!("asked{who}: {}", fields.join(", "))
+            .map_or_else(String::new, |broker| format!(" from broker {broker}"));
+        format!("got a ListOffsets response{who} with {}", fields.join(", "))
     });
     let passes = history
         .drains
         .iter()
         .filter(|drain| of_key(drain.op, drain.key));
-    let passes = passes.map(|drain| format!("read everything from {} to {}", drain.from, drain.to));
+    let passes = passes.map(|drain| {
+        format!(
+            "made a final read from offset {} to {}",
+            drain.from, drain.to
+        )
+    });
     responses.chain(passes).take(LISTED).collect()
 }
 

@@ -32,9 +32,10 @@ fn a_lost_write_step_by_step() {
     assert_eq!(
         says,
         [
-            "It was sent by operation 1 (process 0, send, ok): it sent 1 at 0, 2 at 1, 3 at 2 of x.",
-            "Its place was passed by operation 3 (process 1, poll, ok): it was given 1 at 0, 3 at 2 \
-             of x.",
+            "It was sent by operation 1 (producer 0, send, ok): it sent messages 1 at offset 0, 2 \
+             at offset 1, 3 at offset 2 to x.",
+            "A consumer read past its offset in operation 3 (consumer 1, poll, ok): it polled \
+             messages 1 at offset 0, 3 at offset 2 from x.",
         ]
     );
     assert_eq!(
@@ -60,15 +61,16 @@ fn only_neighbouring_messages_of_a_large_batch_are_listed() {
     );
     assert_eq!(
         result.steps[0].says,
-        "It was sent by operation 1 (process 0, send, ok): it sent 247 at 247, 248 at 248, 249 at \
-         249, 250 at 250, 251 at 251, 252 at 252, 494 more of x."
+        "It was sent by operation 1 (producer 0, send, ok): it sent messages 247 at offset 247, \
+         248 at offset 248, 249 at offset 249, 250 at offset 250, 251 at offset 251, 252 at offset \
+         252, and 494 more to x."
     );
     // A finding without a message is located by its offset.
     let text = format!("0 ok send{sent}\n1 ok poll x:7@250");
     let result = explained(&text, "inconsistent-offsets/1", &Options::default());
     let says: Vec<_> = result.steps.iter().map(|step| step.says.as_str()).collect();
     assert!(
-        says[0].contains("it sent 247 at 247, 248 at 248"),
+        says[0].contains("it sent messages 247 at offset 247, 248 at offset 248"),
         "{says:?}"
     );
 }
@@ -87,13 +89,13 @@ fn a_full_read_is_one_step_with_its_polls() {
     let of_pass: Vec<_> = result
         .steps
         .iter()
-        .filter(|step| step.says.contains("process 2"))
+        .filter(|step| step.says.contains("consumer 2"))
         .collect();
     assert_eq!(of_pass.len(), 1, "{:#?}", result.steps);
     assert!(
         of_pass[0]
             .says
-            .ends_with("it read everything from 0 to 2, in 2 polls."),
+            .ends_with("it made a final read from offset 0 to 2, in 2 polls."),
         "{}",
         of_pass[0].says
     );
@@ -131,7 +133,8 @@ fn every_operation_that_it_takes_has_its_sentence() {
     assert_eq!(result.witness, [1, 3, 5]);
     assert_eq!(
         result.steps[2].says,
-        "It also takes operation 1 (process 0, send, ok): it sent 1 at 0, 2 at 1, 3 at 2 of x."
+        "It also involves operation 1 (producer 0, send, ok): it sent messages 1 at offset 0, 2 \
+             at offset 1, 3 at offset 2 to x."
     );
     // A finding that names no operation is explained by those of its witness.
     let text = "0 ok send x=1@3\n1 ok poll x:2@3,1@4\n2 ok send x=2@3";
@@ -150,7 +153,7 @@ fn what_counts_under_every_model_is_not_called_allowed() {
     assert!(!result.allowed);
     assert_eq!(
         result.clause,
-        "only what was appended is read, under every model"
+        "only appended elements are read, under every model"
     );
 }
 
@@ -160,7 +163,7 @@ fn unseen_messages_are_named() {
     assert_eq!((result.number, result.total), (1, 1));
     assert_eq!(
         result.sentence,
-        "Never read: 2 messages of x (7, 8), 1 message of y (9)."
+        "Never polled: 2 messages of x (7, 8), 1 message of y (9)."
     );
 }
 
@@ -178,7 +181,7 @@ fn a_nonexistent_finding_is_a_clear_error() {
     assert!(error("lost-wirte/1").contains("did you mean `lost-write`?"));
     assert_eq!(
         error("lost-write/9"),
-        "there is one lost-write: give lost-write/1"
+        "there is one lost-write: use lost-write/1"
     );
     assert!(error("lost-write/0").contains("lost-write/1 for the first"));
     assert_eq!(
@@ -203,7 +206,7 @@ fn a_message_from_end_to_end() {
         result
             .story
             .sentence
-            .ends_with("every poll that went over its place was given it.")
+            .ends_with("every poll that covered its offset returned it.")
     );
     let error = trace(&script(LOST), &Options::default(), "x", "9").expect_err("no message");
     assert_eq!(error.to_string(), "x has no message 9 (3 messages)");

@@ -15,11 +15,11 @@ pub fn did(history: &History, op: &Op) -> Option<String> {
     let state = history.topic_state(op)?;
     let topic = clip(&state.topic, 60);
     let what = match (op.function == Function::ChangeTopic, state.exists) {
-        (true, Some(true)) => format!("made topic {topic}"),
+        (true, Some(true)) => format!("created topic {topic}"),
         (true, Some(false)) => format!("deleted topic {topic}"),
         (true, None) => format!("changed topic {topic}"),
-        (false, Some(false)) => format!("was told that there is no topic {topic}"),
-        (false, Some(true) | None) => format!("was told that topic {topic} is there"),
+        (false, Some(false)) => format!("found that topic {topic} does not exist"),
+        (false, Some(true) | None) => format!("found that topic {topic} exists"),
     };
     let settings = state
         .settings
@@ -37,7 +37,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Scene {
         let state = history.topic_state(op)?;
         let text = match setting {
             Some(name) => clip(state.settings.get(name)?, 16),
-            None if state.exists? => "there".to_owned(),
+            None if state.exists? => "exists".to_owned(),
             None => "deleted".to_owned(),
         };
         let is_response = op.function == Function::InspectTopic;
@@ -73,14 +73,14 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Scene {
         summary: title.clone(),
         title,
         hint: format!(
-            "{}; time goes down",
-            clip(setting.unwrap_or("whether it is there"), 60)
+            "{}; time runs down",
+            clip(setting.unwrap_or("whether the topic exists"), 60)
         ),
-        columns: vec![column("changed"), column("told")],
+        columns: vec![column("changed"), column("reported")],
         rows: rows.collect(),
         legend: vec![
             (Ink::Series(0), "acknowledged"),
-            (Ink::Alarm, "it contradicts that"),
+            (Ink::Alarm, "conflicting response"),
         ],
     };
     table.draw()

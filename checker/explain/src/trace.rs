@@ -47,7 +47,7 @@ pub fn trace(
 ) -> Result<Trace, CheckError> {
     if options.model == Model::ListAppend {
         return Err(CheckError::Usage(
-            "only messages of logs have a story: for lists, explain a finding".to_owned(),
+            "only messages in logs can be traced: for lists, explain a finding".to_owned(),
         ));
     }
     let applied = AppliedProfile::new(history, options)?;

@@ -64,7 +64,7 @@ impl<R: Read> Read for Archive<R> {
             io::ErrorKind::Interrupted => error,
             _ => io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the archive is damaged, or was cut off; unpack what is left of it (zcat, zstdcat) \
+                "the archive is damaged or truncated; unpack what is left of it (zcat, zstdcat) \
                  and check that",
             ),
         })

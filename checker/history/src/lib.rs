@@ -214,6 +214,12 @@ impl History {
         self.processes[id.at()]
     }
 
+    /// The name of an operation's client, for readers: see [`Process::name_in`].
+    #[must_use]
+    pub fn client_name(&self, op: &Op) -> String {
+        self.process(op.process).name_in(op.function)
+    }
+
     /// The id of a process, if it occurs in the history.
     #[must_use]
     pub fn process_of(&self, process: Process) -> Option<ProcessId> {

@@ -85,6 +85,25 @@ impl Function {
         matches!(self, Function::Send | Function::Poll | Function::Txn)
     }
 
+    /// The role of a client that calls this function: `producer`, `consumer`, or `client` if it
+    /// could be either.
+    #[must_use]
+    pub fn role(self) -> &'static str {
+        Function::role_of(self.name())
+    }
+
+    /// Like [`Function::role`], for a function's name in a history.
+    #[must_use]
+    pub fn role_of(name: &str) -> &'static str {
+        match name {
+            "send" => "producer",
+            "poll" | "assign" | "subscribe" | "commit-offsets" | "fetch-offsets" | "drain" => {
+                "consumer"
+            }
+            _ => "client",
+        }
+    }
+
     /// The function's name in a history.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -154,7 +173,19 @@ impl Process {
     }
 }
 
-/// Formats the process for use in a sentence.
+impl Process {
+    /// The name for readers, with the role that the operation shows: `producer 3`, `consumer 15`,
+    /// or else `client 3`.
+    #[must_use]
+    pub fn name_in(self, function: Function) -> String {
+        match self {
+            Process::Client(number) => format!("{} {number}", function.role()),
+            Process::Nemesis | Process::Sampler | Process::Unknown => self.to_string(),
+        }
+    }
+}
+
+/// The form in JSON output, which scripts parse. Prose uses [`Process::name_in`].
 impl fmt::Display for Process {
     #[inline]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

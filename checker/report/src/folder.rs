@@ -71,12 +71,12 @@ pub fn read(dir: &Path) -> Result<Folder, RenderError> {
             Ok(verdict) => folder.verdict = Some(verdict),
             Err(error) => folder
                 .remarks
-                .push(format!("verdict.json cannot be understood: {error}")),
+                .push(format!("verdict.json cannot be parsed: {error}")),
         }
     } else {
         folder.remarks.push(
-            "There is no verdict.json: the run was cut off before it was checked. \
-             `checker check` on this folder checks what there is."
+            "There is no verdict.json, because the run ended before it was checked. Run `checker \
+             check` on this folder to check what was recorded."
                 .to_owned(),
         );
     }
@@ -93,8 +93,8 @@ pub fn read(dir: &Path) -> Result<Folder, RenderError> {
         .is_some_and(|history| history.truncated)
     {
         folder.remarks.push(
-            "history.jsonl ends in the middle of a line: the run was cut off. Everything before \
-             it is shown."
+            "history.jsonl is truncated in the middle of a line. Everything before that line is \
+             shown."
                 .to_owned(),
         );
     }
@@ -150,7 +150,7 @@ fn json(remarks: &mut Vec<String>, dir: &Path, name: &str) -> Result<Option<Json
     match serde_json::from_str(&text) {
         Ok(json) => Ok(Some(json)),
         Err(error) => {
-            remarks.push(format!("{name} cannot be understood: {error}"));
+            remarks.push(format!("{name} cannot be parsed: {error}"));
             Ok(None)
         }
     }

@@ -91,21 +91,21 @@ pub fn title(name: &str) -> String {
 pub fn fault(kind: &str) -> Option<&'static str> {
     let text = match kind {
         "partition" => {
-            "The network between some brokers is cut: packets are dropped, nobody is told. Clients \
-             usually stay connected, so a broker that is cut off still hears them, and must not \
-             acknowledge what the others do not have."
+            "Packets between some brokers are silently dropped. Clients usually stay connected, so \
+             an isolated broker still receives their requests, and must not acknowledge messages \
+             that the rest of the ISR lacks."
         }
         "kill" => {
-            "A broker's process is killed at once (SIGKILL) and started again later. Whatever it \
-             had not written to its disk is gone."
+            "A broker's process is killed (SIGKILL) and later restarted. It loses its memory, but \
+             the kernel keeps what it had written, even without fsync."
         }
         "pause" => {
-            "A broker's process is frozen and thawed later. It does not notice that time passed, \
-             and may still believe that it leads."
+            "A broker's process is frozen and later resumed. It may then still believe that it is \
+             the leader."
         }
         "delay-watermark" => {
-            "Replication traffic is held back, so that followers learn late what the leader has, \
-             and how far the high watermark is. On a correct broker this costs time, not messages."
+            "Replication traffic is delayed, so followers get new messages and the high watermark \
+             late. On a correct broker this adds latency and loses nothing."
         }
         _ => return None,
     };
@@ -116,18 +116,23 @@ pub fn fault(kind: &str) -> Option<&'static str> {
 #[must_use]
 pub fn verdict(word: &str) -> &'static str {
     match word {
-        "valid" => "Every guarantee that was checked held, and the run did what it was to do.",
-        "invalid" => "At least one guarantee was broken. What was found is proven by the history.",
+        "valid" => {
+            "Every guarantee that was checked held, and the run exercised what it was meant to."
+        }
+        "invalid" => "At least one guarantee was violated. The history proves each finding.",
         "vacuous" => {
-            "Nothing wrong was found, but the run did not exercise what it was to exercise: it \
+            "Nothing wrong was found, but the run did not exercise what it was meant to, so it \
              proves nothing."
         }
         "stalled" => {
             "No message is proven lost, but the cluster did not deliver everything, or did not \
-             get going again."
+             recover."
         }
-        "infrastructure" => "The cluster never came up, or a fault could not be healed.",
-        "unknown" => "There is too little data to say, or a bound of the checker was hit.",
+        "infrastructure" => {
+            "The test bed failed: the cluster could not be started, reached or logged in to, or a \
+             fault could not be applied or healed."
+        }
+        "unknown" => "There is too little data, or the checker hit a limit.",
         _ => "There is no verdict.",
     }
 }
@@ -136,44 +141,47 @@ pub fn verdict(word: &str) -> &'static str {
 pub const WORDS: [(&str, &str); 9] = [
     (
         "acknowledged",
-        "The broker told the producer that a message is written. With acks=all that is a promise: \
-         it is on enough replicas to survive the loss of any one.",
+        "The broker confirmed to the producer that a message was written. With acks=all, every \
+         replica in the ISR has it.",
     ),
     (
-        "uncertain",
-        "The producer was not told what became of a message (a timeout, a lost connection). It may \
-         be written or not, both are right.",
+        "indeterminate",
+        "The producer got no definite response, because of a timeout or a lost connection, say. \
+         The message may or may not have been written; both are correct.",
     ),
     (
         "high watermark",
-        "The offset up to which a partition's messages are on every in-sync replica. Consumers see \
-         what lies below it.",
+        "The offset below which every in-sync replica (the ISR) has a partition's messages. \
+         Consumers see only messages below it. ListOffsets returns it as the latest offset.",
     ),
     (
         "unseen",
-        "Messages that were acknowledged and that no consumer has read yet. The number must return \
-         to zero at the end of a run.",
+        "Messages that were acknowledged but that no consumer has polled yet. Their number must \
+         return to zero by the end of a run.",
     ),
     (
         "leader epoch",
-        "Every time a partition gets a new leader, its epoch grows by one. What a leader of an \
-         older epoch says no longer counts.",
+        "A number that increases whenever a partition gets a new leader. Leaders of older epochs \
+         are fenced.",
     ),
     (
-        "drain",
-        "After the faults, fresh consumers read every partition from its beginning to its end.",
+        "final read",
+        "After the faults, new consumers read every partition from start to end. The history \
+         records this as the operation drain.",
     ),
     (
         "audit",
-        "One replica's log, record by record: read from its disk, or from its broker as leader.",
+        "A dump of one replica's log, read from its disk or from its broker while that is the \
+         leader.",
     ),
     (
         "gap",
-        "A time in which somebody waited for an acknowledgement from a partition and none came.",
+        "A period in which a producer waited for an acknowledgement from a partition and none \
+         came.",
     ),
     (
         "witness",
-        "An operation, or a few, out of the history that prove an anomaly. Operations are named by \
+        "The few operations of the history that prove an anomaly. Operations are identified by \
          their index in history.jsonl.",
     ),
 ];
@@ -194,7 +202,7 @@ mod tests {
         for (at, term) in ANOMALIES.iter().enumerate() {
             assert_eq!(severity(term.name), at, "{}", term.name);
         }
-        assert_eq!(title("G1c-realtime"), "Circular flow of information");
+        assert_eq!(title("G1c-realtime"), "Cyclic information flow");
         assert_eq!(severity("never-heard-of"), ANOMALIES.len());
     }
 }

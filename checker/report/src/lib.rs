@@ -78,7 +78,7 @@ pub enum RenderError {
         reason: std::io::Error,
     },
     /// The page's template failed. No input should cause this.
-    #[error("the page could not be put together: {0}")]
+    #[error("the page could not be rendered: {0}")]
     Page(#[from] askama::Error),
 }
 

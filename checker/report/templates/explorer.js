@@ -97,7 +97,7 @@
     const more = html("button", `Show all ${count(all.length, "message")}`, { hidden: all.length <= MESSAGES });
     const text = html("pre", all.slice(0, MESSAGES).join("\n"), { tabIndex: 0, hidden: !all.length });
     more.onclick = () => { text.textContent = all.join("\n"); more.hidden = true; text.focus(); };
-    $("chosen").replaceChildren(html("h3", `Operation ${op.index}: ${op.what} of ${op.who}, ${op.outcome}`),
+    $("chosen").replaceChildren(html("h3", `Operation ${op.index}: ${op.what} by ${op.who}, ${op.outcome}`),
       html("p", `Invoked at ${times(op).join(", took ")}. ${op.error} ${sought.join("; ")}`), text, more);
     $("chosen").hidden = false;
   };
@@ -125,7 +125,7 @@
 
   // What is in view. Nothing is unpacked before the section is near, so that the page opens at once.
   let [near, views] = [false, 0];
-  const isAsked = (op) => { const who = $("client").value.trim(); return !who || op.who === who || op.who === `client ${who}`; };
+  const isAsked = (op) => { const who = $("client").value.trim(); return !who || op.who === who || op.who.endsWith(` ${who}`); };
   const update = async () => {
     const turn = ++views;
     const [from, until] = timeline.view();
@@ -140,13 +140,13 @@
     shown = ops;
     const lacking = inside.filter((chunk) => !operations.has(chunk));
     layer.replaceChildren(shape("path", { class: "f-axis", "fill-opacity": 0.25, d: stretches(lacking) }));
-    let words = crowded ? `About ${count(sum(inside), "operation")} in view: zoom in, or click, to see single ones.` : `${count(ops.length, "operation")} in view.`;
+    let words = crowded ? `About ${count(sum(inside), "operation")} in view: zoom in, or click, to see them individually.` : `${count(ops.length, "operation")} in view.`;
     if (crowded) {
       layer.append(shape("path", { class: "f-ok", "fill-opacity": 0.35, d: stretches(inside.filter(operations.has)) }),
         shape("text", { class: "f-text halo", x: left + width / 2, y: top + height / 2, "font-size": 14, "text-anchor": "middle" }, words));
     }
     drawLanes();
-    if (lacking.length) words += " Grey stretches were thinned out: open operations.bin to see them.";
+    if (lacking.length) words += " Grey ranges are not in this page: open operations.bin to see them.";
     else if (!crowded && Math.min(held.length, CHUNKS) < touched.length) words += " Some that began earlier are not shown.";
     $("in-view").textContent = words;
     list("listed", ops, did);
@@ -187,7 +187,7 @@
     if (!hits) return null;
     const unsearched = by === "index" && hits.length ? 0 : sum(possible.filter((chunk) => !operations.has(chunk)));
     $("found").textContent = `Found ${hits.length === HITS ? "the first " : ""}${count(hits.length, "operation")}.`
-      + (unsearched ? ` ${count(unsearched, "operation")} that may hold it were thinned out: open operations.bin to search them.` : "");
+      + (unsearched ? ` ${count(unsearched, "operation")} that may contain it are not in this page: open operations.bin to search them.` : "");
     list("hits", hits, by === "index" ? did : (op) => messages(op, asked).slice(0, 3).join("; "));
     return hits;
   };
@@ -200,7 +200,7 @@
     $("find").focus();
   });
   $("whole")?.addEventListener("change", ({ target: { files: [file] } }) => file && operations.open(file).then(() => {
-    $("opened").textContent = `All ${count(sum(operations.chunks), "operation")} can be reached now.`;
+    $("opened").textContent = `All ${count(sum(operations.chunks), "operation")} are available now.`;
     refresh();
     find();
   }, report("opened")));
@@ -208,7 +208,7 @@
   // Operations that are named elsewhere on the page lead here, once they are unfolded.
   document.addEventListener("toggle", ({ target }) => {
     for (const named of target.querySelectorAll("data")) {
-      named.replaceWith(html("button", named.value, { title: "Show it among the others", onclick: async () => {
+      named.replaceWith(html("button", named.value, { title: "Show it on the timeline", onclick: async () => {
         [$("find-by").value, $("find").value] = ["index", named.value];
         const hits = await find();
         if (hits?.length) reach(hits[0]); else $("explorer").scrollIntoView();

@@ -248,7 +248,7 @@ fn item_10_replicas_retention_batches_and_damage() {
     };
     let deleted = own(&start(1));
     assert!(forbidden(&deleted).is_empty());
-    let says = "all 3 acknowledged messages were read, but for 1 that was deleted before";
+    let says = "all 3 acknowledged messages were read, except 1 that was deleted first";
     assert!(deleted.sentence.contains(says), "{}", deleted.sentence);
     // If the settings allow no deletion, an advanced log start offset means loss.
     let settings = r#"{"process":"sampler","type":"ok","f":"config","value":{"topic-config":{}}}"#;

@@ -79,8 +79,8 @@ impl Case {
 pub fn why_not(kind: Kind, model: Model) -> Option<&'static str> {
     match (model, kind) {
         (Model::Kafka, Kind::G0Process | Kind::G1cProcess) => Some(
-            "the order of a process lies within real-time order, which logs always have, so such \
-             a cycle is named `-realtime`",
+            "one client's order is part of real-time order, which logs always have, so such a \
+             cycle is named `-realtime`",
         ),
         (
             Model::ListAppend,

@@ -248,7 +248,7 @@ fn file_errors_are_reported_clearly() {
         let output = checker(&["check", &path(name)]);
         assert_eq!(code(&output), 65);
         let text = stderr(&output);
-        assert!(text.contains("damaged, or was cut off"), "{text}");
+        assert!(text.contains("damaged or truncated"), "{text}");
         assert!(!text.contains("give a history file"), "{text}");
     }
     let nowhere = path("none/x");
@@ -313,7 +313,7 @@ fn how_often_a_subscriber_was_given_a_message_is_counted() {
     assert_eq!(counts["dup-counts"], again);
     let printed = stdout(&checker(&["consume-counts", &path]));
     assert!(
-        printed.contains("process 1 was given 2 2 times"),
+        printed.contains("consumer 1 polled message 2 2 times"),
         "{printed}"
     );
 }

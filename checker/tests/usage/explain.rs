@@ -55,7 +55,7 @@ fn a_finding_of_a_run_with_pictures() {
         "{printed}"
     );
     assert!(
-        printed.contains("1. It was sent by operation 1 (process 0, send, ok"),
+        printed.contains("1. It was sent by operation 1 (producer 0, send, ok"),
         "{printed}"
     );
     let svg = fs::read_to_string(folder.path().join("a.svg")).expect("a picture");
@@ -83,7 +83,7 @@ fn errors_list_what_exists() {
     let folder = folder();
     for (finding, says) in [
         ("lost-wirte/1", "did you mean `lost-write`?"),
-        ("lost-write/7", "there is one lost-write: give lost-write/1"),
+        ("lost-write/7", "there is one lost-write: use lost-write/1"),
         (
             "duplicate",
             "the history shows no duplicate; it shows lost-write (1)",
@@ -145,7 +145,7 @@ fn there_and_back_and_checked_on_the_way() {
     assert!(
         checker(folder.path(), &["check", "a.edn"])
             .1
-            .contains("half-written")
+            .contains("truncated")
     );
     fs::write(
         &path,

@@ -122,7 +122,7 @@ fn the_truth_is_taken_from_the_text_beside_it() {
     }
     let printed_text = check(folder.path(), &[]).out;
     assert!(
-        printed_text.contains("1 operation ended with is taken from"),
+        printed_text.contains("1 operation returned is taken from"),
         "{printed_text}"
     );
     // The same holds when the history is converted.
@@ -136,7 +136,7 @@ fn the_truth_is_taken_from_the_text_beside_it() {
     written(&folder, "history.txt", &other);
     let result = check(&edn, &[]);
     assert_eq!(result.code, 2, "{}", result.out);
-    assert!(result.out.contains("was not made use of"), "{}", result.out);
+    assert!(result.out.contains("was not used"), "{}", result.out);
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
         let result = check(&trial(name), &[]);
         assert_eq!(result.code, 0, "{name}: {}", result.out);
         assert!(
-            result.out.contains("put in the order"),
+            result.out.contains("sorted by time"),
             "{name}: {}",
             result.out
         );
@@ -209,7 +209,7 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
     );
     let result = check(&path, &[]);
     assert_eq!(result.code, 0, "{}", result.out);
-    assert!(!result.out.contains("put in the order"), "{}", result.out);
+    assert!(!result.out.contains("sorted by time"), "{}", result.out);
     // A clock read shortly before the line is written may appear to go backwards.
     let hurried = run.replace("1020000000", "1025000900");
     let path = written(&folder, "h.jsonl", &hurried);
@@ -286,9 +286,9 @@ fn an_error_that_proves_nothing_is_no_failure() {
         let result = check(&trial(name), &[]);
         assert_eq!(result.code, 1, "{name}: {}", result.out);
         assert!(verdict(&trial(name), &[])["anomalies"].get("G1a").is_some());
-        let hint = format!("{error} leaves open");
+        let hint = format!("{error} means that");
         assert!(result.out.contains(&hint), "{}", result.out);
-        assert!(result.out.contains("write `info`"), "{}", result.out);
+        assert!(result.out.contains("record `info`"), "{}", result.out);
         let explained = run("explain", &trial(name), &["G1a"]);
         assert!(explained.out.contains(&hint), "{}", explained.out);
     }
@@ -437,7 +437,7 @@ fn an_aborted_message_counts_once_however_often_it_is_read() {
     assert_sentence(
         &trial("one-aborted-message-counted-twice.jsonl"),
         1,
-        "1 message was delivered",
+        "1 message was polled",
     );
 }
 
@@ -460,7 +460,7 @@ fn a_history_whose_recorder_was_killed_is_not_invalid() {
         event("config", json!({"final-phase": "end"})) + &event("phase", json!("main")) + UNREAD;
     assert_sentence(&written(&folder, "killed.jsonl", &killed), 2, "was killed");
     let whole = killed + &event("phase", json!("end"));
-    assert_sentence(&written(&folder, "whole.jsonl", &whole), 4, "not read");
+    assert_sentence(&written(&folder, "whole.jsonl", &whole), 4, "never polled");
 }
 
 #[test]

@@ -78,8 +78,8 @@ mod tests {
             ));
             let verdict = check(&history, &Options::default()).expect("a verdict");
             let has_note = |words: &str| verdict.notes.iter().any(|note| note.contains(words));
-            let everything = has_note("no type of anomaly: everything was judged");
-            assert_ne!(everything, has_note("nothing else was judged"));
+            let everything = has_note("not an anomaly type, so everything was checked");
+            assert_ne!(everything, has_note("Nothing else was checked"));
             (verdict.anomalies.contains_key("unwritten-read"), everything)
         };
         assert_eq!(judged("unwritten-read"), (true, false));

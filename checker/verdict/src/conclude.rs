@@ -31,7 +31,7 @@ use crate::{
 const NOTED: [&str; 2] = ["recovered", "delete-records"];
 
 /// The note for a history whose last line is incomplete.
-pub(super) const CUT_OFF: &str = "The history ends in a half-written line: it was cut off there.";
+pub(super) const CUT_OFF: &str = "The history is truncated: its last line is incomplete.";
 
 /// Allowed findings are informational: at most this many of each type are listed.
 const ALLOWED_LISTED: usize = 32;
@@ -173,7 +173,7 @@ fn excerpt(history: &History, summary: &Summary) -> Option<String> {
     let shown = summary.findings.allowed().next().is_some();
     (summary.verdict == Conclusion::Valid).then(|| match shown {
         true => format!("Valid: this excerpt shows `{kind}`, which the profile allows."),
-        false => format!("Valid: this excerpt was to show `{kind}`, and does not."),
+        false => format!("Valid: this excerpt was meant to show `{kind}`, but does not."),
     })
 }
 
@@ -356,8 +356,8 @@ fn why_unknown(
 ) -> Option<String> {
     let mut compacted = findings.allowed();
     if compacted.any(|(kind, _)| applied.may_be_compacted(kind)) {
-        let why = "messages are missing from a log that is compacted, and a history does not say \
-                   which of them had made way for a later one with the same record key";
+        let why = "messages are missing from a compacted log, and the history does not show which \
+                   of them were replaced by a later message with the same record key";
         return Some(why.to_owned());
     }
     if let Some(why) = reasons::unknown_retention(facts, evidence) {
@@ -366,9 +366,9 @@ fn why_unknown(
     let name = |key: KeyId| facts.history.keys().name(key);
     let (key, end, offset) = short_pass(facts, evidence)?;
     Some(format!(
-        "the last complete pass over {} ended at offset {end}, before a message that had been \
-         there at offset {offset}, and nobody knows whether the log ended there: no leader was \
-         asked after that, or those that were name ends that lag",
+        "the last final read of {} ended at offset {end}, before a message that had been at offset \
+         {offset}, and the history does not show whether the log ended there: no leader responded \
+         to a later ListOffsets request, or the high watermarks that they returned lag",
         name(key)
     ))
 }
@@ -407,8 +407,8 @@ fn renewed(history: &History, findings: &Findings) -> Option<String> {
     renewed.then(|| {
         let messages = plural(twice, "message is", "messages are");
         format!(
-            "{messages} there twice, whose producer went on under a new epoch after an answer that \
-             left it in doubt: what it sends again then is new to every broker."
+            "{messages} duplicated because the producer bumped its epoch after an indeterminate \
+             send. Brokers cannot deduplicate a retry from a new producer epoch."
         )
     })
 }
@@ -430,7 +430,7 @@ fn insufficient_data(counts: &Counts, findings: &Findings) -> Option<String> {
     match (counts.acknowledged, counts.polled) {
         _ if counts.ops == 0 => Some("the history is empty".to_owned()),
         (0, _) => Some("no message was acknowledged".to_owned()),
-        (_, 0) => Some("no message was read".to_owned()),
+        (_, 0) => Some("no message was polled".to_owned()),
         _ => None,
     }
 }
@@ -469,8 +469,8 @@ fn without_epochs(evidence: &Evidence) -> Option<String> {
     });
     (unattributed > 0).then(|| {
         format!(
-            "{unattributed} of {} without a leader epoch may have come from a deposed leader: \
-             their watermarks were not checked.",
+            "{unattributed} of {} without a leader epoch may have come from a deposed leader, so \
+             their high watermarks were not checked.",
             plural(all, "ListOffsets response", "ListOffsets responses")
         )
     })
@@ -480,13 +480,13 @@ fn without_epochs(evidence: &Evidence) -> Option<String> {
 fn skipped_searches(evidence: &Evidence) -> Option<String> {
     let how = match evidence.read_skew {
         Looked::Throughout => return None,
-        Looked::Within => "were looked for within a bound: there may be more, or shorter ones",
-        Looked::Not => {
-            &format!("were not looked for: there are more than {OPERATIONS_MAX} operations")
-        }
+        Looked::Within => "were searched for up to a limit, so there may be more, or shorter ones",
+        Looked::Not => &format!(
+            "were not searched for, because there are more than {OPERATIONS_MAX} operations"
+        ),
     };
     Some(format!(
-        "rw cycles on polls, which the profile allows, {how} (--strict-reads looks in any case)."
+        "rw cycles on polls, which the profile allows, {how} (--strict-reads always searches)."
     ))
 }
 
@@ -501,15 +501,15 @@ fn excuse(history: &History, applied: &AppliedProfile, findings: &Findings) -> O
     let alone = history.min_isr().is_some_and(|min| min < 2);
     if name == "safe" && alone && excused(Allowed::LeaderChanged, "one-copy").is_some() {
         return Some(
-            "min.insync.replicas is 1, so that one broker alone may have had what is lost: \
-             `--profile one-copy` allows what a broken disk explains."
+            "min.insync.replicas is 1, so the lost messages may have been on only one broker. \
+             `--profile one-copy` allows losses that a failed disk explains."
                 .to_owned(),
         );
     }
     let old = name == "safe" && profile::before_kip_890(history);
     (old && excused(Allowed::BeforeKip890, "txn").is_some()).then(|| {
-        "transaction-version is below 2, with which the protocol itself may tear transactions: \
-         `--profile txn` tells that apart."
+        "transaction-version is below 2, where the protocol itself may tear transactions. \
+         `--profile txn` reports those cases separately."
             .to_owned()
     })
 }
@@ -521,7 +521,7 @@ fn of_lists(history: &History, counts: &Counts) -> Option<String> {
     let mut ops = history.ops().iter().filter(|_| nothing);
     let any = ops.any(|op| history.runs(op).iter().any(|run| lists(run.kind)));
     any.then(|| {
-        "The history is about lists, which were not looked at: `--model list-append` judges them."
+        "The history has list operations, which were not checked: use `--model list-append`."
             .to_owned()
     })
 }
@@ -535,25 +535,26 @@ pub(super) fn notes(history: &History) -> Vec<String> {
     if let Some(name) = history.excerpt_for() {
         notes.push(match Kind::named(name) {
             Some(_) => format!(
-                "An excerpt of a longer history, made to show `{name}`: nothing else was judged."
+                "This is an excerpt of a longer history that shows `{name}`. Nothing else was \
+                 checked."
             ),
             None => format!(
-                "An excerpt made to show `{name}`, which is no type of anomaly: everything was \
-                 judged."
+                "This excerpt claims to show `{name}`, which is not an anomaly type, so everything \
+                 was checked."
             ),
         });
     }
     if history.renumbered {
         notes.push(
-            "Several events have the same index: operations are numbered by their place in the \
-             history, from 0."
+            "Several events have the same index, so operations are numbered by their position in \
+             the history, from 0."
                 .to_owned(),
         );
     }
     let unknown = history.unknown_functions.iter();
     for (name, count) in unknown.filter(|(name, _)| !NOTED.contains(&name.as_str())) {
         notes.push(format!(
-            "{} of the unknown operation `{name}` passed over.",
+            "{} ignored: the operation `{name}` is unknown.",
             plural(*count, "event was", "events were")
         ));
     }
@@ -567,7 +568,8 @@ fn missing_process_note(history: &History) -> Option<String> {
     let ops = ops.filter(|op| op.process == unknown && op.function.is_data());
     let count = Some(ops.count() as u64).filter(|&count| count > 0)?;
     Some(format!(
-        "{} without a `process`: whether each client saw things in order was not judged there.",
+        "{} missing a `process`, so the order in which each client saw messages was not checked \
+         there.",
         plural(count, "operation is", "operations are")
     ))
 }

@@ -28,15 +28,16 @@ pub(super) fn operations_in_faults(history: &History, faults: &[Fault]) -> Optio
     }
     let pairs = || effective.iter().zip(&met);
     let alone = pairs().filter(|(_, count)| **count == 0);
-    let alone: Vec<String> = alone.map(|(fault, _)| fault.name()).collect();
+    let alone: Vec<String> = alone.map(|(fault, _)| fault.label()).collect();
     let achieved = effective.len() - alone.len();
     let fewest = met.iter().min().copied().unwrap_or(0);
     let mut says = format!(
-        "{achieved} of {} faults were met by operations of clients (the fewest: {fewest})",
+        "{achieved} of {} faults overlapped client operations (fewest operations in a fault: \
+         {fewest})",
         effective.len()
     );
     if !alone.is_empty() {
-        says += &format!(" (not: {})", alone.join(", "));
+        says += &format!(" (exceptions: {})", alone.join(", "));
     }
     Some(Criterion {
         name: "operations-in-faults".to_owned(),
@@ -101,8 +102,7 @@ impl Partitions {
             required: 1.0,
             met: n > 0,
             says: format!(
-                "{n} messages were acknowledged before their partition got another leader, which \
-                 had to have them"
+                "{n} messages were acknowledged before a leader change on their partition"
             ),
         }
     }
@@ -229,7 +229,7 @@ mod tests {
         let criterion = operations_in_faults(&history, &faults).expect("there are faults");
         assert!(!criterion.met);
         assert!(
-            criterion.says.ends_with("(not: kill 2)"),
+            criterion.says.ends_with("(exceptions: fault 2 (kill))"),
             "{}",
             criterion.says
         );

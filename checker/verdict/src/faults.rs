@@ -10,6 +10,79 @@ use serde_json::Value as Json;
 
 use crate::FaultWindow;
 
+/// The names of fault kinds in prose. Each is a noun phrase with a regular plural.
+const NAMES: &[(&str, &str)] = &[
+    ("partition", "network partition"),
+    ("kill", "kill"),
+    ("pause", "pause"),
+    ("delay-watermark", "replication delay"),
+    ("one-way", "one-way network partition"),
+    ("lose-unsynced", "power loss"),
+    ("torn-writes", "torn-write power loss"),
+    ("blackout", "multi-broker power loss"),
+    ("disk-full", "full disk"),
+    ("sync-error", "fsync failure"),
+    ("slow-disk", "slow disk"),
+    ("port-partition", "single-port network partition"),
+    ("client-partition", "client network partition"),
+    ("latency", "network delay"),
+    ("reorder", "packet reordering"),
+    ("loss", "packet loss"),
+    ("bandwidth", "bandwidth limit"),
+    ("trickle", "severe bandwidth limit"),
+    ("reset", "connection reset"),
+    ("half-open", "half-open connection"),
+    ("stop", "graceful shutdown"),
+    ("rolling-restart", "rolling restart"),
+    ("chase", "repeated leader kill"),
+    ("cpu", "CPU overload"),
+    ("memory", "memory shortage"),
+    ("read-error", "disk read error"),
+    ("bit-flip", "bit flip"),
+    ("truncation", "file truncation"),
+    ("drop-response", "dropped response"),
+    ("delay-response", "delayed response"),
+    ("duplicate-request", "duplicated request"),
+    ("delay-request", "delayed request"),
+    ("error-code", "injected error code"),
+    ("stale-metadata", "stale Metadata response"),
+    ("client-crash", "client crash"),
+    ("zombie-client", "client pause"),
+    ("one-client", "single-client network partition"),
+    ("clock", "clock skew"),
+    ("kill-followers", "follower kill"),
+    ("new-disk", "disk replacement"),
+];
+
+fn known_name(kind: &str) -> Option<&'static str> {
+    let known = NAMES.iter().find(|(known, _)| *known == kind);
+    known.map(|(_, name)| *name)
+}
+
+/// The name of a fault kind in prose: `network partition` for `partition`, which readers would take
+/// for a topic's partition. An unknown kind keeps its name.
+#[must_use]
+pub fn fault_name(kind: &str) -> String {
+    known_name(kind).unwrap_or(kind).to_owned()
+}
+
+/// The name of one fault in prose: `fault 4 (network partition)`.
+#[must_use]
+pub fn fault_label(id: &str, kind: &str) -> String {
+    format!("fault {id} ({})", fault_name(kind))
+}
+
+/// A number of faults of one kind: `4 network partitions`, `1 power loss`.
+#[must_use]
+pub fn fault_count(count: usize, kind: &str) -> String {
+    let name = known_name(kind).map_or_else(|| format!("{kind} fault"), str::to_owned);
+    match count {
+        1 => format!("1 {name}"),
+        _ if name.ends_with('s') || name.ends_with("sh") => format!("{count} {name}es"),
+        _ => format!("{count} {name}s"),
+    }
+}
+
 /// One fault, with the sequence numbers of its steps.
 #[derive(Debug)]
 pub struct Fault {
@@ -52,8 +125,12 @@ impl Fault {
         !self.skipped && op.invoked.seq <= self.end() && op.completed.seq >= self.asked
     }
 
-    /// The display name, such as `partition 3`.
-    #[must_use]
+    /// The name for readers: `fault 3 (network partition)`.
+    pub fn label(&self) -> String {
+        fault_label(&self.window.id, &self.window.fault)
+    }
+
+    /// The form in a story's `faults`, which scripts parse: `partition 3`.
     pub fn name(&self) -> String {
         format!("{} {}", self.window.fault, self.window.id)
     }
@@ -265,4 +342,25 @@ pub fn acknowledged_in(history: &History, op: &Op) -> u64 {
         .filter(|run| run.kind == RunKind::Send);
     let records = sends.flat_map(|run| history.records(run));
     records.filter(|&&record| acknowledged(op, record)).count() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn faults_are_named_and_counted_in_prose() {
+        assert_eq!(fault_label("4", "partition"), "fault 4 (network partition)");
+        assert_eq!(fault_name("stop"), "graceful shutdown");
+        assert_eq!(fault_count(4, "partition"), "4 network partitions");
+        assert_eq!(fault_count(1, "kill"), "1 kill");
+        assert_eq!(fault_count(2, "lose-unsynced"), "2 power losses");
+        assert_eq!(fault_count(2, "client-crash"), "2 client crashes");
+    }
+
+    #[test]
+    fn an_unknown_kind_keeps_its_name() {
+        assert_eq!(fault_name("start-majority"), "start-majority");
+        assert_eq!(fault_count(2, "start-majority"), "2 start-majority faults");
+    }
 }

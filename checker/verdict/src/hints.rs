@@ -44,7 +44,7 @@ mod tests {
             r#"["~:timeout","x"]"#,
             r#"{"code":"NOT_ENOUGH_REPLICAS_AFTER_APPEND"}"#,
         ] {
-            assert!(failed(error).contains("write `info`"), "{error}");
+            assert!(failed(error).contains("record `info`"), "{error}");
         }
         assert!(!failed(r#"{"code":"NOT_ENOUGH_REPLICAS"}"#).contains("`G1a`"));
     }

@@ -134,7 +134,7 @@ impl Sum {
         let gib = bound as f64 / (1u64 << 30) as f64;
         let mut caveat = format!(
             "the history does not fit into {gib:.2} GiB of memory (--memory): its {} keys were \
-             checked in {} parts, and what spans keys of two parts was not looked for: {}",
+             checked in {} parts, so anomalies that span parts were not checked: {}",
             self.keys,
             self.parts,
             spanning(options.model)
@@ -143,7 +143,7 @@ impl Sum {
             (self.too_large, "does not fit by itself"),
             (
                 self.unread,
-                "was given up, and there is no file to read it from again",
+                "was dropped, and there is no file to reread it from",
             ),
         ] {
             if let Some(first) = names.first() {
@@ -172,8 +172,8 @@ impl Sum {
 fn spanning(model: Model) -> &'static str {
     match model {
         Model::Kafka => {
-            "cycles (G0, G1c and their variants), transactions torn between such keys, and what \
-             only another key proves of an undecided transaction or a fenced producer"
+            "cycles (G0, G1c and their variants), transactions torn across such keys, and evidence \
+             from another key about an indeterminate transaction or a fenced producer"
         }
         Model::ListAppend => {
             "cycles (G0, G1c, G-single, G-nonadjacent, G2 and their variants) through such keys"
@@ -212,7 +212,7 @@ fn sentence(verdict: &Verdict, model: Model, caveat: &str) -> String {
         ),
         Conclusion::Infrastructure => verdict.sentence.clone(),
         Conclusion::Vacuous => {
-            format!("Vacuous: what the run was to exercise did not happen; {caveat}.")
+            format!("Vacuous: the run did not exercise what it was meant to; {caveat}.")
         }
         Conclusion::Unknown | Conclusion::Valid => {
             format!("Unknown: nothing wrong was found, but {caveat}.")

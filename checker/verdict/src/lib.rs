@@ -30,6 +30,7 @@ use serde_json::{Map, Value as Json};
 
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
+pub use faults::{fault_count, fault_label, fault_name};
 
 /// The overall result of a run. If several apply, the first in this order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -160,7 +161,7 @@ pub struct Evidence {
     pub time: i64,
     /// `index` of the operation, where there is one.
     pub op: Option<i64>,
-    /// The source: `process 3`, `broker 2`, `nemesis`.
+    /// The source: `process 3`, `broker 2`, `nemesis`. [`Evidence::who`] is the form for readers.
     pub actor: String,
     /// `sent`, `acknowledged`, `watermark`, `fetch`, `drain`, `audit`, `fault`, `end-offset`.
     pub kind: String,

@@ -100,7 +100,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
 
 fn standing_note(standing: &[String]) -> Option<String> {
     let models = standing.join(", ");
-    (!models.is_empty()).then(|| format!("The strongest models that still stand: {models}."))
+    (!models.is_empty()).then(|| format!("The strongest models that are not ruled out: {models}."))
 }
 
 fn no_lists(history: &History) -> bool {
@@ -152,8 +152,8 @@ pub fn clause(kind: Kind, demand: &Demand) -> String {
     let weakest: Vec<_> = weakest.into_iter().collect();
     let weakest = weakest.join(", ");
     match weakest.is_empty() || weakest == models {
-        true => format!("contradicts {models}, which had to hold"),
-        false => format!("{models} had to hold, and this contradicts even {weakest}"),
+        true => format!("violates the required {models}"),
+        false => format!("{models} was required, and this violates even {weakest}"),
     }
 }
 
@@ -184,7 +184,9 @@ fn sentence(
                 many => (format!("these {many} transactions"), "they are"),
             };
             // A required model may itself be the weakest one that is violated.
-            let even = not.iter().filter(|model| !demand.models.contains(&model.as_str()));
+            let even = not
+                .iter()
+                .filter(|model| !demand.models.contains(&model.as_str()));
             let even: Vec<&str> = even.map(String::as_str).collect();
             let even = match even.is_empty() {
                 true => String::new(),
@@ -193,19 +195,24 @@ fn sentence(
             if demand.models.is_empty() {
                 return format!("Invalid: {these} show what --anomalies forbids{even}.");
             }
-            let hold = if demand.models.len() == 1 { "does" } else { "do" };
+            let hold = if demand.models.len() == 1 {
+                "does"
+            } else {
+                "do"
+            };
             format!("Invalid: {models} {hold} not hold over {these}{even}.")
         }
         (_, Some(Kind::NonUniqueWrite)) => {
-            "Unknown: the workload appended one element twice, so nothing can be told apart."
+            "Unknown: the workload appended the same element twice, so its appends cannot be told \
+             apart."
                 .to_owned()
         }
         _ if no_lists(history) => {
-            "Unknown: nothing is appended to a list, and none is read; for a history of a log leave \
-             out --model list-append."
+            "Unknown: the history has no appends or reads of lists; for a history of logs, omit \
+             --model list-append."
                 .to_owned()
         }
-        _ => "Unknown: the transactions have nothing to do with each other.".to_owned(),
+        _ => "Unknown: no transaction depends on another.".to_owned(),
     }
 }
 

@@ -16,19 +16,20 @@ pub(super) fn missing_results(history: &History) -> Option<String> {
     });
     let polls = plural(
         u64::from(history.untold),
-        "operation ended ok without saying what its poll returned",
-        "operations ended ok without saying what their polls returned",
+        "operation completed ok without recording what its poll returned",
+        "operations completed ok without recording what their polls returned",
     );
-    Some(format!("{polls}{first}, so what was read is not known"))
+    Some(format!(
+        "{polls}{first}, so the polled messages are not known"
+    ))
 }
 
 /// A note on how to fix such a history.
 pub(super) fn fix_hint(history: &History) -> Option<String> {
     (history.untold > 0).then(|| {
-        "Jepsen writes operations with further fields to history.edn as they were asked for, and \
-         what they returned to history.txt alone: put the run's history.txt beside its \
-         history.edn, or give the run's folder. In a history of your own, a poll that returned \
-         nothing is `[\"poll\", {}]`."
+        "For operations with extra fields, Jepsen writes the invocation's value to history.edn and \
+         the result only to history.txt. Put the run's history.txt beside its history.edn, or give \
+         the run's folder. In your own histories, record an empty poll as `[\"poll\", {}]`."
             .to_owned()
     })
 }

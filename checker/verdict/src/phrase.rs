@@ -12,8 +12,12 @@ pub(crate) fn phrase(kind: Kind, total: u64) -> String {
         Counted::Each(one, _) if total == 1 => format!("{n} {one}"),
         Counted::Each(_, many) => format!("{n} {many}"),
         Counted::Cycles => {
-            let plural = if total == 1 { "cycle" } else { "cycles" };
-            format!("{n} {name} {plural} of orders that contradict each other")
+            let plural = if total == 1 {
+                "cycle was"
+            } else {
+                "cycles were"
+            };
+            format!("{n} {name} dependency {plural} found")
         }
     }
 }
@@ -48,7 +52,7 @@ mod tests {
     fn only_cycles_are_called_so() {
         for kind in Kind::of_logs() {
             let cycle = kind == Kind::ReadSkew || kind.name().starts_with('G');
-            let called = phrase(kind, 2).contains("cycles of orders");
+            let called = phrase(kind, 2).contains("dependency cycles");
             assert_eq!(called, cycle && kind != Kind::G1a, "{}", kind.name());
         }
     }

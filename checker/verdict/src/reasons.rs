@@ -75,7 +75,9 @@ pub(super) fn deleted(facts: &Facts, evidence: &Evidence) -> Option<String> {
             Some(_) => "DeleteRecords",
             None => "retention",
         };
-        format!("{by} deleted {deleted} during the run, which later passes did not read")
+        format!(
+            "{by} deleted {deleted} during the run, which the final reads therefore did not return"
+        )
     })
 }
 

@@ -134,7 +134,7 @@ fn stalled(summary: &Summary) -> String {
         .collect();
     let mut allowed = summary.findings.allowed();
     let proven = match allowed.any(|(kind, _)| kind.is(Tag::Loss)) {
-        true => "nothing is proven lost that may not be",
+        true => "nothing is proven lost beyond what these settings allow",
         false => "nothing is proven lost",
     };
     let but = match parts.is_empty() {
@@ -159,7 +159,7 @@ fn valid(summary: &Summary) -> String {
         0 => "read",
         1 => "read back",
         2 => "read back, twice",
-        _ => "read back, again and again",
+        _ => "read back repeatedly",
     };
     let were = if counts.acknowledged == 1 {
         "was"
@@ -181,8 +181,8 @@ fn valid(summary: &Summary) -> String {
             },
             match counts.deleted {
                 0 => String::new(),
-                1 => ", but for 1 that was deleted before".to_owned(),
-                more => format!(", but for {} that were deleted before", grouped(more)),
+                1 => ", except 1 that was deleted first".to_owned(),
+                more => format!(", except {} that were deleted first", grouped(more)),
             }
         ),
     };
@@ -197,7 +197,7 @@ fn valid(summary: &Summary) -> String {
         text += &format!(", through {faults} fault{plural}");
         if changes > 0 {
             text += &format!(
-                " and {} change{} of leader",
+                " and {} leader change{}",
                 grouped(changes),
                 if changes == 1 { "" } else { "s" }
             );

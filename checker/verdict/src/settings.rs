@@ -59,7 +59,7 @@ pub static SETTINGS: [Setting; 16] = [
     }),
     setting("topic-config", "an object", |_, it| it.is_object()),
     setting("broker-config", "an object", |_, it| it.is_object()),
-    setting("excerpt", "a type of anomaly", |_, it| it.is_string()),
+    setting("excerpt", "an anomaly type", |_, it| it.is_string()),
 ];
 
 static LATER_SETTINGS: [Setting; 2] = [
@@ -82,13 +82,13 @@ pub(super) fn ignored(history: &History) -> Vec<String> {
             let understood = (setting.understood)(history, value);
             return (!understood).then(|| {
                 let says = setting.says;
-                format!("The run's setting `{name}` was passed over: {value} is not {says}.")
+                format!("The run's setting `{name}` was ignored: {value} is not {says}.")
             });
         }
         let mut settings = all().map(|setting| setting.name);
         let meant = settings.find(|known| is_typo_of(name, known))?;
         Some(format!(
-            "The run's setting `{name}` was passed over: did it mean `{meant}`?"
+            "The run's setting `{name}` was ignored: did you mean `{meant}`?"
         ))
     });
     notes.collect()
@@ -117,11 +117,11 @@ mod tests {
         let found = notes(r#"{"acks":"quorum","idempotence":"no","isolaton":"read_committed"}"#);
         let all = found.join("\n");
         assert!(
-            all.contains(r#"`acks` was passed over: "quorum" is not 0, 1 or "all""#),
+            all.contains(r#"`acks` was ignored: "quorum" is not 0, 1 or "all""#),
             "{all}"
         );
-        assert!(all.contains("`idempotence` was passed over"), "{all}");
-        assert!(all.contains("did it mean `isolation`?"), "{all}");
+        assert!(all.contains("`idempotence` was ignored"), "{all}");
+        assert!(all.contains("did you mean `isolation`?"), "{all}");
         assert_eq!(found.len(), 3);
         for name in [
             "idempotent",

@@ -24,6 +24,36 @@ const PIECES_MAX: usize = 4;
 /// The same limit for a trace of a single message.
 const TRACE_PIECES_MAX: usize = 1000;
 
+impl Piece {
+    /// The `actor` for readers: `producer 3` or `consumer 15` instead of `process 3`.
+    #[must_use]
+    pub fn who(&self) -> String {
+        let role = match self.kind.as_str() {
+            "sent" | "acknowledged" => "producer",
+            "fetch" | "drain" => "consumer",
+            _ => "client",
+        };
+        match self.actor.strip_prefix("process ") {
+            Some(number) => format!("{role} {number}"),
+            None => self.actor.clone(),
+        }
+    }
+
+    /// The `kind` for readers: `final read` instead of `drain`.
+    #[must_use]
+    pub fn what(&self) -> &str {
+        match self.kind.as_str() {
+            "sent" => "send",
+            "acknowledged" => "Produce response",
+            "watermark" | "end-offset" => "ListOffsets",
+            "fetch" => "poll",
+            "drain" => "final read",
+            "audit" => "replica log",
+            other => other,
+        }
+    }
+}
+
 /// The message that a story is about.
 #[derive(Clone, Copy, Debug)]
 struct Subject {
@@ -178,7 +208,7 @@ impl StoryBuilder<'_, '_> {
                 actor: actor.clone(),
                 kind: "sent".to_owned(),
                 present: None,
-                says: format!("sent to {key}"),
+                says: format!("sent it to {key}"),
             },
         )];
         let runs = self.facts.history.runs(op).iter();
@@ -187,12 +217,10 @@ impl StoryBuilder<'_, '_> {
         let record = records.find(|record| record.value == message.value);
         let offset = record.and_then(|record| record.offset());
         let says = match (message.acknowledged(), offset) {
-            (false, _) if op.outcome == Outcome::Fail => {
-                "was told that it is not stored".to_owned()
-            }
-            (true, Some(offset)) => format!("was told that it is stored at offset {offset}"),
-            (true, None) => "reported it as stored, without an offset".to_owned(),
-            (false, _) => "was never told what became of it".to_owned(),
+            (false, _) if op.outcome == Outcome::Fail => "got a definite failure".to_owned(),
+            (true, Some(offset)) => format!("got an acknowledgement for offset {offset}"),
+            (true, None) => "got an acknowledgement without an offset".to_owned(),
+            (false, _) => "got no definite response, so the send is indeterminate".to_owned(),
         };
         pieces.push((
             op.completed.seq,
@@ -248,7 +276,7 @@ impl StoryBuilder<'_, '_> {
             let epoch = response
                 .sample
                 .epoch
-                .map_or(String::new(), |e| format!(" in epoch {e}"));
+                .map_or(String::new(), |e| format!(" in leader epoch {e}"));
             let settled = response.invoked > known_from;
             let covers = covers(at);
             let piece = Piece {
@@ -259,19 +287,18 @@ impl StoryBuilder<'_, '_> {
                 present: (covers || settled && held_back_at(at).is_none()).then_some(covers),
                 says: match (begins_behind(at), held_back_at(at), covers) {
                     (Some(from), ..) => {
-                        format!("says{epoch} that the log begins at {from}, behind it")
+                        format!("returned log start offset {from}{epoch}, which is beyond it")
                     }
                     (None, Some(stable), _) => format!(
-                        "says{epoch} that the last stable offset is {stable}, which hides it from \
+                        "returned last stable offset {stable}{epoch}, which hides it from \
                          read_committed consumers (high watermark {watermark})"
                     ),
                     (None, None, true) => {
-                        format!("says{epoch} that the log is readable up to {watermark}")
+                        format!("returned high watermark {watermark}{epoch}, which includes it")
                     }
-                    (None, None, false) => format!(
-                        "says{epoch} that the log is readable up to {watermark}, which does not \
-                         cover it"
-                    ),
+                    (None, None, false) => {
+                        format!("returned high watermark {watermark}{epoch}, which excludes it")
+                    }
                 },
             };
             Some((op.completed.seq, piece))
@@ -296,7 +323,7 @@ impl StoryBuilder<'_, '_> {
                 kind: "drain".to_owned(),
                 present: Some(returned),
                 says: format!(
-                    "read everything from {} to {} and {}",
+                    "made a final read from offset {} to {} and {}",
                     pass.drain.from,
                     pass.drain.to,
                     if returned {
@@ -329,7 +356,7 @@ impl StoryBuilder<'_, '_> {
                         actor: "nemesis".to_owned(),
                         kind: "fault".to_owned(),
                         present: None,
-                        says: format!("{} {says}", fault.name()),
+                        says: format!("{} {says}", fault.label()),
                     };
                     pieces.push((seq, piece));
                 }
@@ -360,7 +387,7 @@ impl StoryBuilder<'_, '_> {
         let how = match (message.acknowledged(), message.read()) {
             (true, _) => "acknowledged",
             (false, true) => "delivered",
-            (false, false) => "sent, and never acknowledged",
+            (false, false) => "sent but never acknowledged",
         };
         let mut text = format!("Message {value} of {key} was {how}{at}");
         // A high watermark only claims that messages exist; it is not a sighting of one.
@@ -373,21 +400,21 @@ impl StoryBuilder<'_, '_> {
         if let Some(piece) = present {
             // An acknowledgement is not a sighting either.
             let seen = match piece.kind == "acknowledged" {
-                true => "nobody has seen it since its acknowledgement",
+                true => "no client has seen it since its acknowledgement",
                 false => "it was last seen",
             };
-            text += &format!("; {seen} {} ({})", seconds(piece.time), piece.actor);
+            text += &format!("; {seen} {} ({})", seconds(piece.time), piece.who());
         }
         if let Some(piece) = absent.filter(|piece| piece.time >= 0) {
-            text += &format!("; {} {} {}", seconds(piece.time), piece.actor, piece.says);
+            text += &format!("; {} {} {}", seconds(piece.time), piece.who(), piece.says);
         }
         // No finding and no proof of absence: the message is not missing.
         if subject.kind.is_none() && absent.is_none() && whereabouts == Whereabouts::Unknown {
             let read = evidence.iter().any(|piece| piece.kind == "fetch");
             return text
                 + match read {
-                    true => "; every poll that went over its place was given it.",
-                    false => "; no poll went over its place.",
+                    true => "; every poll that covered its offset returned it.",
+                    false => "; no poll covered its offset.",
                 };
         }
         text + "; " + whereabouts::says(whereabouts) + "."

@@ -31,7 +31,8 @@ pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
     let attempted = || history.ops().iter().any(|op| op.function.is_data());
     let stopped = history.truncated || history.is_unfinished();
     if failures.is_empty() && entered("setup") && !entered("main") && !stopped && !attempted() {
-        failures.push("the cluster never came up: the main phase did not begin".to_owned());
+        failures
+            .push("the cluster did not become ready, so the main phase did not begin".to_owned());
     }
     failures
 }
@@ -45,11 +46,11 @@ fn unhealed(history: &History, faults: &[Fault]) -> Vec<String> {
     });
     let applied = faults.iter().filter(|fault| !fault.skipped);
     let unhealed = applied.filter_map(|fault| {
-        let name = fault.name();
+        let name = fault.label();
         let unverified = fault.effective.is_some() && fault.verified.is_none() && went_on;
         match &fault.unhealed {
-            Some(why) => Some(format!("the fault {name} could not be healed: {why}")),
-            None => unverified.then(|| format!("the fault {name} was never seen to be healed")),
+            Some(why) => Some(format!("{name} could not be healed: {why}")),
+            None => unverified.then(|| format!("the healing of {name} was never verified")),
         }
     });
     unhealed.collect()

@@ -105,5 +105,21 @@ fn a_producer_with_a_new_epoch_may_have_sent_it_again() {
     let renewed = judged(r#","epoch-bumped":true"#);
     assert!(renewed.anomalies.is_empty(), "{:?}", renewed.anomalies);
     assert!(renewed.allowed.contains_key("duplicate"));
-    assert!(renewed.notes.iter().any(|note| note.contains("new epoch")));
+    assert!(
+        renewed
+            .notes
+            .iter()
+            .any(|note| note.contains("new producer epoch"))
+    );
+}
+
+#[test]
+fn repeated_observations_are_findings_and_not_notes() {
+    let refused = r#"{"process":"sampler","type":"ok","f":"observation","value":
+        {"kind":"sequence-refused","message":"a valid sequence number was rejected"}}"#;
+    let refused = refused.replace('\n', "") + "\n";
+    let text = format!("0 ok send x=1@0\n1 ok poll x:1@0\n{}", refused.repeat(12));
+    let verdict = check(&script(&text), &Options::default()).expect("a verdict");
+    assert_eq!(verdict.totals["sequence-refused"], 12);
+    assert_eq!(verdict.notes, Vec::<String>::new());
 }

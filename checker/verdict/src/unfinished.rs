@@ -34,11 +34,11 @@ pub(super) fn unfinished(
         let seconds = phase.at.time.max(0) as f64 / 1e9;
         let mut reason = format!("the run was interrupted after {seconds:.1} s");
         if let Some(scheduled) = announced("faults").filter(|n| *n > 0) {
-            reason += &format!(", with {} of {scheduled} faults begun", faults.len());
+            reason += &format!(", with {} of {scheduled} faults started", faults.len());
         }
         reason += match findings.allowed().any(|(kind, _)| is_severe(kind)) {
-            true => "; up to there nothing was found that these settings do not allow",
-            false => "; up to there nothing was lost, duplicated, reordered or invented",
+            true => "; until then nothing was found that these settings forbid",
+            false => "; until then nothing was lost, duplicated, reordered or invented",
         };
         let excuses = true;
         return Some(Unfinished { reason, excuses });
@@ -58,15 +58,13 @@ pub(super) fn unfinished(
     let passes = passes.filter(|announced| counts.passes < *announced)?;
     let made = counts.passes;
     let reason = match (history.truncated, shortfalls(history)) {
-        (true, _) => format!(
-            "the history ends in a half-written line, after {made} of {passes} complete passes"
-        ),
+        (true, _) => format!("the history is truncated, after {made} of {passes} final reads"),
         (false, short) if short.is_empty() => {
-            format!("{made} of {passes} complete passes were made")
+            format!("{made} of {passes} final reads were completed")
         }
         (false, short) => {
             let short = short.join("; ");
-            format!("{made} of {passes} complete passes were made: {short}")
+            format!("{made} of {passes} final reads were completed: {short}")
         }
     };
     let excuses = history.truncated;
@@ -82,7 +80,7 @@ pub(super) fn truncated_history(history: &History, findings: &Findings) -> Optio
     };
     Some(Unfinished {
         reason: format!(
-            "the history ends in a half-written line, before {left} acknowledged {noun} had been read"
+            "the history is truncated, and ends before {left} acknowledged {noun} had been polled"
         ),
         excuses: true,
     })
@@ -103,7 +101,7 @@ fn shortfalls(history: &History) -> Vec<String> {
     let more = messages.len().saturating_sub(SHORTFALLS_LISTED);
     if more > 0 {
         messages.truncate(SHORTFALLS_LISTED);
-        messages.push(format!("and {more} more readers had the like"));
+        messages.push(format!("and {more} more consumers had similar errors"));
     }
     messages
 }

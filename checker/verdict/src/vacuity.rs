@@ -62,7 +62,8 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         ACKNOWLEDGED_INSIDE,
         |achieved, required| {
             format!(
-                "{achieved} of the acknowledgements fell inside of faults (at least {required})"
+                "{achieved} of the acknowledged messages were sent during faults ({required} \
+                 required)"
             )
         },
     );
@@ -125,7 +126,7 @@ impl Announced {
             achieved: asked as f64,
             required: scheduled as f64,
             met: asked >= scheduled,
-            says: format!("{asked}{} faults were begun", of.unwrap_or_default()),
+            says: format!("{asked}{} faults were started", of.unwrap_or_default()),
         })
     }
 }
@@ -140,8 +141,8 @@ fn available(tally: &Tally) -> Option<Criterion> {
             ACKNOWLEDGED_OUTSIDE,
             |achieved, required| {
                 format!(
-                    "{achieved} of the messages sent outside of faults were acknowledged (at least \
-                 {required})"
+                    "{achieved} of the messages sent outside faults were acknowledged ({required} \
+                     required)"
                 )
             },
         )
@@ -155,9 +156,9 @@ fn effective(faults: &[Fault]) -> Criterion {
         .filter(|fault| fault.effective.is_some())
         .count();
     let skipped = faults.len() - applied;
-    let mut says = format!("{effective} of {applied} faults were seen to take effect");
+    let mut says = format!("{effective} of {applied} faults took effect");
     if skipped > 0 {
-        says += &format!(" ({skipped} more found nobody or nothing to hit)");
+        says += &format!(" ({skipped} more had no target)");
     }
     Criterion {
         name: "faults-effective".to_owned(),
@@ -179,15 +180,15 @@ fn leader_changes(faults: &[Fault]) -> Option<Criterion> {
     let without: Vec<_> = aimed
         .iter()
         .filter(|fault| fault.window.leader_changes == 0)
-        .map(|fault| fault.name())
+        .map(|fault| fault.label())
         .collect();
     let achieved = aimed.len() - without.len();
     let mut says = format!(
-        "{achieved} of {} faults aimed at a leader brought another leader",
+        "{achieved} of {} faults aimed at a leader caused a leader change",
         aimed.len()
     );
     if !without.is_empty() {
-        says += &format!(" (not: {})", without.join(", "));
+        says += &format!(" (exceptions: {})", without.join(", "));
     }
     Some(Criterion {
         name: "leader-changes".to_owned(),
@@ -206,7 +207,8 @@ fn criterion(
 ) -> Criterion {
     let percent = |part: f64| format!("{:.0} %", part * 100.0);
     // Round down, so that a missed threshold does not appear to be met.
-    let shown = format!("{:.1} %", (achieved * 1000.0).floor() / 10.0);
+    let only = if achieved < required { "only " } else { "" };
+    let shown = format!("{only}{:.1} %", (achieved * 1000.0).floor() / 10.0);
     Criterion {
         name: name.to_owned(),
         achieved,

@@ -13,7 +13,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "answers-mixed-up",
     title: "Responses out of order",
     meaning: "A response had the correlation id of another request on its connection.",
-    cause: "Requests of one connection are completed in parallel.",
+    cause: "The broker handles the requests of one connection in parallel.",
     sketch: "request 7  ·  response 8",
     rank: 212,
     describe: Some(observed::describe),
@@ -25,7 +25,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "responses leave a connection in the order of their requests",
+        "responses on a connection are sent in request order",
         "Kafka protocol guide, Network",
     ),
     exceptions: &[],
@@ -33,8 +33,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Keyless],
     needs: &[],
     counted: Counted::Each(
-        "response belonged to another request",
-        "responses belonged to other requests",
+        "response had the wrong correlation id",
+        "responses had the wrong correlation id",
     ),
     picture: Picture::Recovery,
     search: Search::Alone(find),

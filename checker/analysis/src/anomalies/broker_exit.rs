@@ -32,10 +32,7 @@ const IN_LOGS: InLogs = InLogs {
     guarantee: Some(Guarantee::Recovery),
     tags: &[Tag::Liveness, Tag::Keyless],
     needs: &[Need::BrokerProcesses],
-    counted: Counted::Each(
-        "broker process exited by itself",
-        "broker processes exited by themselves",
-    ),
+    counted: Counted::Each("broker exited unexpectedly", "brokers exited unexpectedly"),
     picture: Picture::Recovery,
     search: Search::Alone(find),
     recheck: observed::recheck,

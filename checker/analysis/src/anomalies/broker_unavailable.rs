@@ -13,7 +13,7 @@ use crate::promise::{Allowed, Guarantee, rule};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "broker-unavailable",
     title: "Brokers that did not come back",
-    meaning: "After a fault was healed or it was restarted, a broker did not serve clients again.",
+    meaning: "A broker did not serve clients again after a restart, or after a fault was healed.",
     cause: "It cannot recover its log, or cannot register with the controller.",
     sketch: "started  ·  no response",
     rank: 325,

@@ -37,10 +37,10 @@ use crate::wording::{field, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "committed-offset-overrun",
-    title: "Committed offsets ahead of delivery",
-    meaning: "A group's committed offset is above everything delivered to it.",
-    cause: "Offsets were committed for somebody else.",
-    sketch: "delivered up to 6  ·  committed 9",
+    title: "Committed offsets too high",
+    meaning: "A group's committed offset is beyond every message that its members polled.",
+    cause: "Offsets were stored for the wrong group or partition.",
+    sketch: "polled up to 6  ·  committed 9",
     rank: 240,
     describe: Some(describe),
     hint: None,
@@ -51,12 +51,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "what is committed was delivered",
+        "a committed offset covers only messages that the group polled",
         source::GROUPS,
     ),
     exceptions: &[rule(
         Allowed::LeaderChanged,
-        "a committed offset may lie behind what took the place of the lost",
+        "a committed offset may be beyond the messages that replaced the lost ones",
         source::KIP_966,
     )
     .under(ProfileId::OneCopy)],
@@ -64,8 +64,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Compaction],
     needs: &[Need::Commits],
     counted: Counted::Each(
-        "time a group was ahead of what it had been given and had committed",
-        "times a group was ahead of what it had been given and had committed",
+        "time a group's offset skipped unprocessed messages",
+        "times a group's offset skipped unprocessed messages",
     ),
     picture: Picture::Offsets,
     search: Search::Groups(find),
@@ -421,13 +421,13 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         || (op.function.is_data() && began_at(raw, op, finding) == offset);
     claim(
         conclusive && offset.is_some(),
-        "that is what was committed, or where somebody went on",
+        "that offset was committed, or a consumer resumed there",
     )?;
     let (delivered, skipped) = (integer(finding, "delivered"), integer(finding, "passed-by"));
-    claim(delivered < offset, "it is above what was given")?;
+    claim(delivered < offset, "it is above what was polled")?;
     claim(
         skipped.is_none_or(|skipped| delivered < Some(skipped) && Some(skipped) < offset),
-        "what was passed by lies in between",
+        "the skipped offset lies in between",
     )
 }
 
@@ -436,8 +436,8 @@ fn describe(witness: &Json) -> String {
     let key = is("key");
     if has(witness, "writer") {
         return format!(
-            "the offset of group {} for {key} is {} (operation {}), although the attempt to commit \
-             that had failed (operation {}).",
+            "the committed offset of group {} for {key} is {} (operation {}), although that commit \
+             had failed (operation {}).",
             is("group"),
             is("offset"),
             is("op"),
@@ -446,8 +446,8 @@ fn describe(witness: &Json) -> String {
     }
     if has(witness, "committed") {
         return format!(
-            "group {} is at offset {} of {key} (operation {}), although nobody tried to commit more \
-             than {}: it passes by the message at offset {}.",
+            "group {} is at offset {} of {key} (operation {}), although no member tried to commit \
+             more than {}, so it skips the message at offset {}.",
             is("group"),
             is("offset"),
             is("op"),
@@ -457,7 +457,7 @@ fn describe(witness: &Json) -> String {
     }
     if has(witness, "passed-by") {
         return format!(
-            "group {} is at offset {} of {key} (operation {}), although it was never given the \
+            "group {} is at offset {} of {key} (operation {}), although it never polled the \
              message at offset {}.",
             is("group"),
             is("offset"),
@@ -466,8 +466,8 @@ fn describe(witness: &Json) -> String {
         );
     }
     format!(
-        "group {} committed offset {} of {key} (operation {}), although it had been given \
-         nothing above {}.",
+        "group {} committed offset {} of {key} (operation {}), although it had polled nothing \
+         above offset {}.",
         is("group"),
         is("offset"),
         is("op"),

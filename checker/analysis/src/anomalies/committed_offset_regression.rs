@@ -22,9 +22,9 @@ use crate::wording::{field, has, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "committed-offset-regression",
-    title: "Committed offsets that go back",
-    meaning: "A group's committed offset went back, though nobody reset it.",
-    cause: "Lost at a move of the coordinator.",
+    title: "Committed offset decreased",
+    meaning: "A group's committed offset decreased, although no client reset it.",
+    cause: "The commit was lost when the group coordinator moved.",
     sketch: "committed 9  ·  later 4",
     rank: 230,
     describe: Some(describe),
@@ -42,13 +42,14 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[
         rule(
             Allowed::Always,
-            "a group's offsets may have been on the lost disk, too",
+            "the group's offsets may also have been on the lost disk",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
             Allowed::BeforeKip890,
-            "a delayed abort of an earlier transaction may abort a later one, offsets included",
+            "a delayed abort of an earlier transaction may abort a later one, including its \
+             offsets",
             source::KIP_890,
         )
         .under(ProfileId::Txn),
@@ -57,8 +58,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[Need::Commits],
     counted: Counted::Each(
-        "time a group's committed offset went back",
-        "times a group's committed offset went back",
+        "time a group's committed offset decreased",
+        "times a group's committed offset decreased",
     ),
     picture: Picture::Offsets,
     search: Search::Groups(find),
@@ -140,7 +141,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     };
     claim(
         earlier.outcome == Outcome::Ok && earlier.completed.seq < later.completed.seq,
-        "the first was over before the second was asked",
+        "the first completed before the second was invoked",
     )?;
     let (from, to) = (integer(finding, "from"), integer(finding, "to"));
     claim(
@@ -154,7 +155,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let resumed = later.function.is_data() && began_at(raw, later, finding) == to;
     claim(
         fetched || (resumed && to.is_some()),
-        "it was answered, or somebody went on there",
+        "that offset was returned, or a consumer resumed there",
     )?;
     claim(to < from, "it is lower")
 }
@@ -163,7 +164,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "the offset of group {} for {key} went back from {} to {} ({}).",
+        "the committed offset of group {} for {key} decreased from {} to {} ({}).",
         is("group"),
         is("from"),
         match has(witness, "to") {

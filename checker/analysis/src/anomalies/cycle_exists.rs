@@ -8,10 +8,10 @@ use crate::lookup::cycles::of_lists;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "cycle-exists",
-    title: "A cycle that a model rules out",
-    meaning: "Transactions depend on each other in a circle that a consistency model rules out; \
-              no class of cycles names it.",
-    cause: "Isolation weaker than was promised.",
+    title: "Unclassified dependency cycle",
+    meaning: "Transactions form a dependency cycle that a consistency model forbids, and that fits \
+              no named class of cycles.",
+    cause: "Isolation is weaker than promised.",
     sketch: "T1 → T2 → T1",
     rank: 510,
     describe: None,

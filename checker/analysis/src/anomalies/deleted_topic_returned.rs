@@ -16,10 +16,10 @@ use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "deleted-topic-returned",
-    title: "Deleted topic is back",
-    meaning: "A broker keeps saying that a topic is there whose deletion was acknowledged.",
-    cause: "The deletion did not outlive a restart, or never reached that broker.",
-    sketch: "deleted, restarted, there",
+    title: "Deleted topic reappeared",
+    meaning: "A broker keeps listing a topic whose deletion was acknowledged.",
+    cause: "The deletion did not survive a restart, or never reached that broker.",
+    sketch: "deleted  ·  restart  ·  listed",
     rank: 200,
     describe: Some(describe),
     hint: None,
@@ -30,14 +30,14 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a topic that was deleted stays so until it is made again",
+        "a deleted topic stays deleted until it is created again",
         "Kafka protocol, DeleteTopics",
     ),
     exceptions: &[],
     guarantee: None,
     tags: &[Tag::Keyless],
     needs: &[],
-    counted: Counted::Each("deleted topic came back", "deleted topics came back"),
+    counted: Counted::Each("deleted topic reappeared", "deleted topics reappeared"),
     picture: Picture::Topic,
     search: Search::Alone(find),
     recheck,
@@ -68,7 +68,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "topic {} was deleted, and broker {} keeps saying that it is there ({}).",
+        "topic {} was deleted, but broker {} keeps listing it ({}).",
         is("topic"),
         is("asked"),
         operations_of(witness)

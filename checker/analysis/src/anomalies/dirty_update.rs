@@ -22,8 +22,8 @@ use crate::wording::{field, operations_of};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "dirty-update",
     title: "Dirty updates",
-    meaning: "A committed transaction built on what an aborted one wrote.",
-    cause: "Aborts do not undo everything.",
+    meaning: "A committed transaction built on a write of an aborted one.",
+    cause: "An abort does not undo all writes.",
     sketch: "T1 aborts 1  ·  T2 commits 1 2",
     rank: 440,
     describe: Some(describe),
@@ -100,8 +100,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "in the list {key} a committed transaction built on what an aborted one had appended: {} \
-         ({}).",
+        "in list {key}, a committed transaction built on an append of an aborted one: {} ({}).",
         is("values"),
         operations_of(witness)
     )

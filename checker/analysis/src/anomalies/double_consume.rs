@@ -23,9 +23,9 @@ use crate::wording::{field, message, operations_of};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "double-consume",
     title: "Consumed twice",
-    meaning: "Two committed transactions of one group consumed the same record.",
-    cause: "Offsets of an aborted or fenced transaction counted.",
-    sketch: "txn 1 takes A  ·  txn 2 takes A",
+    meaning: "Two committed transactions of one group consumed the same message.",
+    cause: "The offsets of an aborted or fenced transaction were applied.",
+    sketch: "txn 1 consumes A  ·  txn 2 consumes A",
     rank: 220,
     describe: Some(describe),
     hint: None,
@@ -36,19 +36,19 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a group's transactions consume each record once",
+        "a group's transactions consume each message once",
         source::KIP_447,
     ),
     exceptions: &[
         rule(
             Allowed::Always,
-            "a group's offsets may have been on the lost disk, too",
+            "the group's offsets may also have been on the lost disk",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
             Allowed::BeforeKip890,
-            "a delayed end of an earlier transaction may end a later one, offsets included",
+            "a delayed EndTxn of an earlier transaction may end a later one, including its offsets",
             source::KIP_890,
         )
         .under(ProfileId::Txn),
@@ -144,7 +144,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
             .iter()
             .any(|&(id, _)| raw.history.op(id).index == op.index)
     };
-    claim(ops.iter().all(polled_it), "each was given it")
+    claim(ops.iter().all(polled_it), "each polled it")
 }
 
 fn describe(witness: &Json) -> String {

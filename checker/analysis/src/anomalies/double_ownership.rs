@@ -21,7 +21,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "double-ownership",
     title: "Two owners in one generation",
     meaning: "Two members of a group owned one partition in the same generation.",
-    cause: "An assignment was handed out twice.",
+    cause: "The coordinator assigned a partition twice.",
     sketch: "generation 3: member 1 and member 2",
     rank: 180,
     describe: Some(describe),
@@ -33,7 +33,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "in one generation a partition has one owner",
+        "a partition has one owner in each generation",
         source::OWNERS,
     ),
     exceptions: &[],
@@ -41,8 +41,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[Need::Commits, Need::Generations],
     counted: Counted::Each(
-        "time two members of a group owned one partition",
-        "times two members of a group owned one partition",
+        "time two group members owned one partition",
+        "times two group members owned one partition",
     ),
     picture: Picture::Offsets,
     search: Search::Alone(find),
@@ -168,7 +168,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "in generation {} of group {}, {key} belonged to members {} ({}).",
+        "in generation {} of group {}, {key} was assigned to members {} ({}).",
         is("generation"),
         is("group"),
         is("members"),

@@ -22,7 +22,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "dual-leader",
     title: "Two leaders in one epoch",
     meaning: "Two brokers claimed to lead one partition in the same leader epoch.",
-    cause: "An epoch was granted twice, or a broker took leadership without asking.",
+    cause: "A leader epoch was granted twice, or a broker became leader without the controller.",
     sketch: "epoch 4: broker 1  ·  epoch 4: broker 2",
     rank: 60,
     describe: Some(describe),
@@ -32,14 +32,18 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 };
 
 const IN_LOGS: InLogs = InLogs {
-    promise: rule(Allowed::Never, "an epoch has one leader", source::KIP_320),
+    promise: rule(
+        Allowed::Never,
+        "a leader epoch has one leader",
+        source::KIP_320,
+    ),
     exceptions: &[],
     guarantee: Some(Guarantee::Watermarks),
     tags: &[],
     needs: &[Need::SeveralReplicas, Need::ListOffsets, Need::LeaderEpochs],
     counted: Counted::Each(
-        "partition had two leaders at once",
-        "times a partition had two leaders at once",
+        "leader epoch had two leaders",
+        "leader epochs had two leaders",
     ),
     picture: Picture::Answers,
     search: Search::Alone(find),
@@ -85,7 +89,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let ops = raw.ops(finding, "ops");
     claim(
         leaders.len() > 1 && ops.len() == leaders.len(),
-        "it names an answer for each of several leaders",
+        "it names a response for each of several leaders",
     )?;
     let distinct = (1..leaders.len()).all(|at| !leaders[..at].contains(&leaders[at]));
     claim(distinct, "they are different brokers")?;
@@ -95,14 +99,14 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
             sample.epoch == Some(epoch) && leads == leader.as_i64()
         })
     });
-    claim(reported, "that is what was answered")
+    claim(reported, "the response says so")
 }
 
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "brokers {} claim to lead {key} in one epoch, {} ({}).",
+        "brokers {} each claimed to lead {key} in leader epoch {} ({}).",
         is("leaders"),
         is("epoch"),
         operations_of(witness)

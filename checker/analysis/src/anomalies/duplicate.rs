@@ -20,9 +20,10 @@ use crate::wording::{field, value};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "duplicate",
     title: "Duplicates",
-    meaning: "One message stands at more than one offset.",
-    cause: "A retry was appended again: deduplication by producer id and sequence is missing, or \
-            was lost at a change of leader.",
+    meaning: "One message was seen at more than one offset.",
+    cause: "A retry was appended again, because the broker does not deduplicate by producer id and \
+            sequence number or lost that state in a leader change. Or a consumer read an \
+            uncommitted copy that was later truncated.",
     sketch: "offset 5: A  ·  offset 9: A",
     rank: 80,
     describe: Some(describe),
@@ -40,13 +41,13 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[
         rule(
             Allowed::NotIdempotent,
-            "idempotence takes acks=all: without it a retry may be stored again",
+            "idempotence requires acks=all; without it a retry may be stored again",
             source::IDEMPOTENCE,
         )
         .under(ProfileId::Acks1),
         rule(
             Allowed::Never,
-            "nobody waits for an answer, so nothing is sent again",
+            "the producer waits for no response, so it never retries",
             source::ACKS,
         )
         .under(ProfileId::AtMostOnce),
@@ -133,7 +134,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "Message {} of {key} stands at {} offsets: {}.",
+        "Message {} of {key} was seen at {} offsets: {}.",
         value(witness),
         is("count"),
         is("offsets")

@@ -17,8 +17,8 @@ use crate::wording::{field, micro_op, some};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "duplicate-elements",
-    title: "Elements twice",
-    meaning: "One read of a list shows an element twice.",
+    title: "Duplicate elements",
+    meaning: "One read of a list contains an element twice.",
     cause: "A write was applied twice.",
     sketch: "[1 2 1]",
     rank: 470,
@@ -77,7 +77,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let twice = list
         .iter()
         .any(|one| list.iter().filter(|other| *other == one).count() > 1);
-    claim(twice, "an element stands in it twice")
+    claim(twice, "it contains an element twice")
 }
 
 fn describe(witness: &Json) -> String {

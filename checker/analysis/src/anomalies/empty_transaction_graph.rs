@@ -13,8 +13,8 @@ use crate::promise::{Allowed, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "empty-transaction-graph",
-    title: "Nothing depends on anything",
-    meaning: "No transaction read what another wrote: there is nothing in which a cycle could be.",
+    title: "No dependencies",
+    meaning: "No transaction read another's write, so no cycle could have been found.",
     cause: "Nothing was read, or nothing was written.",
     sketch: "T1  ·  T2",
     rank: 490,
@@ -22,7 +22,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     hint: None,
     logs: Some(IN_LOGS),
     lists: Some(InLists {
-        under_every_model: Some("without dependencies nothing can be said of any model"),
+        under_every_model: Some("no consistency model can be checked without dependencies"),
         search: ListSearch::Cycles,
         recheck: recheck_in_lists,
     }),
@@ -31,7 +31,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Always,
-        "counts say whether there was enough data",
+        "the counts show whether there was enough data",
         "this checker",
     ),
     exceptions: &[rule(
@@ -43,7 +43,7 @@ const IN_LOGS: InLogs = InLogs {
     guarantee: None,
     tags: &[Tag::Jepsen],
     needs: &[],
-    counted: Counted::Once("no message flowed from a producer to a consumer"),
+    counted: Counted::Once("no message went from a producer to a consumer"),
     picture: Picture::Offsets,
     search: Search::Cycles,
     recheck,
@@ -82,9 +82,9 @@ fn no_flow(raw: &Lookup, write: RunKind, read: RunKind) -> Claim {
             writer.is_some_and(|writer| writer.is_some_and(|writer| writer != id))
         })
     });
-    claim(!flows, "nobody was given what another one wrote")
+    claim(!flows, "no client read another client's write")
 }
 
 fn describe(_: &Json) -> String {
-    "no operation depends on another one: nothing can be said about their order.".to_owned()
+    "no operation depends on another, so their order cannot be checked.".to_owned()
 }

@@ -20,9 +20,9 @@ use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "epoch-regression",
-    title: "Epochs that go back",
-    meaning: "A broker answered with a lower leader epoch than before.",
-    cause: "Metadata was applied out of order, or lost at a restart.",
+    title: "Leader epoch decreased",
+    meaning: "A broker reported a lower leader epoch than it had reported before.",
+    cause: "Metadata was applied out of order, or lost in a restart.",
     sketch: "epoch 5  ·  later epoch 4",
     rank: 140,
     describe: Some(describe),
@@ -32,14 +32,18 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 };
 
 const IN_LOGS: InLogs = InLogs {
-    promise: rule(Allowed::Never, "leader epochs only grow", source::KIP_320),
+    promise: rule(
+        Allowed::Never,
+        "leader epochs never decrease",
+        source::KIP_320,
+    ),
     exceptions: &[],
     guarantee: Some(Guarantee::Watermarks),
     tags: &[],
     needs: &[Need::ListOffsets, Need::LeaderEpochs],
     counted: Counted::Each(
-        "time a broker fell back to an older leadership",
-        "times a broker fell back to an older leadership",
+        "time a broker's leader epoch decreased",
+        "times a broker's leader epoch decreased",
     ),
     picture: Picture::Answers,
     search: Search::Alone(find),
@@ -190,7 +194,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "broker {} went back from leader epoch {} of {key} to {} ({}).",
+        "broker {} reported leader epoch {} for {key}, and later epoch {} ({}).",
         is("asked"),
         is("from"),
         is("to"),

@@ -16,8 +16,8 @@ use crate::wording::{field, micro_op};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "future-read",
-    title: "Reads of the future",
-    meaning: "A transaction read what it wrote only later.",
+    title: "Future reads",
+    meaning: "A transaction read a value that it wrote only later.",
     cause: "Operations of a transaction are reordered.",
     sketch: "T1 reads [1]  ·  T1 appends 1",
     rank: 430,

@@ -10,8 +10,9 @@ use crate::promise::{Allowed, rule, source};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G0",
     title: "Write cycles",
-    meaning: "Transactions' writes interleave: each precedes the other somewhere.",
-    cause: "Writes of transactions are not isolated; Kafka does not promise that they are.",
+    meaning: "The writes of transactions interleave, so that each comes before the other \
+              somewhere.",
+    cause: "Transactional writes are not isolated; Kafka does not promise that they are.",
     sketch: "T1 < T2 on x  ·  T2 < T1 on y",
     rank: 360,
     describe: None,

@@ -29,8 +29,8 @@ use crate::wording::{field, has, message, micro_op};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G1a",
     title: "Aborted reads",
-    meaning: "Something was read whose write had certainly failed.",
-    cause: "An aborted or refused write stayed visible.",
+    meaning: "A value was read although its write had definitely failed.",
+    cause: "An aborted or rejected write stayed visible.",
     sketch: "send A fails  ·  read A",
     rank: 90,
     describe: Some(describe),
@@ -46,7 +46,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::ReadUncommitted,
-        "what certainly was not written is not read",
+        "a write that definitely failed is never read",
         "Adya 1999, G1a",
     ),
     exceptions: &[
@@ -63,8 +63,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen, Tag::Grave],
     needs: &[Need::Deliveries, Need::FailedSends],
     counted: Counted::Each(
-        "message was delivered although its send had failed",
-        "messages were delivered although their sends had failed",
+        "message was polled although its send had failed",
+        "messages were polled although their sends had failed",
     ),
     picture: Picture::WrongMessage,
     search: Search::Alone(find),
@@ -160,7 +160,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         reader.is_some_and(|op| op.outcome == Outcome::Ok),
         "the reader ended ok",
     )?;
-    claim(among(raw, reader, &seen.polls), "the reader was given it")
+    claim(among(raw, reader, &seen.polls), "the reader polled it")
 }
 
 fn recheck_in_lists(raw: &Lookup, finding: &Finding) -> Claim {
@@ -188,7 +188,7 @@ fn describe(witness: &Json) -> String {
         );
     }
     format!(
-        "Operation {} read {}, which operation {} certainly failed to write.",
+        "Operation {} read {}, although its write (operation {}) had definitely failed.",
         is("reader"),
         message(witness),
         is("writer")
@@ -227,8 +227,8 @@ fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
         open.then(|| {
             let error: String = text.trim_matches('"').chars().take(80).collect();
             format!(
-                "`G1a`: operation {} is called failed, but {error} leaves open whether it happened. \
-                 Unless its client knew more, write `info`, not `fail`.",
+                "`G1a`: operation {} is recorded as failed, but {error} means that its outcome is \
+                 indeterminate. Unless the client knew more, record `info`, not `fail`.",
                 op.index
             )
         })

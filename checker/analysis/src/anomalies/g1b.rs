@@ -17,7 +17,7 @@ use crate::wording::{field, micro_op};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G1b",
     title: "Intermediate reads",
-    meaning: "A transaction read a state from the middle of another.",
+    meaning: "A transaction read an intermediate state of another.",
     cause: "Open transactions are visible.",
     sketch: "T1 writes 1 2  ·  T2 reads 1",
     rank: 370,
@@ -70,8 +70,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "operation {} read {} as the last element, after which its writer, operation {}, \
-         appended more: {}.",
+        "operation {} read {} as the last element, but its writer, operation {}, went on to append \
+         more: {}.",
         is("op"),
         is("element"),
         is("writer"),

@@ -11,8 +11,8 @@ use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G1c",
-    title: "Circular flow of information",
-    meaning: "Transactions read from each other in a circle.",
+    title: "Cyclic information flow",
+    meaning: "Transactions read each other's writes in a cycle.",
     cause: "Open transactions are visible.",
     sketch: "T1 reads T2  ·  T2 reads T1",
     rank: 380,
@@ -29,12 +29,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::NotIsolated,
-        "information flows in a circle only by writes, which are not isolated",
+        "a cycle may contain write-write dependencies, because writes are not isolated",
         source::G1C,
     ),
     exceptions: &[rule(
         Allowed::WriteDependencies,
-        "normal once write dependencies are drawn",
+        "expected when write-write dependencies are included",
         source::JEPSEN_KAFKA,
     )
     .under(ProfileId::Jepsen)],
@@ -52,7 +52,8 @@ pub(super) const REALTIME: Anomaly = Anomaly {
     logs: Some(InLogs {
         promise: rule(
             Allowed::NotIsolated,
-            "information flows back in time only by writes, which are not isolated",
+            "a real-time cycle may contain write-write dependencies, because writes are not \
+             isolated",
             source::G1C,
         ),
         ..IN_LOGS

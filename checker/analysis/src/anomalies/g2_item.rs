@@ -10,8 +10,8 @@ use crate::promise::{Allowed, rule, source};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G2-item",
     title: "Write skew",
-    meaning: "Transactions each missed what the other wrote.",
-    cause: "Transactions are not serialised.",
+    meaning: "Transactions each missed the other's write.",
+    cause: "Transactions are not serializable.",
     sketch: "T1 misses T2  ·  T2 misses T1",
     rank: 410,
     describe: None,
@@ -27,7 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::UnlessStrictReads,
-        "polls are no snapshots",
+        "polls are not snapshots",
         source::REDPANDA,
     ),
     exceptions: &[],

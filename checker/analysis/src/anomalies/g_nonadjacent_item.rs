@@ -10,9 +10,9 @@ use crate::promise::{Allowed, rule, source};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G-nonadjacent-item",
     title: "Long fork",
-    meaning: "Transactions saw each other's writes in orders that no one state of the lists \
+    meaning: "Transactions saw each other's writes in orders that no single sequence of states \
               explains.",
-    cause: "Snapshots are not of one moment.",
+    cause: "Snapshots are not taken at one point in time.",
     sketch: "T1 misses T2  ·  T3 misses T4",
     rank: 400,
     describe: None,
@@ -28,7 +28,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::UnlessStrictReads,
-        "polls are no snapshots",
+        "polls are not snapshots",
         source::REDPANDA,
     ),
     exceptions: &[],

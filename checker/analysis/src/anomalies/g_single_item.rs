@@ -11,7 +11,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G-single-item",
     title: "Read skew",
     meaning: "A transaction saw one write of another and missed an earlier one.",
-    cause: "Reads are no snapshot.",
+    cause: "Reads do not come from a snapshot.",
     sketch: "T1 sees y, not x, of T2",
     rank: 390,
     describe: None,

@@ -25,7 +25,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a log whose fsync failed is not used again before it is recovered",
+        "after a failed fsync, a log is recovered before it is used again",
         "Rebello et al. 2020, Can Applications Recover from fsync Failures?",
     ),
     exceptions: &[],

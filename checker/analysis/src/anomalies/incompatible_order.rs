@@ -18,7 +18,7 @@ use crate::wording::field;
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "incompatible-order",
     title: "Incompatible orders",
-    meaning: "Two reads of one list that no single order of appends explains.",
+    meaning: "Two reads of one list cannot be explained by any single order of appends.",
     cause: "Replicas applied writes in different orders, or lost one.",
     sketch: "[1 2]  ·  [2 1]",
     rank: 460,
@@ -89,7 +89,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     claim(has(first, a) && has(second, b), "each was read")?;
     claim(
         !b.starts_with(a) && !a.starts_with(b),
-        "neither begins the other",
+        "neither is a prefix of the other",
     )
 }
 
@@ -97,7 +97,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "reads of {key} contradict each other: neither of {} begins like the other.",
+        "reads of {key} contradict each other: neither of {} is a prefix of the other.",
         is("values")
     )
 }

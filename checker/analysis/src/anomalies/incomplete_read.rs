@@ -19,9 +19,9 @@ use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "incomplete-read",
-    title: "Logs that cannot be read again",
-    meaning: "A consumer gave up before it reached messages that had been read earlier.",
-    cause: "Fetches fail or stay empty, or return batches with a wrong CRC.",
+    title: "Incomplete final reads",
+    meaning: "A final read gave up before it reached messages that had been polled earlier.",
+    cause: "Fetch requests fail, or return nothing, or return batches with a wrong CRC.",
     sketch: "read 5 6 7  ·  later only 5",
     rank: 332,
     describe: Some(describe),
@@ -33,12 +33,15 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "what was read once can be read again",
+        "a message that was polled once can be polled again",
         "this checker: stalled, not invalid",
     ),
-    exceptions: &[
-        rule(Allowed::LeaderChanged, "it may be lost", source::KIP_966).under(ProfileId::OneCopy),
-    ],
+    exceptions: &[rule(
+        Allowed::LeaderChanged,
+        "the message may be lost under these settings",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Liveness],
     needs: &[Need::Deliveries, Need::FullRead],
@@ -102,7 +105,7 @@ fn find(
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    let op = raw.op(finding, "op").ok_or("it names a pass")?;
+    let op = raw.op(finding, "op").ok_or("it names a final read")?;
     let (offset, reached) = (integer(finding, "offset"), integer(finding, "reached"));
     let mut drains = raw.history.drains.iter();
     let ended_there = drains.any(|drain| {
@@ -110,7 +113,10 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
             && Some(drain.key) == finding.key
             && Some(drain.to) == reached
     });
-    claim(ended_there && reached <= offset, "the pass ended before it")?;
+    claim(
+        ended_there && reached <= offset,
+        "the final read ended before it",
+    )?;
     let mut polls = raw.message(finding)?.polls.iter();
     claim(
         polls.any(|&(_, at)| at == offset),
@@ -120,7 +126,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 
 fn describe(witness: &Json) -> String {
     format!(
-        "{} was read (operation {}), but another consumer gave up at offset {} (operation {}).",
+        "{} was polled (operation {}), but a final read gave up at offset {} (operation {}).",
         message(witness),
         field(witness, "reader"),
         field(witness, "reached"),

@@ -20,9 +20,8 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "inconsistent-offsets",
     title: "Two messages at one offset",
     meaning: "Different messages were seen at the same offset of the same partition.",
-    cause: "Two leaders wrote the same offsets, a replica kept records that it should have \
-            truncated, or a consumer was given records above the high watermark: look who saw \
-            which.",
+    cause: "Two leaders wrote the same offsets, a replica kept messages that it should have \
+            truncated, or a consumer read above the high watermark.",
     sketch: "offset 7: A  ·  offset 7: B",
     rank: 40,
     describe: Some(describe),
@@ -34,25 +33,25 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "an offset holds one message, for everybody and for ever",
+        "an offset always holds the same message, for every client",
         source::KIP_101,
     ),
     exceptions: &[
         rule(
             Allowed::LeaderChangedUnread,
-            "a lost message's offset is given out again",
+            "the offset of a lost message is reused",
             source::ACKS,
         )
         .under(ProfileId::Acks1),
         rule(
             Allowed::LeaderChangedUnread,
-            "a lost message's offset is given out again",
+            "the offset of a lost message is reused",
             source::ACKS,
         )
         .under(ProfileId::AtMostOnce),
         rule(
             Allowed::LeaderChanged,
-            "a lost message's offset is given out again",
+            "the offset of a lost message is reused",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
@@ -62,7 +61,7 @@ const IN_LOGS: InLogs = InLogs {
     needs: &[Need::Acknowledgements],
     counted: Counted::Each(
         "offset held two different messages",
-        "offsets held two different messages each",
+        "offsets each held two different messages",
     ),
     picture: Picture::Offsets,
     search: Search::Alone(find),
@@ -124,7 +123,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "Offset {} of {key} holds different messages: {}.",
+        "Offset {} of {key} held different messages: {}.",
         is("offset"),
         is("values")
     )
@@ -140,8 +139,8 @@ fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
             .any(|one| one.get("offset") == Some(&0.into()))
     };
     (changes_topics || from_the_start()).then(|| {
-        "`inconsistent-offsets`: a topic that was deleted and made again is another log. If that was \
-         done here, give its partitions new keys from then on."
+        "`inconsistent-offsets`: a topic that was deleted and recreated has new logs. If that \
+         happened here, give its partitions new keys from then on."
             .to_owned()
     })
 }

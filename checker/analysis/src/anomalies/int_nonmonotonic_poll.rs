@@ -14,9 +14,9 @@ use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "int-nonmonotonic-poll",
-    title: "Reads that go back within one poll",
-    meaning: "Within one poll messages came out of order, or twice.",
-    cause: "Batches are delivered out of order.",
+    title: "Out-of-order messages within a poll",
+    meaning: "One poll returned messages out of order, or twice.",
+    cause: "Record batches are returned out of order.",
     sketch: "poll 7 9 8",
     rank: 270,
     describe: Some(describe),
@@ -28,12 +28,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "one poll returns records in the log's order",
+        "a poll returns messages in offset order",
         source::DESIGN,
     ),
     exceptions: &[rule(
         Allowed::LeaderChanged,
-        "a consumer whose position is gone begins anew",
+        "a consumer resets its position if that offset no longer exists",
         source::KIP_966,
     )
     .under(ProfileId::OneCopy)],

@@ -14,9 +14,9 @@ use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "int-nonmonotonic-send",
-    title: "Writes out of order within one batch",
+    title: "Reordered writes within a batch",
     meaning: "Within one operation a later message got a lower offset.",
-    cause: "Messages were reordered on their way.",
+    cause: "Messages were reordered in flight.",
     sketch: "sent at 5 7 6",
     rank: 310,
     describe: Some(describe),
@@ -28,25 +28,25 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::NotIdempotent,
-        "a batch's messages stand in the order in which they were sent",
+        "the messages of a batch are stored in the order in which they were sent",
         source::IN_FLIGHT,
     ),
     exceptions: &[
         rule(
             Allowed::NotIdempotent,
-            "without sequence numbers an earlier message may be sent again behind later ones",
+            "without sequence numbers, a retry may be stored after later messages",
             source::IN_FLIGHT,
         )
         .under(ProfileId::Acks1),
         rule(
             Allowed::LeaderChanged,
-            "an earlier message's place may be lost, and a later one's be before it",
+            "an earlier message may be lost, and a later one may get a lower offset",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
             Allowed::Never,
-            "an operation's messages stand in the order in which they were sent",
+            "the messages of an operation are stored in the order in which they were sent",
             source::JEPSEN_KAFKA,
         )
         .under(ProfileId::Jepsen),
@@ -55,8 +55,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen, Tag::Grave],
     needs: &[Need::Acknowledgements],
     counted: Counted::Each(
-        "time the messages of one batch were stored out of order",
-        "times the messages of one batch were stored out of order",
+        "time a batch was stored out of order",
+        "times a batch was stored out of order",
     ),
     picture: Picture::Offsets,
     search: Search::Jumps(find),

@@ -14,9 +14,9 @@ use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "int-poll-skip",
-    title: "Reads that skip within one poll",
-    meaning: "Within one poll messages that exist were jumped over.",
-    cause: "A batch was left out of the answer.",
+    title: "Skipped messages within a poll",
+    meaning: "One poll skipped messages that exist between those that it returned.",
+    cause: "A record batch was left out of the Fetch response.",
     sketch: "poll 5 6 9",
     rank: 290,
     describe: Some(describe),
@@ -28,12 +28,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "one poll returns a contiguous piece of the log",
+        "a poll returns a contiguous range of the log",
         source::DESIGN,
     ),
     exceptions: &[rule(
         Allowed::LeaderChanged,
-        "a consumer's position may lie behind what took the place of the lost",
+        "a consumer's position may be beyond the messages that replaced the lost ones",
         source::KIP_966,
     )
     .under(ProfileId::OneCopy)],
@@ -41,8 +41,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen, Tag::Compaction],
     needs: &[Need::Deliveries],
     counted: Counted::Each(
-        "time a poll left out messages between others",
-        "times a poll left out messages between others",
+        "time messages were skipped within a poll",
+        "times messages were skipped within a poll",
     ),
     picture: Picture::Offsets,
     search: Search::Jumps(find),

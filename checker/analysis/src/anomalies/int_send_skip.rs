@@ -20,8 +20,8 @@ use crate::wording::{field, operations_of, pair, some};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "int-send-skip",
     title: "Interleaved writes",
-    meaning: "Between two messages of one operation lie messages of others. Kafka does not forbid \
-              it.",
+    meaning: "Other producers' messages lie between two messages of one operation. Kafka allows \
+              this.",
     cause: "Several producers write to one partition.",
     sketch: "sent at 5 and 9",
     rank: 320,
@@ -34,7 +34,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Always,
-        "writes are not isolated: other producers' messages may come between",
+        "writes are not isolated, so other producers' messages may come in between",
         source::REDPANDA,
     ),
     exceptions: &[],
@@ -42,8 +42,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen],
     needs: &[],
     counted: Counted::Each(
-        "time other messages came between those of one batch",
-        "times other messages came between those of one batch",
+        "time a batch was interleaved with other messages",
+        "times a batch was interleaved with other messages",
     ),
     picture: Picture::Offsets,
     search: Search::Jumps(find),
@@ -65,9 +65,9 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let key = field(witness, "key");
     format!(
-        "On {key}, between messages {} of one operation stands {} ({}).",
+        "On {key}, messages {} of one operation are separated by {} ({}).",
         pair(witness, "values", "and"),
-        some(witness, "skipped", "another one"),
+        some(witness, "skipped", "another message"),
         operations_of(witness)
     )
 }

@@ -19,7 +19,7 @@ use crate::wording::{few, field, micro_op};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "internal",
     title: "Internal contradictions",
-    meaning: "A transaction did not see what it had itself read or written before.",
+    meaning: "A transaction did not see its own earlier reads or writes.",
     cause: "Reads do not come from the transaction's own state.",
     sketch: "T1 appends 1  ·  T1 reads [ ]",
     rank: 420,
@@ -123,7 +123,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "operation {} contradicts what it did itself: {}, but should have read {}.",
+        "operation {} contradicts its own earlier reads or writes: {}, but should have read {}.",
         is("op"),
         micro_op(witness),
         expected(witness)

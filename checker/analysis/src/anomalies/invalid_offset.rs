@@ -21,9 +21,9 @@ use crate::wording::{field, value};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "invalid-offset",
-    title: "Impossible offsets",
-    meaning: "An acknowledgement or a record had a negative or absurd offset.",
-    cause: "An error path answered with a default value.",
+    title: "Invalid offsets",
+    meaning: "An acknowledged or polled message had a negative or implausibly large offset.",
+    cause: "An error path returned a default value.",
     sketch: "ack at offset -1",
     rank: 250,
     describe: Some(describe),
@@ -35,14 +35,14 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "offsets count from 0 upwards, record by record",
+        "offsets start at 0 and increase with each message",
         source::DESIGN,
     ),
     exceptions: &[],
     guarantee: Some(Guarantee::Integrity),
     tags: &[],
     needs: &[Need::Acknowledgements],
-    counted: Counted::Each("offset cannot be real", "offsets cannot be real"),
+    counted: Counted::Each("offset was invalid", "offsets were invalid"),
     picture: Picture::WrongMessage,
     search: Search::Alone(find),
     recheck,
@@ -154,7 +154,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "message {} of {key} has an offset that cannot be: {} (operation {}).",
+        "message {} of {key} has the invalid offset {} (operation {}).",
         value(witness),
         is("offset"),
         is("op")

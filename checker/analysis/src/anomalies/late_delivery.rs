@@ -12,8 +12,9 @@ use crate::promise::{Allowed, rule};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "late-delivery",
     title: "Late deliveries",
-    meaning: "Without any fault, a waiting consumer did not get an acknowledged record in time.",
-    cause: "A parked fetch is not woken when the high watermark advances.",
+    meaning: "With no fault in effect, a waiting consumer did not receive an acknowledged message \
+              in time.",
+    cause: "A waiting Fetch request is not completed when the high watermark advances.",
     sketch: "ack 7  ·  fetch keeps waiting",
     rank: 216,
     describe: Some(observed::describe),
@@ -25,7 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a fetch returns as soon as it has min_bytes of records",
+        "a Fetch request returns as soon as min_bytes are available",
         "Kafka protocol, Fetch",
     ),
     exceptions: &[],
@@ -33,8 +34,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Keyless],
     needs: &[],
     counted: Counted::Each(
-        "acknowledged record was delivered late",
-        "acknowledged records were delivered late",
+        "acknowledged message was delivered late",
+        "acknowledged messages were delivered late",
     ),
     picture: Picture::Recovery,
     search: Search::Alone(find),

@@ -24,7 +24,8 @@ use crate::wording::{field, message};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "lost-partition",
     title: "Lost partitions",
-    meaning: "A partition with acknowledged messages no longer exists, and nobody deleted it.",
+    meaning: "A partition with acknowledged messages no longer exists, although no client deleted \
+              it.",
     cause: "The data directory or the metadata does not survive a restart: a tmpfs, or a volume \
             that is not mounted.",
     sketch: "ack 0 1 2  ·  UNKNOWN_TOPIC_OR_PARTITION",
@@ -43,7 +44,7 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[rule(
         Allowed::Unread,
-        "nobody waited for the broker to have it",
+        "the producer did not wait for an acknowledgement",
         source::ACKS,
     )
     .under(ProfileId::AtMostOnce)],
@@ -121,7 +122,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 
 fn describe(witness: &Json) -> String {
     format!(
-        "{} was acknowledged or read, and its partition no longer exists (operation {}).",
+        "{} was acknowledged or polled, but its partition no longer exists (operation {}).",
         message(witness),
         field(witness, "op")
     )

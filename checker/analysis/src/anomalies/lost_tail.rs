@@ -35,8 +35,9 @@ use crate::wording::{field, message};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "lost-tail",
     title: "Lost tails",
-    meaning: "The log ends before a message that was acknowledged or read: its end was cut off.",
-    cause: "A leader was elected that had not replicated the end of the log.",
+    meaning: "The log ends before a message that was acknowledged or polled, so its tail was \
+              truncated.",
+    cause: "A replica that lacked the end of the log was elected leader.",
     sketch: "ack … 7 8 9  ·  log ends at 7",
     rank: 30,
     describe: Some(describe),
@@ -48,7 +49,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "the log never ends before an acknowledged or delivered message",
+        "the log never ends before an acknowledged or polled message",
         source::DESIGN,
     ),
     exceptions: lost_write::EXCEPTIONS,
@@ -163,20 +164,18 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let read_ok = |&(id, _): &(_, _)| raw.history.op(id).outcome == Outcome::Ok;
     let (offset, end) = (integer(finding, "offset"), integer(finding, "end"));
     claim(offset.is_some() && end <= offset, "the end is not above it")?;
-    let op = raw
-        .op(finding, "op")
-        .ok_or("somebody was asked for the end")?;
+    let op = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     let reported = samples(raw, op, finding).any(|sample| sample.high_watermark == end);
-    claim(reported, "that is what was answered")?;
+    claim(reported, "the response says so")?;
     let later = |&(id, _): &(OpId, _)| op.precedes(raw.history.op(id));
     let mut delivered = seen.polls.iter().filter(|poll| read_ok(poll));
-    claim(!delivered.any(later), "nobody was given it after that")
+    claim(!delivered.any(later), "no consumer polled it after that")
 }
 
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "{} was acknowledged or read, but the log ends at {}.",
+        "{} was acknowledged or polled, but the log ends at offset {}.",
         message(witness),
         is("end")
     )

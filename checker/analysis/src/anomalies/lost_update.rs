@@ -20,8 +20,9 @@ use crate::wording::{field, has};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "lost-update",
     title: "Lost updates",
-    meaning: "Two transactions read one state and both changed it: one of them missed the other.",
-    cause: "Nobody checks whether a read is still current at commit.",
+    meaning: "Two transactions read the same state and both changed it, so one missed the other's \
+              update.",
+    cause: "Reads are not validated at commit.",
     sketch: "T1, T2 read [1]  ·  both append",
     rank: 450,
     describe: Some(describe),
@@ -135,8 +136,8 @@ fn describe(witness: &Json) -> String {
         _ => "nothing".to_owned(),
     };
     format!(
-        "transactions {} all read {value} of {key} and then wrote to it: none of them saw \
-             another's update.",
+        "transactions {} all read {value} of {key} and then wrote to it, so none saw another's \
+         update.",
         is("txns")
     )
 }

@@ -31,9 +31,10 @@ use crate::wording::{field, message};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "lost-write",
     title: "Lost writes",
-    meaning: "A message was acknowledged, consumers read past its place, and no consumer ever got \
-              it.",
-    cause: "Acknowledged before enough replicas had it; or a new leader without it was elected.",
+    meaning: "A message was acknowledged and consumers read past its offset, but no consumer ever \
+              polled it.",
+    cause: "The leader acknowledged it before the ISR had it, or a replica without it was elected \
+            leader.",
     sketch: "ack 7  ·  read 5 6 _ 8 9",
     rank: 10,
     describe: Some(describe),
@@ -45,7 +46,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "an acknowledged message is never lost: every in-sync replica had it",
+        "an acknowledged message is never lost, because every replica in the ISR has it",
         source::ACKS,
     ),
     exceptions: EXCEPTIONS,
@@ -71,13 +72,13 @@ pub(super) const EXCEPTIONS: &[(ProfileId, Rule)] = &[
     .under(ProfileId::Acks1),
     rule(
         Allowed::Unread,
-        "nobody waited for the broker to have it",
+        "the producer did not wait for an acknowledgement",
         source::ACKS,
     )
     .under(ProfileId::AtMostOnce),
     rule(
         Allowed::LeaderChanged,
-        "one broker may have been the only one in sync, and have lost it",
+        "the ISR may have been a single broker, which lost it",
         source::KIP_966,
     )
     .under(ProfileId::OneCopy),
@@ -212,15 +213,15 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let max_read = raw.op(finding, "max-read");
     claim(
         max_read.is_none_or(|op| raw.touches(op, RunKind::Poll, finding.key)),
-        "its place was passed by a poll of the key",
+        "a poll of the key read past its offset",
     )
 }
 
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "{} was acknowledged (operation {}) and never read, although operation {} read past \
-         its place.",
+        "{} was acknowledged (operation {}) and never polled, although a consumer read past its \
+         offset (operation {}).",
         message(witness),
         is("writer"),
         is("max-read")

@@ -21,16 +21,16 @@ use crate::wording::{field, has, value};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "non-unique-write",
-    title: "Writes that are not unique",
-    meaning: "The workload wrote one value twice: the run itself broke the rules of the check.",
-    cause: "A fault of the test, not of the broker.",
+    title: "Non-unique writes",
+    meaning: "The workload wrote the same value twice, but the checker needs unique values.",
+    cause: "A bug in the test, not in the broker.",
     sketch: "send A  ·  send A",
     rank: 350,
     describe: Some(describe),
     hint: None,
     logs: Some(IN_LOGS),
     lists: Some(InLists {
-        under_every_model: Some("elements differ; else nothing can be told apart"),
+        under_every_model: Some("elements must be unique, or they cannot be told apart"),
         search: ListSearch::Alone(find_in_lists),
         recheck: recheck_in_lists,
     }),
@@ -39,7 +39,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "the workload numbers its messages; else nothing can be told apart",
+        "message values must be unique, or they cannot be told apart",
         "history format",
     ),
     exceptions: &[],
@@ -122,7 +122,7 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "message {} of {key} was written {}: the workload broke its own rules.",
+        "message {} of {key} was written {}, but the workload must write each value once.",
         value(witness),
         match has(witness, "count") {
             true => format!("{} times", is("count")),

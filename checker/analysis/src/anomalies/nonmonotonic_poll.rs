@@ -20,9 +20,10 @@ use crate::wording::{field, operations_of, pair};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "nonmonotonic-poll",
-    title: "Reads that go back",
-    meaning: "From one poll to the next a consumer was sent back to messages that it had read.",
-    cause: "The log was truncated under the consumer, or its position was reset.",
+    title: "Nonmonotonic polls",
+    meaning: "From one poll to the next, a consumer moved back to offsets that it had already \
+              read.",
+    cause: "The log was truncated below the consumer's position, or the position was reset.",
     sketch: "poll 7 8 9  ·  next poll 6 7",
     rank: 260,
     describe: Some(describe),
@@ -34,19 +35,19 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Rebalanced,
-        "a consumer never goes back; a rebalance may move it",
+        "a consumer's position never decreases, except in a rebalance",
         source::JEPSEN_KAFKA,
     ),
     exceptions: &[
         rule(
             Allowed::LeaderChangedOrRebalanced,
-            "a consumer whose position is gone begins anew",
+            "a consumer resets its position if that offset no longer exists",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
             Allowed::Subscribed,
-            "a consumer never goes back; a rebalance may move it",
+            "a consumer's position never decreases, except in a rebalance",
             source::JEPSEN_KAFKA,
         )
         .under(ProfileId::Jepsen),
@@ -55,8 +56,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen],
     needs: &[Need::Deliveries],
     counted: Counted::Each(
-        "time a consumer was sent backwards",
-        "times a consumer was sent backwards",
+        "time a consumer's position moved backwards",
+        "times a consumer's position moved backwards",
     ),
     picture: Picture::Offsets,
     search: Search::Jumps(find),
@@ -85,7 +86,7 @@ pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 pub(super) fn describe(witness: &Json) -> String {
     let key = field(witness, "key");
     format!(
-        "On {key}, a consumer went from message {} ({}).",
+        "On {key}, a consumer moved back from message {} ({}).",
         pair(witness, "values", "to"),
         operations_of(witness)
     )

@@ -19,9 +19,9 @@ use crate::wording::{field, operations_of, pair};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "nonmonotonic-send",
-    title: "Writes that go back",
-    meaning: "A producer's next message got a lower offset than its last one.",
-    cause: "The log was truncated, or messages were reordered on their way.",
+    title: "Nonmonotonic sends",
+    meaning: "A producer's message got a lower offset than its previous one.",
+    cause: "The log was truncated, or messages were reordered in flight.",
     sketch: "sent at 9  ·  next at 4",
     rank: 300,
     describe: Some(describe),
@@ -33,25 +33,25 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::NotIdempotent,
-        "a producer's messages stand in the order in which it sent them",
+        "a producer's messages are stored in the order in which it sent them",
         source::IN_FLIGHT,
     ),
     exceptions: &[
         rule(
             Allowed::NotIdempotent,
-            "without sequence numbers an earlier message may be sent again behind later ones",
+            "without sequence numbers, a retry may be stored after later messages",
             source::IN_FLIGHT,
         )
         .under(ProfileId::Acks1),
         rule(
             Allowed::LeaderChanged,
-            "an earlier message's place may be lost, and a later one's be before it",
+            "an earlier message may be lost, and a later one may get a lower offset",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
             Allowed::Never,
-            "a producer's messages stand in the order in which it sent them",
+            "a producer's messages are stored in the order in which it sent them",
             source::JEPSEN_KAFKA,
         )
         .under(ProfileId::Jepsen),

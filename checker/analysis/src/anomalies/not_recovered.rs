@@ -27,7 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     title: "No recovery",
     meaning: "After the last fault was healed, the cluster made no progress within the limit.",
     cause: "An election, a replica or a client is stuck.",
-    sketch: "healed  ·  … nothing …",
+    sketch: "healed  ·  no ack",
     rank: 340,
     describe: Some(describe),
     hint: None,
@@ -38,7 +38,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "the cluster goes on once the last fault is healed",
+        "the cluster makes progress once the last fault is healed",
         "this checker: stalled, not invalid",
     ),
     exceptions: &[],
@@ -234,7 +234,7 @@ fn describe(witness: &Json) -> String {
         false => format!("no message was acknowledged for {}", time("waited")),
     };
     format!(
-        "after the last fault was healed, {key} was to go on within {}: {end}.",
+        "after the last fault was healed, {key} had {} to recover, but {end}.",
         time("limit")
     )
 }

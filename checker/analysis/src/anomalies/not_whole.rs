@@ -16,8 +16,8 @@ use crate::promise::{Allowed, Guarantee, rule};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "not-whole",
     title: "Incomplete recovery",
-    meaning: "At the end of the recovery limit a leader, an in-sync replica or a coordinator was \
-              still missing.",
+    meaning: "When the recovery limit expired, a leader, an ISR member or a coordinator was still \
+              missing.",
     cause: "An election or a follower is stuck.",
     sketch: "healed  ·  ISR 1, 2 of 1, 2, 3",
     rank: 345,

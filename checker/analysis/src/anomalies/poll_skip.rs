@@ -23,9 +23,10 @@ use crate::wording::{field, operations_of, some};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "poll-skip",
-    title: "Reads that skip",
-    meaning: "From one poll to the next a consumer jumped over messages that exist.",
-    cause: "Paging by size dropped a batch, or the position was moved forward.",
+    title: "Skipped messages",
+    meaning: "From one poll to the next, a consumer skipped messages that exist.",
+    cause: "A size-limited Fetch response dropped a batch, or the consumer's position was moved \
+            forward.",
     sketch: "poll 5 6  ·  next poll 9",
     rank: 280,
     describe: Some(describe),
@@ -37,19 +38,19 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Rebalanced,
-        "a consumer reads on where it stopped; a rebalance may move it",
+        "a consumer continues where it stopped, except in a rebalance",
         source::JEPSEN_KAFKA,
     ),
     exceptions: &[
         rule(
             Allowed::LeaderChangedOrRebalanced,
-            "a consumer's position may lie behind what took the place of the lost",
+            "a consumer's position may be beyond the messages that replaced the lost ones",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
             Allowed::Subscribed,
-            "a consumer reads on where it stopped; a rebalance may move it",
+            "a consumer continues where it stopped, except in a rebalance",
             source::JEPSEN_KAFKA,
         )
         .under(ProfileId::Jepsen),

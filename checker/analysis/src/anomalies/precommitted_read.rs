@@ -18,8 +18,8 @@ use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "precommitted-read",
-    title: "Reads of one's own open transaction",
-    meaning: "An operation read a message that it was itself just sending.",
+    title: "Precommitted reads",
+    meaning: "A transaction polled a message that it had sent but not yet committed.",
     cause: "Open transactions are visible.",
     sketch: "txn sends A, reads A",
     rank: 170,
@@ -32,7 +32,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::ReadUncommitted,
-        "a transaction does not see its own records",
+        "a transaction does not see its own uncommitted messages",
         source::KIP_98,
     ),
     exceptions: &[
@@ -44,7 +44,7 @@ const IN_LOGS: InLogs = InLogs {
         .under(ProfileId::Txn),
         rule(
             Allowed::Never,
-            "no reads of uncommitted records",
+            "no reads of uncommitted messages",
             source::JEPSEN_KAFKA,
         )
         .under(ProfileId::Jepsen),
@@ -53,8 +53,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen],
     needs: &[Need::Transactions, Need::TransactionsThatPoll],
     counted: Counted::Each(
-        "transaction read its own messages",
-        "transactions read their own messages",
+        "transaction polled its own uncommitted messages",
+        "transactions polled their own uncommitted messages",
     ),
     picture: Picture::WrongMessage,
     search: Search::Alone(find),
@@ -122,7 +122,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "operation {} polled {}, which it itself sent.",
+        "operation {} polled {}, which it had sent but not yet committed.",
         is("op"),
         message(witness)
     )

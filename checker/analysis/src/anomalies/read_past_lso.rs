@@ -21,9 +21,9 @@ use crate::wording::field;
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "read-past-lso",
     title: "Reads past the last stable offset",
-    meaning: "A read_committed consumer got a record at or above the last stable offset that \
+    meaning: "A read_committed consumer polled a message at or above the last stable offset that \
               ListOffsets returned later.",
-    cause: "Fetches are bounded by the high watermark whatever their isolation level.",
+    cause: "Fetch responses are bounded by the high watermark, whatever the isolation level.",
     sketch: "read 9  ·  last stable offset 7",
     rank: 135,
     describe: Some(describe),
@@ -35,7 +35,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "read_committed consumers see only what lies below the last stable offset",
+        "read_committed consumers see only messages below the last stable offset",
         source::KIP_98,
     ),
     exceptions: &[rule(
@@ -122,8 +122,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "a read_committed consumer got offset {} of {} (operation {}), and after that ListOffsets \
-         returned the last stable offset {} (operation {}).",
+        "a read_committed consumer polled offset {} of {} (operation {}), and afterwards \
+         ListOffsets returned last stable offset {} (operation {}).",
         is("offset"),
         is("key"),
         is("reader"),

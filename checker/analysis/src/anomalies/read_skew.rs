@@ -9,10 +9,9 @@ use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "read-skew",
-    title: "Polls are no snapshots",
-    meaning: "Polls of several partitions saw states of different moments. Kafka does not forbid \
-              it.",
-    cause: "Kafka's polls are no snapshots.",
+    title: "Read skew across partitions",
+    meaning: "Polls saw different partitions at different points in time. Kafka allows this.",
+    cause: "Kafka's polls are not snapshots.",
     sketch: "poll sees y, not x",
     rank: 480,
     describe: None,
@@ -24,7 +23,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::UnlessStrictReads,
-        "polls are no snapshots: they may see one half of a transaction first",
+        "polls are not snapshots, so they may see one part of a transaction before the rest",
         source::REDPANDA,
     ),
     exceptions: &[],

@@ -23,10 +23,9 @@ use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "replica-divergence",
-    title: "Replicas that differ",
-    meaning: "Two replicas hold different records for one offset below both their high \
-              watermarks.",
-    cause: "A follower did not truncate what the new leader never had.",
+    title: "Diverged replicas",
+    meaning: "Two replicas hold different messages at an offset below both their high watermarks.",
+    cause: "A follower did not truncate messages that the new leader never had.",
     sketch: "broker 1: 5 6 A  ·  broker 2: 5 6 B",
     rank: 50,
     describe: Some(describe),
@@ -38,12 +37,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "below the high watermark all replicas hold the same records",
+        "all replicas hold the same messages below the high watermark",
         source::KIP_101,
     ),
     exceptions: &[rule(
         Allowed::LeaderChanged,
-        "what was committed before the loss is replaced after it",
+        "messages that were committed before the loss are replaced after it",
         source::KIP_966,
     )
     .under(ProfileId::OneCopy)],
@@ -51,8 +50,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[Need::SeveralReplicas, Need::ReplicaLogs],
     counted: Counted::Each(
-        "committed offset differs between two brokers",
-        "committed offsets differ between two brokers",
+        "offset below the high watermark differs between replicas",
+        "offsets below the high watermark differ between replicas",
     ),
     picture: Picture::Offsets,
     search: Search::Alone(find),
@@ -179,11 +178,11 @@ fn describe(witness: &Json) -> String {
     let key = is("key");
     let mut known = witness["epochs"].as_array().into_iter().flatten();
     let epochs = match known.any(|epoch| epoch.as_i64() >= Some(0)) {
-        true => format!(", of epochs {}", is("epochs")),
+        true => format!(", from leader epochs {}", is("epochs")),
         false => String::new(),
     };
     format!(
-        "at offset {} of {key}, below their watermarks, brokers {} hold different records: \
+        "at offset {} of {key}, below their high watermarks, brokers {} hold different messages: \
          {}{epochs} ({}).",
         is("offset"),
         is("brokers"),

@@ -12,8 +12,10 @@ use crate::promise::{Allowed, rule, source};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "sequence-refused",
     title: "Valid sequence numbers rejected",
-    meaning: "A broker rejected a batch that was next in order, or the retry of a stored one.",
-    cause: "It remembers too few batches of a producer, or forgot them in a failover.",
+    meaning: "A broker rejected a valid producer sequence number: the next in order, or a retry of \
+              a stored batch.",
+    cause: "The broker keeps too few batches in its producer state, or lost that state in a \
+            failover.",
     sketch: "stored 4  ·  retry of 4 rejected",
     rank: 214,
     describe: Some(observed::describe),

@@ -19,11 +19,11 @@ use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "setting-forgotten",
-    title: "Setting forgotten",
-    meaning: "A broker keeps naming another value for a topic's setting than the one that was \
-              acknowledged last.",
-    cause: "The change did not outlive a restart, or never reached that broker.",
-    sketch: "set to 2, restarted, 1",
+    title: "Topic setting reverted",
+    meaning: "A broker keeps reporting a topic setting that differs from the last acknowledged \
+              value.",
+    cause: "The change did not survive a restart, or never reached that broker.",
+    sketch: "set to 2  ·  restart  ·  reported as 1",
     rank: 210,
     describe: Some(describe),
     hint: None,
@@ -34,17 +34,14 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a setting holds until it is changed",
+        "a setting keeps its value until it is changed",
         "Kafka protocol, IncrementalAlterConfigs",
     ),
     exceptions: &[],
     guarantee: None,
     tags: &[Tag::Keyless],
     needs: &[],
-    counted: Counted::Each(
-        "setting of a topic was forgotten",
-        "settings of topics were forgotten",
-    ),
+    counted: Counted::Each("topic setting was reverted", "topic settings were reverted"),
     picture: Picture::Topic,
     search: Search::Alone(find),
     recheck,
@@ -92,7 +89,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "setting {} of topic {} was set to {}, and broker {} keeps saying {} ({}).",
+        "setting {} of topic {} was set to {}, but broker {} keeps reporting {} ({}).",
         is("setting"),
         is("topic"),
         is("set"),

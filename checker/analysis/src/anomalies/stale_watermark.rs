@@ -21,11 +21,12 @@ use crate::wording::{field, low_watermark_response};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "stale-watermark",
-    title: "Stale watermarks",
-    meaning: "A broker answered with a high watermark that does not cover a message acknowledged, \
-              with acks=all, before it was asked.",
-    cause: "The visible watermark is a cached copy, or runs behind acknowledgements.",
-    sketch: "ack up to 9  ·  watermark 4",
+    title: "Stale high watermark",
+    meaning: "ListOffsets returned a high watermark that excluded a message already acknowledged \
+              with acks=all.",
+    cause: "ListOffsets returns a cached high watermark, or the leader acknowledges before it \
+            advances the high watermark.",
+    sketch: "ack up to 9  ·  high watermark 4",
     rank: 110,
     describe: Some(describe),
     hint: None,
@@ -36,13 +37,13 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "an acknowledged message lies below every later watermark",
+        "an acknowledged message is below every later high watermark",
         source::COMMITTED,
     ),
     exceptions: &[
         rule(
             Allowed::Always,
-            "the acknowledgement does not wait for the watermark",
+            "the leader acknowledges before the high watermark advances",
             source::ACKS,
         )
         .under(ProfileId::Acks1),
@@ -54,7 +55,7 @@ const IN_LOGS: InLogs = InLogs {
         .under(ProfileId::AtMostOnce),
         rule(
             Allowed::LeaderChanged,
-            "the log may begin again where the next leader's ends",
+            "the log may be truncated to the new leader's log end offset",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
@@ -68,8 +69,8 @@ const IN_LOGS: InLogs = InLogs {
         Need::KnownLeader,
     ],
     counted: Counted::Each(
-        "time a broker named an end of the log before a message that it had acknowledged",
-        "times a broker named an end of the log before a message that it had acknowledged",
+        "high watermark from ListOffsets excluded an acknowledged message",
+        "high watermarks from ListOffsets excluded an acknowledged message",
     ),
     picture: Picture::Offsets,
     search: Search::Reach(find),
@@ -95,7 +96,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "offset {} was acknowledged (operation {}), and after that {}.",
+        "offset {} was acknowledged (operation {}), and afterwards {}.",
         is("offset"),
         is("writer"),
         low_watermark_response(witness)

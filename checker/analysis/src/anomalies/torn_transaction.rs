@@ -29,8 +29,8 @@ use crate::wording::field;
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "torn-transaction",
     title: "Torn transactions",
-    meaning: "Some, but not all messages of a transaction are visible.",
-    cause: "A marker was not written to every partition.",
+    meaning: "Only some of a transaction's messages are visible.",
+    cause: "A transaction marker was not written to every partition.",
     sketch: "txn {A, B}  ·  read A _",
     rank: 150,
     describe: Some(describe),
@@ -42,7 +42,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::ReadUncommitted,
-        "a committed transaction is visible as a whole",
+        "all messages of a committed transaction are visible",
         source::KIP_98,
     ),
     exceptions: &[
@@ -54,7 +54,7 @@ const IN_LOGS: InLogs = InLogs {
         .under(ProfileId::OneCopy),
         rule(
             Allowed::BeforeKip890,
-            "a delayed end of an earlier transaction may end a later one in part",
+            "a delayed EndTxn of an earlier transaction may end part of a later one",
             source::KIP_890,
         )
         .under(ProfileId::Txn),
@@ -63,8 +63,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Compaction],
     needs: &[Need::Transactions, Need::FullRead],
     counted: Counted::Each(
-        "transaction became visible in part only",
-        "transactions became visible in part only",
+        "transaction was only partly visible",
+        "transactions were only partly visible",
     ),
     picture: Picture::Offsets,
     search: Search::Messages(find),
@@ -259,7 +259,10 @@ fn report(
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let seen = raw.message(finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
-    claim(seen.polls.is_empty(), "nobody was given what is missing")?;
+    claim(
+        seen.polls.is_empty(),
+        "no consumer polled the missing messages",
+    )?;
     let sent = ["visible", "missing"].iter().all(|field| {
         let pairs = finding.details.get(*field).and_then(Json::as_array);
         pairs.is_some_and(|pairs| {
@@ -280,7 +283,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "of transaction {}, {} can be read, but {} cannot.",
+        "transaction {} is only partly visible: {} can be read, but {} cannot.",
         is("writer"),
         messages(witness, "visible"),
         messages(witness, "missing")

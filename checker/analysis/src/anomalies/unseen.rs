@@ -33,9 +33,8 @@ use crate::wording::{few, fields};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "unseen",
     title: "Unseen messages",
-    meaning: "Messages were acknowledged and never read, but nothing proves that they are gone: \
-              slow is not lost.",
-    cause: "A consumer or a watermark is stuck.",
+    meaning: "Messages were acknowledged and never polled, but nothing proves that they are lost.",
+    cause: "A consumer or the high watermark is stuck.",
     sketch: "ack 7 8 9  ·  read up to 6",
     rank: 330,
     describe: Some(describe),
@@ -47,16 +46,31 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "what was acknowledged is readable before long",
+        "an acknowledged message eventually becomes readable",
         "this checker: stalled, not invalid",
     ),
     exceptions: &[
-        rule(Allowed::LeaderChangedUnread, "it may be lost", source::ACKS).under(ProfileId::Acks1),
-        rule(Allowed::Always, "it may be lost", source::ACKS).under(ProfileId::AtMostOnce),
-        rule(Allowed::LeaderChanged, "it may be lost", source::KIP_966).under(ProfileId::OneCopy),
+        rule(
+            Allowed::LeaderChangedUnread,
+            "the message may be lost under these settings",
+            source::ACKS,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::Always,
+            "the message may be lost under these settings",
+            source::ACKS,
+        )
+        .under(ProfileId::AtMostOnce),
+        rule(
+            Allowed::LeaderChanged,
+            "the message may be lost under these settings",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
         rule(
             Allowed::Never,
-            "everything acknowledged is polled in the end",
+            "every acknowledged message is eventually polled",
             source::JEPSEN_KAFKA,
         )
         .under(ProfileId::Jepsen),
@@ -65,8 +79,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen, Tag::Grave, Tag::Liveness, Tag::Compaction],
     needs: &[Need::Acknowledgements],
     counted: Counted::Each(
-        "acknowledged message was not read by the end",
-        "acknowledged messages were not read by the end",
+        "acknowledged message was never polled",
+        "acknowledged messages were never polled",
     ),
     picture: Picture::Offsets,
     search: Search::Messages(find),
@@ -250,7 +264,7 @@ fn describe(witness: &Json) -> String {
         format!("{} {noun} of {key}{named}", in_words(count))
     });
     let parts: Vec<String> = parts.collect();
-    format!("Never read: {}.", parts.join(", "))
+    format!("Never polled: {}.", parts.join(", "))
 }
 
 #[cfg(test)]

@@ -22,16 +22,16 @@ use crate::wording::{field, has, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "unwritten-read",
-    title: "Messages that nobody wrote",
-    meaning: "Something was read that nobody wrote, or a message whose checksum is wrong.",
-    cause: "Corruption on disk or on the wire, or records of another partition.",
+    title: "Corrupt or unwritten messages",
+    meaning: "A client read a value that was never written, or a message with a wrong checksum.",
+    cause: "Corruption on disk or on the wire, or messages from another partition.",
     sketch: "sent 5 6 7  ·  read 5 ? 7",
     rank: 70,
     describe: Some(describe),
     hint: None,
     logs: Some(IN_LOGS),
     lists: Some(InLists {
-        under_every_model: Some("only what was appended is read, under every model"),
+        under_every_model: Some("only appended elements are read, under every model"),
         search: ListSearch::Alone(find_in_lists),
         recheck: recheck_in_lists,
     }),
@@ -40,7 +40,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "only what was sent is read, and undamaged",
+        "consumers poll only messages that were sent, and get them intact",
         "record batch checksum",
     ),
     exceptions: &[],
@@ -48,8 +48,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen],
     needs: &[Need::Deliveries],
     counted: Counted::Each(
-        "message that nobody sent, or a damaged one, was delivered",
-        "messages that nobody sent, or damaged ones, were delivered",
+        "polled message was corrupt or never sent",
+        "polled messages were corrupt or never sent",
     ),
     picture: Picture::WrongMessage,
     search: Search::Alone(find),
@@ -124,13 +124,13 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     if finding.details.contains_key("corrupt") {
-        return claim(raw.op(finding, "reader").is_some(), "somebody was given it");
+        return claim(raw.op(finding, "reader").is_some(), "a consumer polled it");
     }
     let seen = raw.message(finding)?;
     claim(seen.sends.is_empty(), "nobody sent it")?;
     claim(
         among(raw, raw.op(finding, "reader"), &seen.polls),
-        "the reader was given it",
+        "the reader polled it",
     )
 }
 
@@ -151,7 +151,7 @@ fn describe(witness: &Json) -> String {
     let key = is("key");
     if has(witness, "corrupt") {
         return format!(
-            "operation {} was given a damaged record of {key} at offset {}: {}.",
+            "operation {} polled a corrupt message from {key} at offset {}: {}.",
             is("reader"),
             is("offset"),
             is("corrupt")
@@ -159,12 +159,12 @@ fn describe(witness: &Json) -> String {
     }
     if has(witness, "reader") {
         return format!(
-            "operation {} was given {}, which nobody sent.",
+            "operation {} polled {}, which no producer sent.",
             is("reader"),
             message(witness)
         );
     }
-    format!("{} was read, and nobody wrote it.", message(witness))
+    format!("{} was read, but never written.", message(witness))
 }
 
 #[cfg(test)]

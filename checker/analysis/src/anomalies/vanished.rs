@@ -38,9 +38,9 @@ use crate::wording::{field, has, message};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "vanished",
     title: "Vanished messages",
-    meaning: "A message was acknowledged or even read, and a later complete pass over its offsets \
-              did not return it.",
-    cause: "It lived in memory, or on a replica that was not the one that survived a restart.",
+    meaning: "A message was acknowledged or polled, but a later final read of its offset did not \
+              return it.",
+    cause: "It was only in memory, or only on replicas that lost it in a restart or failover.",
     sketch: "read 5 6 7 8  ·  after restart 5 6 _ 8",
     rank: 20,
     describe: Some(describe),
@@ -52,7 +52,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "what was acknowledged or delivered once stays readable",
+        "an acknowledged or polled message stays readable",
         source::DESIGN,
     ),
     exceptions: lost_write::EXCEPTIONS,
@@ -182,7 +182,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         let held = records.any(|record| record.offset == offset && record.value == value);
         return claim(!held, "the replica does not hold it");
     }
-    let op = raw.op(finding, "op").ok_or("a pass missed it")?;
+    let op = raw.op(finding, "op").ok_or("a final read missed it")?;
     let within = seen
         .polls
         .iter()
@@ -192,7 +192,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
                 && poll.invoked.seq >= op.invoked.seq
                 && poll.completed.seq <= op.completed.seq
         });
-    claim(!within, "the pass did not return it")
+    claim(!within, "the final read did not return it")
 }
 
 /// The history shows what the client reported, which need not be a broker's response.
@@ -211,9 +211,13 @@ fn hint(_: &History, details: &[&Map<String, Json>]) -> Option<String> {
 fn describe(witness: &Json) -> String {
     if !has(witness, "offset") && !has(witness, "reader") {
         let (message, gone) = (message(witness), gone(witness));
-        return format!("{message} was reported as stored, without an offset, and {gone}.");
+        return format!("{message} was acknowledged without an offset, but {gone}.");
     }
-    format!("{} was there, and {}.", message(witness), gone(witness))
+    format!(
+        "{} was in the log, but {}.",
+        message(witness),
+        gone(witness)
+    )
 }
 
 /// Describes the evidence that a message is gone.
@@ -222,7 +226,7 @@ fn gone(witness: &Json) -> String {
     if has(witness, "brokers") {
         return format!("no replica holds it any more (brokers {})", is("brokers"));
     }
-    "a later complete pass did not return it".to_owned()
+    "a later final read did not return it".to_owned()
 }
 
 #[cfg(test)]

@@ -21,11 +21,11 @@ use crate::wording::{field, low_watermark_response};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "visible-above-watermark",
-    title: "Reads above the watermark",
-    meaning: "A consumer got a message at or above the high watermark that a broker answered \
+    title: "Reads above the high watermark",
+    meaning: "A consumer polled a message at or above the high watermark that ListOffsets returned \
               later.",
-    cause: "Fetches are bounded by the end of the log instead of by the watermark.",
-    sketch: "read 9  ·  watermark 7",
+    cause: "Fetch responses are bounded by the log end offset instead of the high watermark.",
+    sketch: "read 9  ·  high watermark 7",
     rank: 130,
     describe: Some(describe),
     hint: None,
@@ -36,12 +36,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "consumers see only what lies below the high watermark",
+        "consumers see only messages below the high watermark",
         source::DESIGN,
     ),
     exceptions: &[rule(
         Allowed::LeaderChanged,
-        "the log may begin again where the next leader's ends",
+        "the log may be truncated to the new leader's log end offset",
         source::KIP_966,
     )
     .under(ProfileId::OneCopy)],
@@ -49,8 +49,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[Need::Deliveries, Need::ListOffsets, Need::KnownLeader],
     counted: Counted::Each(
-        "time a consumer had been given more than the log's readable end covers",
-        "times a consumer had been given more than the log's readable end covers",
+        "time a consumer read above the high watermark",
+        "times a consumer read above the high watermark",
     ),
     picture: Picture::Offsets,
     search: Search::Reach(find),
@@ -74,7 +74,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "offset {} was read (operation {}), and after that {}.",
+        "a consumer polled offset {} (operation {}), and afterwards {}.",
         is("offset"),
         is("reader"),
         low_watermark_response(witness)

@@ -21,10 +21,12 @@ use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "watermark-regression",
-    title: "Watermarks that go back",
-    meaning: "A high watermark (or end offset) went back, although the leader epoch did not.",
-    cause: "The watermark was reset at a failover or restart, or is taken from a stale copy.",
-    sketch: "watermark 9  ·  later 4",
+    title: "High watermark decreased",
+    meaning: "The high watermark or the last stable offset decreased, in the same or a later \
+              leader epoch.",
+    cause: "The high watermark was reset in a failover or restart, was read from a stale copy, or \
+            had advanced before the ISR had the messages.",
+    sketch: "high watermark 9  ·  later 4",
     rank: 120,
     describe: Some(describe),
     hint: None,
@@ -35,12 +37,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "watermarks only grow, across leaders too",
+        "the high watermark never decreases, even across leader changes",
         source::KIP_207,
     ),
     exceptions: &[rule(
         Allowed::LeaderChanged,
-        "the log may begin again where the next leader's ends",
+        "the log may be truncated to the new leader's log end offset",
         source::KIP_966,
     )
     .under(ProfileId::OneCopy)],
@@ -48,8 +50,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[Need::ListOffsets, Need::KnownLeader],
     counted: Counted::Each(
-        "time the readable end of a log went back",
-        "times the readable end of a log went back",
+        "time the high watermark decreased",
+        "times the high watermark decreased",
     ),
     picture: Picture::Offsets,
     search: Search::Alone(find),
@@ -165,8 +167,11 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     format!(
-        "the {} of {key} went back from {} to {} ({}).",
-        is("field"),
+        "the {} of {key} decreased from {} to {} ({}).",
+        match is("field").as_str() {
+            "lso" => "last stable offset",
+            _ => "high watermark",
+        },
         is("from"),
         is("to"),
         operations_of(witness)

@@ -14,8 +14,8 @@ use crate::promise::{Allowed, rule};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "writes-blocked",
     title: "Blocked writes",
-    meaning: "While a single fault took away one broker and enough in-sync replicas remained, no \
-              write was acknowledged within the failover limit.",
+    meaning: "A single fault took down one broker and the ISR stayed large enough, but no write \
+              was acknowledged within the failover limit.",
     cause: "No new leader is elected, or a lagging follower is never removed from the ISR.",
     sketch: "one broker down  ·  no ack",
     rank: 347,
@@ -28,7 +28,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "writes resume while enough in-sync replicas remain",
+        "writes resume as long as the ISR is large enough",
         "this checker: stalled, not invalid",
     ),
     exceptions: &[],

@@ -31,11 +31,12 @@ use crate::wording::{field, has, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "wrong-log-start",
-    title: "Logs that begin too late",
-    meaning: "A broker said that a log begins behind a message that was there, although nothing \
-              was to be deleted: consumers that read from the beginning pass it over.",
-    cause: "The start is taken from something that is not ready yet, or the log lost its head.",
-    sketch: "ack at 0  ·  log start 460",
+    title: "Log start offset too high",
+    meaning: "ListOffsets returned a log start offset beyond a message that should not have been \
+              deleted. Consumers that start from the beginning skip that message.",
+    cause: "The log start offset is reported before the log is loaded, or the oldest segments were \
+            lost.",
+    sketch: "ack at 0  ·  log start offset 460",
     rank: 100,
     describe: Some(describe),
     hint: None,
@@ -46,7 +47,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a log begins where its records do, and only deletion moves that",
+        "only retention and DeleteRecords advance the log start offset",
         source::DELETION,
     ),
     exceptions: &[],
@@ -59,8 +60,8 @@ const IN_LOGS: InLogs = InLogs {
         Need::KnownRetention,
     ],
     counted: Counted::Each(
-        "log start offset passed records that retention does not cover",
-        "log start offsets passed records that retention does not cover",
+        "log start offset skipped retained messages",
+        "log start offsets skipped retained messages",
     ),
     picture: Picture::Offsets,
     search: Search::Messages(find),
@@ -131,7 +132,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let seen = raw.message(finding)?;
     let offset = integer(finding, "offset").ok_or("it had an offset")?;
-    let op = raw.op(finding, "op").ok_or("somebody was asked")?;
+    let op = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     let all = || seen.sends.iter().chain(&seen.polls);
     // The acknowledgement may have had no offset.
     let known = |&(id, at): &(OpId, Option<i64>)| {
@@ -143,7 +144,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let above = |sample: &Sample| sample.log_start.is_some_and(|start| start > offset);
     claim(
         samples(raw, op, finding).any(above),
-        "the log is said to begin behind it",
+        "the log start offset is beyond it",
     )
 }
 
@@ -152,15 +153,18 @@ fn describe(witness: &Json) -> String {
     let key = is("key");
     let time = |name: &str| witness.get(name)?.as_i64().map(duration);
     let although = match time("age").zip(time("retention")) {
-        Some((age, limit)) => format!("the record was {age} old and retention.ms is {limit}"),
+        Some((age, limit)) => format!("the message was {age} old and retention.ms is {limit}"),
         None if has(witness, "requested") => {
-            format!("only offsets below {} were to be deleted", is("requested"))
+            format!(
+                "DeleteRecords covered only offsets below {}",
+                is("requested")
+            )
         }
-        None => "nothing was to be deleted".to_owned(),
+        None => "nothing should have been deleted".to_owned(),
     };
     format!(
-        "{} was there, and after that broker {} answered (operation {}) that {key} begins at \
-         {}, although {although}.",
+        "{} was in the log, and afterwards ListOffsets on broker {} (operation {}) returned log \
+         start offset {} for {key}, although {although}.",
         message(witness),
         is("asked"),
         is("op"),

@@ -22,9 +22,10 @@ use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "zombie-commit",
-    title: "Commit of a replaced member",
-    meaning: "A member's commit was accepted after its partition had gone to another member.",
-    cause: "The coordinator does not compare generations.",
+    title: "Zombie commits",
+    meaning: "A member's offset commit was accepted after its partition had been reassigned to \
+              another member.",
+    cause: "The coordinator does not check the generation.",
     sketch: "generation 4 commits 90, then generation 3 commits 70",
     rank: 190,
     describe: Some(describe),
@@ -36,7 +37,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a member whose partition went to another cannot commit for it",
+        "a member cannot commit offsets for a partition that was reassigned",
         "Kafka protocol, OffsetCommit (ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID)",
     ),
     exceptions: &[],
@@ -44,8 +45,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[Need::Commits, Need::Generations],
     counted: Counted::Each(
-        "offset was committed by a member that had been replaced",
-        "offsets were committed by members that had been replaced",
+        "offset was committed by a replaced group member",
+        "offsets were committed by replaced group members",
     ),
     picture: Picture::Offsets,
     search: Search::Alone(find),

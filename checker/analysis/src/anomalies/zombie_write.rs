@@ -20,8 +20,8 @@ use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "zombie-write",
-    title: "Writes of zombies",
-    meaning: "A message of a fenced producer is visible.",
+    title: "Zombie writes",
+    meaning: "A message from a fenced producer is visible.",
     cause: "The producer epoch was not checked.",
     sketch: "epoch 2 granted  ·  write of epoch 1 visible",
     rank: 160,
@@ -34,7 +34,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a producer is fenced by a higher epoch of its id",
+        "a higher producer epoch fences the lower ones of the same producer id",
         source::KIP_98,
     ),
     exceptions: &[],
@@ -42,8 +42,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[Need::ProducerEpochs],
     counted: Counted::Each(
-        "message of a fenced producer became visible",
-        "messages of fenced producers became visible",
+        "message from a fenced producer became visible",
+        "messages from fenced producers became visible",
     ),
     picture: Picture::WrongMessage,
     search: Search::Alone(find),
@@ -143,8 +143,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "operation {} sent {} as producer {} with epoch {}, although epoch {} had been \
-         granted before (operation {}), and it was read.",
+        "operation {} sent {} with producer id {} and epoch {} after epoch {} had been granted \
+         (operation {}), and a consumer polled it.",
         is("writer"),
         message(witness),
         is("producer"),

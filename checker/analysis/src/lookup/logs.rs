@@ -74,10 +74,10 @@ pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) 
 /// cover.
 pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) -> Claim {
     let known = raw.op(finding, by).ok_or("somebody knew the offset")?;
-    let queried = raw.op(finding, "op").ok_or("somebody was asked")?;
+    let queried = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     claim(
         known.precedes(queried),
-        "it was known before the watermark was asked for",
+        "it was known before ListOffsets was sent",
     )?;
     let (offset, watermark) = (
         integer(finding, "offset"),
@@ -98,7 +98,7 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
         "the operation has that offset",
     )?;
     let reports = samples(raw, queried, finding).any(|sample| sample.high_watermark == watermark);
-    claim(reports, "that is what was answered")
+    claim(reports, "the response says so")
 }
 
 /// Confirms that the value that `select` returns decreased between two responses. If the finding
@@ -109,11 +109,11 @@ pub fn regression_holds(
     select: impl Fn(&Sample) -> Option<i64>,
 ) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two answers");
+        return Err("it names two responses");
     };
     claim(
         earlier.precedes(later),
-        "the first arrived before the second was asked for",
+        "the first arrived before the second was requested",
     )?;
     claim(
         integer(finding, "from") > integer(finding, "to"),
@@ -127,7 +127,7 @@ pub fn regression_holds(
     };
     claim(
         reports(earlier, "from") && reports(later, "to"),
-        "that is what was answered",
+        "the response says so",
     )
 }
 
@@ -154,11 +154,11 @@ pub fn contradiction_holds(
     for reported in [state(first)?, state(last)?] {
         claim(
             reported.asked == integer(finding, "asked"),
-            "that broker answered",
+            "that broker responded",
         )?;
         claim(
             contradicts(wanted, reported),
-            "the answers contradict the change",
+            "the responses contradict the change",
         )?;
     }
     let apart = last.invoked.time.saturating_sub(first.completed.time);

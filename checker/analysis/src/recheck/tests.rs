@@ -51,7 +51,7 @@ fn a_false_finding_is_an_error() {
                 .key(KeyId(0))
                 .value(value(4))
                 .json("reader", 3),
-            "was given it",
+            "polled it",
         ),
         (
             Kind::Duplicate,

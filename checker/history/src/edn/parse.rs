@@ -87,7 +87,7 @@ impl<'a> Parser<'a> {
                 Some(b'#') if self.text.get(self.at + 1) == Some(&b'_') => {
                     // The current depth is unknown here, so nested discards are counted separately.
                     if self.discarding == DISCARDS_MAX {
-                        return self.fault("fewer discarded forms within each other");
+                        return self.fault("less nesting of discarded forms");
                     }
                     self.at += 2;
                     self.discarding += 1;

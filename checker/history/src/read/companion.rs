@@ -105,15 +105,15 @@ impl Companion {
     pub fn remark(&self) -> Option<String> {
         let path = self.path.display();
         if let Some(why) = &self.useless {
-            return Some(format!("{path} was not made use of: {why}."));
+            return Some(format!("{path} was not used: {why}."));
         }
         (self.corrected > 0).then(|| {
             let many = plural(
                 self.corrected,
-                "operation ended with is taken from",
-                "operations ended with is taken from",
+                "operation returned is taken from",
+                "operations returned is taken from",
             );
-            format!("What {many} {path}: the other file has only what was asked for.")
+            format!("What {many} {path}, because the other file has only the invocations' values.")
         })
     }
 }

@@ -84,9 +84,9 @@ fn number(scanner: &mut Scanner) -> Scan<Json> {
     match float {
         Some(Ok(float)) => match Number::from_f64(float) {
             Some(number) => Ok(Json::Number(number)),
-            None => before.fault("a number that 64 bits can hold"),
+            None => before.fault("a number that fits in 64 bits"),
         },
-        _ => before.fault("a number that 64 bits can hold"),
+        _ => before.fault("a number that fits in 64 bits"),
     }
 }
 

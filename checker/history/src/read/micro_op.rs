@@ -179,8 +179,8 @@ fn micro_op(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Scan<()> {
         b"r" => read(batch, scanner, index),
         b"offsets" => sent_offsets(batch, scanner),
         b"w" => before.fault(
-            "\"send\", \"poll\", \"offsets\", \"append\" or \"r\": registers, which \"w\" writes, \
-             are not judged",
+            "\"send\", \"poll\", \"offsets\", \"append\" or \"r\": registers (\"w\") are not \
+             supported",
         ),
         _ => before.fault("\"send\", \"poll\", \"offsets\", \"append\" or \"r\""),
     }
@@ -382,7 +382,7 @@ fn read(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Scan<()> {
     }
     scanner.expect(
         b'[',
-        "a list of elements, or null: registers, which hold one value, are not judged",
+        "a list of elements, or null: registers are not supported",
     )?;
     let opened = scanner.at();
     let done = repeats::elements(batch, scanner, key);

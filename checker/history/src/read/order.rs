@@ -30,7 +30,8 @@ pub(super) fn reorder(history: History, file: &Path) -> Result<History, CheckErr
     if text.len() as u64 > BYTES_MAX {
         return Ok(remark(
             history,
-            "The times of the events go back, and there are too many to be put in order: sort them.",
+            "The events are not in time order, and there are too many to sort here: sort them by \
+             `time`.",
         ));
     }
     let Some(sorted) = sorted(&text) else {
@@ -44,8 +45,7 @@ pub(super) fn reorder(history: History, file: &Path) -> Result<History, CheckErr
     again.remarks = history.remarks;
     Ok(remark(
         again,
-        "The events stand in another order in the file than they happened in: they were put in the \
-         order of their times.",
+        "The events in the file are not in time order, so they were sorted by time.",
     ))
 }
 
@@ -56,10 +56,10 @@ pub(super) fn require_order(history: History, name: &str) -> Result<History, Che
         return Ok(history);
     }
     if flaws(&history) == 0 {
-        return Ok(remark(history, "The times of the events go back."));
+        return Ok(remark(history, "The events are not in time order."));
     }
-    let reason = "its events stand in another order than they happened in: sort them by `time`, or \
-                  give a file, whose events are put in order";
+    let reason = "its events are not in time order: sort them by `time`, or give a file, which \
+                  the checker can sort";
     let reason = io::Error::new(io::ErrorKind::InvalidData, reason);
     Err(unreadable(name, reason))
 }

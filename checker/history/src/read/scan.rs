@@ -358,7 +358,7 @@ impl<'a> Scanner<'a> {
     /// different numbers stay different.
     pub fn scalar(&mut self) -> Scan<Json> {
         match self.peek() {
-            Some(b'[' | b'{') => self.fault("a value that is no list and no object"),
+            Some(b'[' | b'{') => self.fault("a scalar value"),
             Some(b'-' | b'0'..=b'9') => {
                 let before = self.clone();
                 let json = self.json()?;

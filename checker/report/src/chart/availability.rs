@@ -21,20 +21,17 @@ pub fn availability(time: Timeline<'_>, names: &Names<'_>, available: &Availabil
     let (rows, hidden) = rows(names, available);
     let floor = duration(available.floor);
     let hint = match hidden {
-        0 => format!("gaps of {floor} and more, by partition"),
-        n => format!("gaps of {floor} and more; {n} partitions with shorter gaps are not drawn"),
+        0 => format!("gaps of {floor} or more, by partition"),
+        n => format!("gaps of {floor} or more; {n} partitions with shorter gaps are not drawn"),
     };
     let head = Head {
         title: "Waiting for an acknowledgement",
         hint: &hint,
         legend: vec![
-            Key::new(
-                Sample::Line(Ink::Read, Dash::Solid),
-                "writes are acknowledged",
-            ),
+            Key::new(Sample::Line(Ink::Read, Dash::Solid), "writes acknowledged"),
             Key::new(
                 Sample::Surface(Fill::plain(Ink::Alarm, 0.75)),
-                "none, though wanted",
+                "writes waiting",
             ),
         ],
         height: rows.len().max(2) as f64 * ROW,
@@ -42,7 +39,7 @@ pub fn availability(time: Timeline<'_>, names: &Names<'_>, available: &Availabil
     };
     let mut chart = Chart::begin(time, head);
     if rows.is_empty() {
-        chart.empty("no write was tried");
+        chart.empty("no write attempted");
     }
     for (at, key) in rows.iter().enumerate() {
         let top = chart.plot().y + at as f64 * ROW;
@@ -73,9 +70,9 @@ pub fn availability(time: Timeline<'_>, names: &Names<'_>, available: &Availabil
 fn summary(names: &Names<'_>, available: &Availability) -> String {
     let floor = duration(available.floor);
     match available.worst() {
-        None => format!("Availability for writes: no partition waited {floor} or longer."),
+        None => format!("Write availability: no partition had a gap of {floor} or more."),
         Some((key, gap)) => format!(
-            "Availability for writes: {} of {floor} or more; the longest lasted {} on {}.",
+            "Write availability: {} of {floor} or more; the longest lasted {} on {}.",
             plural(
                 available.keys.iter().map(Vec::len).sum::<usize>() as u64,
                 "gap",

@@ -6,6 +6,7 @@
 
 use checker_base::text::clip;
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle};
+use checker_verdict::fault_name;
 
 use super::{Timeline, span};
 use crate::data::faults::Fault;
@@ -186,8 +187,8 @@ fn label(scene: &mut Scene, time: &Timeline<'_>, fault: &Fault, top: f64) {
     let number = format!("#{}", fault.number);
     let words = TextStyle::SMALL.sized(10.0).inked(Ink::Text).bold();
     let full = fault.label();
-    let first = fault.kind.split('-').next().unwrap_or_default();
-    let candidates = [full, format!("{number} {first}"), number];
+    let name = fault_name(&fault.kind);
+    let candidates = [full, format!("{number} {name}"), number];
     let mut fitting = candidates.into_iter();
     let Some(text) = fitting.find(|text| words.width(text) <= room) else {
         return;

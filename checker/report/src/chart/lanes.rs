@@ -2,6 +2,7 @@
 
 use checker_base::text::{moment, plural};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Shape, TextStyle, font};
+use checker_verdict::fault_name;
 
 use super::{Chart, Head, Key, Picture, Sample, Timeline, bands};
 use crate::data::faults::Fault;
@@ -48,7 +49,7 @@ pub fn titled(
         .count();
     let head = Head {
         title,
-        hint: "phases, faults, and what was found",
+        hint: "phases, faults and anomalies",
         legend: legend(&time),
         height: (rows + extra) as f64 * ROW,
         scale: None,
@@ -65,7 +66,7 @@ pub fn titled(
     for lane in &lanes {
         for (at, row) in lane.rows.iter().enumerate() {
             if at == 0 {
-                name(&mut chart, lane.kind, top);
+                name(&mut chart, &fault_name(lane.kind), top);
             }
             for fault in row {
                 bar(&mut chart, fault, top, time.end);
@@ -131,17 +132,26 @@ fn legend(time: &Timeline<'_>) -> Vec<Key> {
         hatch: Some(first.ink().hatch()),
     };
     vec![
-        Key::new(Sample::Surface(Fill::plain(ink, 0.10)), "asked for"),
-        Key::new(Sample::Surface(hatched), "effective"),
+        Key::new(Sample::Surface(Fill::plain(ink, 0.10)), "injected"),
+        Key::new(Sample::Surface(hatched), "in effect"),
         Key::new(Sample::Surface(Fill::plain(ink, 0.18)), "healing"),
     ]
 }
 
 fn name(chart: &mut Chart<'_>, text: &str, top: f64) {
-    let text = font::fit(text, TextStyle::SMALL.size, false, super::LEFT - 14.0);
+    let room = super::LEFT - 9.0;
     let words = TextStyle::SMALL.anchored(Anchor::End).inked(Ink::Text);
-    let at = (super::LEFT - 7.0, top + ROW / 2.0 + 3.5);
-    chart.scene.words(at, text, words);
+    // A long name gets two smaller lines, because its last word is the one that says most.
+    let (lines, words) = match text.rsplit_once(' ') {
+        Some((first, last)) if words.width(text) > room => (vec![first, last], words.sized(9.0)),
+        _ => (vec![text], words),
+    };
+    let mut y = top + ROW / 2.0 + 3.5 - (lines.len() - 1) as f64 * words.size / 2.0;
+    for line in lines {
+        let line = font::fit(line, words.size, false, room);
+        chart.scene.words((super::LEFT - 7.0, y), line, words);
+        y += words.size;
+    }
 }
 
 fn phases(chart: &mut Chart<'_>, top: f64) {

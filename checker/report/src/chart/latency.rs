@@ -30,8 +30,8 @@ pub fn quantiles(time: Timeline<'_>, bins: &Bins, latency: &Latency) -> Picture 
     let head = Head {
         title: "Latency of acknowledged writes",
         hint: match latency.by_message {
-            true => "per message, by powers of ten",
-            false => "per batch, by powers of ten",
+            true => "per message, log scale",
+            false => "per batch, log scale",
         },
         legend: legend
             .map(|(word, ink, dash, _)| Key::new(Sample::Line(*ink, *dash), *word))
@@ -142,13 +142,13 @@ pub fn raw(time: Timeline<'_>, latency: &Latency) -> Picture {
     let high = latency.points.iter().map(|p| p.took).max();
     let kinds = [
         ("ok", Ink::Ok, Mark::Dot, 1.7),
-        ("uncertain", Ink::Info, Mark::Triangle, 4.0),
+        ("indeterminate", Ink::Info, Mark::Triangle, 4.0),
         ("failed", Ink::Fail, Mark::Cross, 3.6),
     ];
     let legend = kinds.iter();
     let head = Head {
         title: "Every write",
-        hint: "one mark per operation, at its beginning, by how long it took",
+        hint: "one mark per operation: its start time and latency",
         legend: legend
             .map(|(word, ink, mark, _)| Key::new(Sample::Mark(*ink, *mark), *word))
             .collect(),
@@ -160,7 +160,7 @@ pub fn raw(time: Timeline<'_>, latency: &Latency) -> Picture {
     };
     let mut chart = Chart::begin(time, head);
     if latency.points.is_empty() {
-        chart.empty("no write was tried");
+        chart.empty("no write attempted");
     }
     let mut drawn = 0;
     for (at, (_, ink, mark, radius)) in kinds.iter().enumerate() {
@@ -186,14 +186,14 @@ pub fn raw(time: Timeline<'_>, latency: &Latency) -> Picture {
         points.filter(|p| kind(p.outcome) == at).count() as u64
     };
     let mut summary = format!(
-        "Every write as a mark: {} ok, {} uncertain, {} failed.",
+        "Every write as a mark: {} ok, {} indeterminate, {} failed.",
         count(counted(0)),
         count(counted(1)),
         count(counted(2))
     );
     if drawn < latency.points.len() {
         summary.push_str(&format!(
-            " {} of {} marks are drawn; the others would cover one of the same kind.",
+            " {} of {} marks are drawn; the others would overlap one of the same kind.",
             count(drawn as u64),
             count(latency.points.len() as u64)
         ));

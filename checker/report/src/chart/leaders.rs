@@ -38,7 +38,7 @@ pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Pict
     };
     let mut chart = Chart::begin(time, head);
     if rows.is_empty() {
-        chart.empty("nobody was asked who leads");
+        chart.empty("leaders were not sampled");
     }
     for (at, key) in rows.iter().enumerate() {
         let top = chart.plot().y + at as f64 * ROW;
@@ -57,8 +57,8 @@ pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Pict
         "Leaders over time, one row per partition: {} after the first leader was known.",
         plural(
             leaders.changes_in_all(),
-            "change of leader epoch",
-            "changes of leader epoch"
+            "leader epoch change",
+            "leader epoch changes"
         )
     );
     chart.finish("leaders", "Leaders", summary)

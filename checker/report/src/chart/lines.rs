@@ -68,7 +68,7 @@ pub fn lines(
     }
     let hint = match hidden {
         0 => about.hint.to_owned(),
-        hidden => format!("{}; {hidden} lines with less are not drawn", about.hint),
+        hidden => format!("{}; {hidden} lower lines are not drawn", about.hint),
     };
     let head = Head {
         title: about.title,

@@ -12,11 +12,11 @@ pub fn frame(time: Timeline<'_>) -> Picture {
         hint: "from invocation to completion",
         legend: vec![
             Key::new(Sample::Surface(Fill::plain(Ink::Ok, 0.7)), "ok"),
-            Key::new(Sample::Mark(Ink::Info, Mark::Triangle), "uncertain"),
+            Key::new(Sample::Mark(Ink::Info, Mark::Triangle), "indeterminate"),
             Key::new(Sample::Mark(Ink::Fail, Mark::Cross), "failed"),
             Key::new(
                 Sample::Mark(Ink::Alarm, Mark::Diamond),
-                "named by a violation",
+                "part of a violation",
             ),
         ],
         height: HEIGHT,

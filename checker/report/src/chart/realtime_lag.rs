@@ -1,7 +1,7 @@
 //! Realtime lag: a lower bound on the age of records that a poll did not return.
 
 use checker_base::text::duration;
-use checker_history::History;
+use checker_history::{Function, History};
 
 use super::lines::{About, lines, worst_first};
 use super::{Picture, Timeline};
@@ -21,24 +21,24 @@ pub fn by_partition(
     let read = keys.filter(|(_, values)| values.iter().any(Option::is_some));
     let series = read.map(|(key, values)| (names.short(key).to_owned(), milliseconds(values)));
     let summary = match lag.worst {
-        None => "Realtime lag: nobody read but in complete passes.".to_owned(),
+        None => "Consumer lag: no consumer polled outside the final reads.".to_owned(),
         Some(worst) => format!(
-            "How stale reads were at least, over time, by partition: at worst {} on {}.",
+            "Consumer lag (lower bound) over time, by partition: at worst {} on {}.",
             duration(worst.lag),
             names.short(worst.key)
         ),
     };
     let about = About {
         id: "realtime-lag",
-        name: "Realtime lag",
-        title: "How stale reads were, by partition",
-        hint: "milliseconds for which the next record had existed, at least, when a poll began",
+        name: "Consumer lag",
+        title: "Consumer lag by partition",
+        hint: "in ms (lower bound)",
         unit: "ms",
         summary,
         empty: lag
             .worst
             .is_none()
-            .then_some("nobody read but in complete passes"),
+            .then_some("no consumer polled outside the final reads"),
     };
     lines(time, bins, about, worst_first(series.collect()))
 }
@@ -52,27 +52,31 @@ pub fn by_consumer(
     lag: &RealtimeLag,
 ) -> Picture {
     let processes = lag.processes.iter();
-    let series =
-        processes.map(|(id, values)| (history.process(*id).to_string(), milliseconds(values)));
+    let series = processes.map(|(id, values)| {
+        (
+            history.process(*id).name_in(Function::Poll),
+            milliseconds(values),
+        )
+    });
     let summary = match lag.worst {
-        None => "Realtime lag: nobody read but in complete passes.".to_owned(),
+        None => "Consumer lag: no consumer polled outside the final reads.".to_owned(),
         Some(worst) => format!(
-            "How stale reads were at least, over time, by consumer: at worst {}, {}.",
+            "Consumer lag (lower bound) over time, by consumer: at worst {}, for {}.",
             duration(worst.lag),
-            history.process(worst.process)
+            history.process(worst.process).name_in(Function::Poll)
         ),
     };
     let about = About {
         id: "realtime-lag-consumers",
-        name: "Realtime lag by consumer",
-        title: "How stale reads were, by consumer",
-        hint: "the same, by who read; complete passes are left out",
+        name: "Consumer lag by consumer",
+        title: "Consumer lag by consumer",
+        hint: "in ms (lower bound), without the final reads",
         unit: "ms",
         summary,
         empty: lag
             .worst
             .is_none()
-            .then_some("nobody read but in complete passes"),
+            .then_some("no consumer polled outside the final reads"),
     };
     lines(time, bins, about, worst_first(series.collect()))
 }

@@ -9,10 +9,10 @@ use super::{Chart, Head, Key, Sample, Timeline};
 
 const ROW: f64 = 18.0;
 const ROWS: [(&str, &[&str]); 4] = [
-    ("written", &["sent", "acknowledged"]),
-    ("watermark", &["watermark", "end-offset"]),
-    ("read", &["fetch", "drain"]),
-    ("on disk", &["audit"]),
+    ("sent", &["sent", "acknowledged"]),
+    ("ListOffsets", &["watermark", "end-offset"]),
+    ("polled", &["fetch", "drain"]),
+    ("replica log", &["audit"]),
 ];
 
 /// Draws the strip.
@@ -23,12 +23,12 @@ pub fn strip(time: Timeline<'_>, story: &Story) -> Scene {
     let claim = Sample::Mark(Ink::Read, Mark::Triangle);
     let neutral = Sample::Mark(Ink::Muted, Mark::Tick);
     let head = Head {
-        title: "Where it was, and where not",
+        title: "Evidence over time",
         hint: "",
         legend: vec![
             Key::new(present, "proves it was there"),
-            Key::new(absent, "proves it was not"),
-            Key::new(claim, "says it should be"),
+            Key::new(absent, "proves it was not there"),
+            Key::new(claim, "below the high watermark"),
             Key::new(neutral, "neither"),
         ],
         height: ROWS.len() as f64 * ROW,
@@ -62,7 +62,7 @@ fn mark(chart: &mut Chart<'_>, evidence: &Evidence, y: f64) {
     let note = format!(
         "{}, {}: {}",
         moment(evidence.time),
-        clip(&evidence.actor, 80),
+        clip(&evidence.who(), 80),
         clip(&evidence.says, 200)
     );
     let shape = Shape::Marks {

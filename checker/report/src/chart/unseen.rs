@@ -30,7 +30,7 @@ pub fn unseen(time: Timeline<'_>, bins: &Bins, names: &Names<'_>, unseen: &Unsee
     let legend = layers.iter();
     let head = Head {
         title: "Unseen messages",
-        hint: "acknowledged, not read yet; must come back to zero",
+        hint: "acknowledged but not yet polled; must return to zero",
         legend: legend
             .map(|layer| {
                 let fill = Fill::plain(layer.ink, 0.55);
@@ -52,7 +52,7 @@ pub fn unseen(time: Timeline<'_>, bins: &Bins, names: &Names<'_>, unseen: &Unsee
     verdict(&mut chart, never, unseen.acknowledged_in_all());
     let summary = format!(
         "Unseen messages over time, by partition: at most {} at once; at the end {} of {} \
-         acknowledged messages had never been read.",
+         acknowledged messages had never been polled.",
         count(high),
         count(never),
         count(unseen.acknowledged_in_all())
@@ -159,9 +159,13 @@ fn verdict(chart: &mut Chart<'_>, never: u64, acknowledged: u64) {
     }
     let plot = chart.plot();
     let (text, ink, mark) = match never {
-        0 => ("✔ each was read at least once".to_owned(), Ink::Read, None),
+        0 => (
+            "✔ each was polled at least once".to_owned(),
+            Ink::Read,
+            None,
+        ),
         n => (
-            format!("✖ {} never read", plural(n, "message", "messages")),
+            format!("✖ {} never polled", plural(n, "message", "messages")),
             Ink::Alarm,
             Some(Mark::Diamond),
         ),

@@ -30,28 +30,28 @@ pub fn by_partition(
     });
     let series = worst_first(series.collect());
     let summary = match lag.answers {
-        0 => "Watermark lag: no broker was asked for its watermark.".to_owned(),
+        0 => "High watermark lag: no ListOffsets response was recorded.".to_owned(),
         answers => format!(
-            "Watermark lag over time, by partition: of {} answers {} did not cover a message \
-             acknowledged before; at worst {} were missing.",
+            "High watermark lag over time, by partition: of {} ListOffsets responses, {} excluded \
+             an acknowledged message; at worst {} messages were excluded.",
             count(answers),
             count(lag.behind),
             plural(lag.worst, "message", "messages")
         ),
     };
     let empty = match (lag.answers, lag.behind) {
-        (0, _) => Some("no watermark was asked for"),
-        (_, 0) => Some("every answer covered every message acknowledged before it"),
+        (0, _) => Some("no ListOffsets response was recorded"),
+        (_, 0) => Some("every high watermark included all messages acknowledged before it"),
         _ => None,
     };
     let hint = match lag.deposed {
-        0 => "messages; zero for acks=all, whatever the faults".to_owned(),
-        n => format!("messages; zero for acks=all ({n} answers of deposed leaders left out)"),
+        0 => "must be zero with acks=all, even during faults".to_owned(),
+        n => format!("must be zero with acks=all ({n} responses from deposed leaders omitted)"),
     };
     let about = About {
         id: "watermark-lag",
-        name: "Watermark lag",
-        title: "Acknowledged, but not below the answered high watermark",
+        name: "High watermark lag",
+        title: "Acknowledged messages above the high watermark",
         hint: &hint,
         unit: "messages",
         summary,
@@ -71,12 +71,13 @@ pub fn by_follower(time: Timeline<'_>, bins: &Bins, series: Vec<Series>) -> Pict
         .fold(0.0, f64::max);
     let about = About {
         id: "watermark-lag-followers",
-        name: "Watermark lag",
-        title: "Watermark lag by follower",
+        name: "High watermark lag",
+        title: "High watermark lag by follower",
         hint: "messages, from the brokers' metrics; grows while a follower is cut off",
         unit: "messages",
         summary: format!(
-            "Watermark lag by follower over time, from the brokers' metrics: at worst {} messages.",
+            "High watermark lag by follower over time, from the brokers' metrics: at worst {} \
+             messages.",
             count(worst as u64)
         ),
         empty: None,

@@ -72,7 +72,8 @@ pub fn document(parts: &[String], rest: &'static str) -> String {
         }
     }
     if left_out > 0 {
-        text += &format!("\nSections left out for want of room: {left_out}. `{rest}` has all.\n");
+        text +=
+            &format!("\nSections omitted for lack of space: {left_out}. `{rest}` has them all.\n");
     }
     text
 }
@@ -109,6 +110,6 @@ mod tests {
         let text = document(&vec![block("text", &"x".repeat(9_000)); 10], "report.html");
         assert!(text.len() <= MOST_BYTES);
         assert_eq!(text.matches("```").count(), 12);
-        assert!(text.contains("for want of room: 4."));
+        assert!(text.contains("for lack of space: 4."));
     }
 }

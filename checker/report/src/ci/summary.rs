@@ -30,8 +30,8 @@ pub fn document(run: &Digest) -> String {
     ];
     parts.extend(run.figures.iter().map(|figures| {
         format!(
-            "| Acknowledged | Messages a second | Faults | Longest wait of writers |\n\
-             |--:|--:|--:|--:|\n| {} | {} | {} | {} |",
+            "| Acknowledged | Messages a second | Faults | Longest write outage \
+             |\n|--:|--:|--:|--:|\n| {} | {} | {} | {} |",
             count(figures.acknowledged),
             count(figures.throughput),
             figures.faults.len(),
@@ -53,10 +53,7 @@ pub fn document(run: &Digest) -> String {
         parts.push(format!("### Not checked\n\n{lines}"));
     }
     if !run.name.is_empty() {
-        parts.push(prose(&format!(
-            "The whole report: {}/report.html",
-            run.name
-        )));
+        parts.push(prose(&format!("Full report: {}/report.html", run.name)));
     }
     markdown::document(&parts, "report.html")
 }

@@ -71,7 +71,7 @@ pub fn errors(history: &History, bins: &Bins) -> Vec<ErrorRow> {
         let sum = |of: fn(&ErrorRow) -> u64| rest.iter().map(of).sum();
         rows.push(ErrorRow {
             function: "all".to_owned(),
-            code: format!("{} further codes", rest.len()),
+            code: format!("{} more codes", rest.len()),
             fail: sum(|row| row.fail),
             info: sum(|row| row.info),
             ok: sum(|row| row.ok),

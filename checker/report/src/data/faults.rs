@@ -3,7 +3,7 @@
 use checker_base::text::in_words;
 use checker_draw::ink::FaultInk;
 use checker_history::{FaultStage, History};
-use checker_verdict::Verdict;
+use checker_verdict::{Verdict, fault_label};
 use serde_json::Value as Json;
 
 pub use checker_base::text::{in_words as people, message_value};
@@ -78,10 +78,10 @@ impl Fault {
         self.effective.is_some()
     }
 
-    /// `#3 partition`
+    /// `fault 3 (network partition)`
     #[must_use]
     pub fn label(&self) -> String {
-        format!("#{} {}", self.number, self.kind)
+        fault_label(&self.number.to_string(), &self.kind)
     }
 }
 
@@ -181,7 +181,7 @@ fn role(value: &Json) -> Option<String> {
 fn nodes(targets: &Json) -> String {
     let list = |all: &[Json]| all.iter().map(nodes).collect::<Vec<_>>().join(", ");
     match targets {
-        Json::Number(node) => format!("n{node}"),
+        Json::Number(node) => format!("broker {node}"),
         Json::Array(all) => list(all),
         Json::Object(all) => {
             let all = all

@@ -71,7 +71,7 @@ impl<'a> Lookup<'a> {
         let error = detail.and_then(|detail| detail.error.as_ref());
         Some(OpRow {
             index,
-            process: process(self.history.process(op.process)),
+            process: self.history.client_name(op),
             function,
             outcome: match op.outcome {
                 Outcome::Ok => "ok",
@@ -141,10 +141,10 @@ fn span(history: &History, run: &Run) -> Option<(i64, i64)> {
 
 fn describe(kind: RunKind, key: &str, count: u64, span: Option<(i64, i64)>) -> String {
     let verb = match kind {
-        RunKind::Send => "sent",
-        RunKind::Poll => "read",
-        RunKind::Assign => return format!("took {key}"),
-        RunKind::Append => "appended",
+        RunKind::Send => "sent to",
+        RunKind::Poll => "polled from",
+        RunKind::Assign => return format!("was assigned {key}"),
+        RunKind::Append => "appended to",
         RunKind::Read => "read",
         RunKind::ReadUnknown => return format!("read {key}, result unknown"),
     };
@@ -158,7 +158,7 @@ fn describe(kind: RunKind, key: &str, count: u64, span: Option<(i64, i64)>) -> S
     format!("{verb} {key}: {messages}{offsets}")
 }
 
-/// A process's display name.
+/// A process's display name where its role is not known.
 #[must_use]
 pub fn process(process: Process) -> String {
     match process {

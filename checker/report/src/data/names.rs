@@ -41,7 +41,7 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Names by key (dense): `p3` where all keys are partitions of one topic, else the full name.
+/// Names by key (dense): `partition 3` if all keys belong to one topic, else the full name.
 fn short(keys: &Keys) -> Vec<String> {
     let partition = |key: KeyId| {
         let (topic, partition) = keys.name(key).rsplit_once('-')?;
@@ -52,7 +52,7 @@ fn short(keys: &Keys) -> Vec<String> {
     match all {
         Some(all) if all.windows(2).all(|pair| pair[0].0 == pair[1].0) => all
             .into_iter()
-            .map(|(_, number)| format!("p{number}"))
+            .map(|(_, number)| format!("partition {number}"))
             .collect(),
         _ => keys.iter().map(|key| clip(keys.name(key), 100)).collect(),
     }
@@ -91,7 +91,7 @@ mod tests {
         let mut keys = Keys::default();
         let ten = keys.intern("batch-eb8e19.0-10");
         let nine = keys.intern("batch-eb8e19.0-9");
-        assert_eq!(short(&keys), ["p10", "p9"]);
+        assert_eq!(short(&keys), ["partition 10", "partition 9"]);
         assert_eq!(topic(&keys), Some("batch-eb8e19.0"));
         assert!(order(&keys, nine) < order(&keys, ten));
         keys.intern("other-1");

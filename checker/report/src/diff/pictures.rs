@@ -26,7 +26,7 @@ const LINES: [(&str, &str, &str, Measure); 5] = [
     }),
     (
         "latency",
-        "Latency of writes, 99th percentile",
+        "Write latency, 99th percentile",
         "ms",
         |facts, bins| {
             let all = data::latency::latency(facts.history, bins).bins.into_iter();
@@ -35,7 +35,7 @@ const LINES: [(&str, &str, &str, Measure); 5] = [
     ),
     (
         "waiting",
-        "Partitions that make writers wait",
+        "Partitions unavailable for writes",
         "partitions",
         |facts, bins| {
             let waiting = |bin: usize| {
@@ -50,7 +50,7 @@ const LINES: [(&str, &str, &str, Measure); 5] = [
     ),
     (
         "unseen",
-        "Acknowledged and not read yet",
+        "Acknowledged but not yet polled",
         "messages",
         |facts, bins| {
             let keys = data::unseen::unseen(facts.history, bins).keys;
@@ -58,7 +58,7 @@ const LINES: [(&str, &str, &str, Measure); 5] = [
             (0..bins.count).map(|bin| Some(sum(bin) as f64)).collect()
         },
     ),
-    ("read", "Messages read", "msg/s", |facts, bins| {
+    ("read", "Messages polled", "msg/s", |facts, bins| {
         per_second(&data::rate::rates(facts.history, bins).read, bins)
     }),
 ];

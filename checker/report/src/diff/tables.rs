@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker_base::text::{clip, count, duration, in_words, millis, moment};
 use checker_history::{History, Op};
+use checker_verdict::fault_name;
 use serde::Serialize;
 
-use crate::data::lookup;
 use crate::digest::{Digest, main_phase};
 use crate::facts::{DRAWN, Facts};
 use crate::glossary;
@@ -99,7 +99,11 @@ pub fn figures(both: &[Facts<'_>; 2], digests: [&Digest; 2]) -> Vec<Row> {
             totals.map(|all| Some(all[0])),
             count,
         ),
-        numbers("messages uncertain", totals.map(|all| Some(all[1])), count),
+        numbers(
+            "messages indeterminate",
+            totals.map(|all| Some(all[1])),
+            count,
+        ),
         numbers("messages failed", totals.map(|all| Some(all[2])), count),
         numbers(
             "messages a second",
@@ -117,7 +121,7 @@ pub fn figures(both: &[Facts<'_>; 2], digests: [&Digest; 2]) -> Vec<Row> {
             time,
         ),
         numbers(
-            "longest wait of writers",
+            "longest write outage",
             figures.map(|all| Some(all?.longest_gap_ms)),
             millis,
         ),
@@ -134,13 +138,13 @@ pub fn faults(both: [&Digest; 2]) -> Vec<Row> {
         both.map(|run| {
             let fault = run.figures.as_ref()?.faults.get(at)?;
             let recovery = match fault.recovery_ms {
-                None => "writers gave up".to_owned(),
-                Some(0) => "nobody waited".to_owned(),
+                None => "producers gave up".to_owned(),
+                Some(0) => "no outage".to_owned(),
                 Some(ms) => format!("recovered after {}", millis(ms)),
             };
             Some(format!(
                 "{} for {}, {recovery}",
-                fault.kind,
+                fault_name(&fault.kind),
                 millis(fault.lasted_ms)
             ))
         })
@@ -166,10 +170,10 @@ pub fn parting(both: &[Facts<'_>; 2]) -> String {
     let [a, b] = [0, 1].map(|at| match next[at] {
         None => "nothing more".to_owned(),
         Some(op) => format!(
-            "operation {}, a {} of {} at {}",
+            "operation {}, a {} by {} at {}",
             op.index,
             op.function.name(),
-            lookup::process(histories[at].process(op.process)),
+            histories[at].client_name(op),
             moment((op.invoked.time - main_phase(histories[at]).0).max(0)),
         ),
     });

@@ -80,15 +80,17 @@ fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> 
         named.iter().any(|index| overlaps(index) == Some(true))
     });
     let clause = verdict.clauses.get(name);
-    let mut story = Vec::from_iter(clause.map(|clause| format!("Broken: {clause}")));
+    let mut story = Vec::from_iter(clause.map(|clause| format!("Violated: {clause}")));
     story.extend(at_work.iter().take(4).map(|fault| {
         let (from, until) = (fault.from().unwrap_or(0), fault.until(end));
-        let (label, whom) = (fault.label(), &fault.targets);
+        let label = fault.label();
+        let on = if fault.targets.is_empty() { "" } else { " on " };
+        let whom = &fault.targets;
         // Use the report's times, and add the injection time, from which the fault may act.
         let injected = fault.asked.filter(|&asked| moment(asked) != moment(from));
         let injected = injected.map(|asked| format!(" (injected at {})", moment(asked)));
         format!(
-            "During fault {label} ({whom}), {} to {}{}",
+            "During {label}{on}{whom}, {} to {}{}",
             moment(from),
             moment(until),
             injected.unwrap_or_default()
@@ -103,7 +105,7 @@ fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> 
             story.push(of_message.sentence.clone());
             let pieces = of_message.evidence.iter();
             pieces
-                .map(|one| format!("{:>9}  {}: {}", moment(one.time), one.actor, one.says))
+                .map(|one| format!("{:>9}  {}: {}", moment(one.time), one.who(), one.says))
                 .collect()
         }
         None => named

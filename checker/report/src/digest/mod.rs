@@ -90,7 +90,7 @@ impl Digest {
             interrupted: run["interrupted"] == true,
             sentence: match verdict {
                 Some(verdict) => clip(&verdict.sentence, 1_000),
-                None => "No verdict: the run was cut off, or is still going.".to_owned(),
+                None => "No verdict: the run was killed, or is still running.".to_owned(),
             },
             command: command(run),
             findings: verdict.map_or_else(Vec::new, |verdict| findings::of(verdict, history)),

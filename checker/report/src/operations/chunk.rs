@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::io::Write as _;
 
 use checker_base::text::{clip, in_words, message_value, visible};
-use checker_history::{History, Op, OpId, Outcome, Run, RunKind, Value};
+use checker_history::{Function, History, Op, OpId, Outcome, ProcessId, Run, RunKind, Value};
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
 use rustc_hash::FxHashMap;
@@ -110,12 +110,12 @@ impl<'a> Columns<'a> {
         })
     }
 
-    fn add(&mut self, history: &'a History, op: &Op, end: i64) {
+    fn add(&mut self, history: &'a History, clients: &'a [String], op: &Op, end: i64) {
         let detail = history.detail(op);
         let named = detail.and_then(|detail| detail.function_name.as_deref());
         let error = detail.and_then(|detail| detail.error.as_ref());
         let words = [
-            lookup::process(history.process(op.process)).into(),
+            clients[op.process.at()].as_str().into(),
             named.unwrap_or(op.function.name()).into(),
             outcome(op.outcome).into(),
             error.map(in_words).unwrap_or_default().into(),
@@ -173,11 +173,28 @@ fn shown(history: &History, value: Value) -> String {
     }
 }
 
+/// The name of each process. Each gets one lane, so one that both sends and polls is a `client`.
+pub fn client_names(history: &History) -> Vec<String> {
+    let mut roles: Vec<Option<Function>> = vec![None; history.process_count()];
+    let ops = history.ops().iter();
+    for op in ops.filter(|op| op.function.is_data()) {
+        let known = roles[op.process.at()].get_or_insert(op.function);
+        if *known != op.function {
+            *known = Function::Txn;
+        }
+    }
+    let name = |(id, role): (u32, Option<Function>)| {
+        let process = history.process(ProcessId(id));
+        role.map_or_else(|| lookup::process(process), |role| process.name_in(role))
+    };
+    (0..).zip(roles).map(name).collect()
+}
+
 fn outcome(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Ok => "ok",
         Outcome::Fail => "failed",
-        Outcome::Info => "uncertain",
+        Outcome::Info => "indeterminate",
         Outcome::Open => "never completed",
     }
 }
@@ -185,7 +202,7 @@ fn outcome(outcome: Outcome) -> &'static str {
 fn verb(kind: RunKind) -> &'static str {
     match kind {
         RunKind::Send => "sent to",
-        RunKind::Poll | RunKind::Read => "read from",
+        RunKind::Poll | RunKind::Read => "polled from",
         RunKind::Assign => "took",
         RunKind::Append => "appended to",
         RunKind::ReadUnknown => "tried to read",
@@ -193,11 +210,11 @@ fn verb(kind: RunKind) -> &'static str {
 }
 
 impl Chunk {
-    /// Packs these operations of a history that ends at `end`.
-    pub fn of(history: &History, ops: &[OpId], end: i64) -> Chunk {
+    /// Packs these operations of a history that ends at `end`, with its [`client_names`].
+    pub fn of(history: &History, clients: &[String], ops: &[OpId], end: i64) -> Chunk {
         let (mut columns, mut until) = (Columns::default(), 0);
         for op in ops.iter().map(|id| history.op(*id)) {
-            columns.add(history, op, end);
+            columns.add(history, clients, op, end);
             until = until.max(ended(op, end) / 1_000);
         }
         let text = serde_json::to_vec(&columns).expect("columns are JSON");

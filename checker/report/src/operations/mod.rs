@@ -63,9 +63,12 @@ impl Operations {
         let mut parts = cut(history, &order);
         let whole = parts.len();
         parts.extend(cut(history, &again));
+        let clients = chunk::client_names(history);
         let share = parts.len().div_ceil(parallel::cores()).max(1);
         let packed = parallel::each(parts.chunks(share).collect(), |parts: &[&[OpId]]| {
-            let packed = parts.iter().map(|ops| Chunk::of(history, ops, facts.end));
+            let packed = parts
+                .iter()
+                .map(|ops| Chunk::of(history, &clients, ops, facts.end));
             packed.collect::<Vec<_>>()
         });
         let chunks: Vec<Chunk> = packed.into_iter().flatten().collect();
@@ -126,18 +129,17 @@ impl Operations {
         };
         let (held, all) = sums(0..self.whole);
         if !self.is_thinned() {
-            return format!("This page holds all {all} operations with their messages.");
+            return format!("This page contains all {all} operations with their messages.");
         }
         let named = match sums(self.whole..self.chunks.len()) {
             _ if self.whole == self.chunks.len() => String::new(),
-            (held, all) if held == all => format!(", and all {all} that violations name"),
-            (held, all) => format!(", and {held} of the {all} that violations name"),
+            (held, all) if held == all => format!(", and all {all} that are part of violations"),
+            (held, all) => format!(", and {held} of the {all} that are part of violations"),
         };
         format!(
-            "Thinned out: this page holds {held} of {all} single operations, in stretches (around \
-             violations first, then at faults and evenly over the run){named}. The rest is in \
-             {FILE} beside it. The verdict, the pictures above and all figures are of every \
-             operation."
+            "To limit its size, this page contains {held} of {all} operations (first those around \
+             violations, then around faults, then evenly over the run){named}. The rest are in \
+             {FILE} beside it. The verdict, the charts and all figures cover every operation."
         )
     }
 

@@ -104,7 +104,7 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
     let skipped = facts.faults.iter().filter(|fault| fault.skipped).count();
     if skipped > 0 {
         weak.push(format!(
-            "{} found nobody in the role that it was aimed at, or nothing to hit, and was skipped.",
+            "Skipped for lack of a target: {}.",
             plural(skipped as u64, "fault", "faults")
         ));
     }
@@ -113,9 +113,9 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
         let why = fault
             .trouble
             .clone()
-            .unwrap_or_else(|| "no effect was seen".to_owned());
+            .unwrap_or_else(|| "no effect was measured".to_owned());
         weak.push(format!(
-            "Fault {} was asked for and did not bite: {why}.",
+            "The injected {} did not take effect: {why}.",
             fault.label()
         ));
     }
@@ -125,7 +125,7 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
         .filter(|fault| fault.took_effect() && fault.verified.is_none());
     for fault in unhealed {
         weak.push(format!(
-            "Fault {} was never seen to be healed.",
+            "The healing of {} was never verified.",
             fault.label()
         ));
     }
@@ -168,7 +168,7 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
     let within = sighted.iter().filter(|time| !at(facts, **time).is_empty());
     let within = match (within.count(), sighted.len(), facts.faults.len()) {
         (0, ..) | (_, 0, _) | (_, _, 0) => String::new(),
-        (within, all, _) => format!("{within} of {all} came to light during a fault"),
+        (within, all, _) => format!("{within} of {all} were observed during a fault"),
     };
     let has_story = verdict.is_some_and(|verdict| {
         let mut stories = verdict.stories.iter();
@@ -182,8 +182,8 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
     let unlisted = match total.saturating_sub(listed as u64) {
         more if more == 0 || single => String::new(),
         more => format!(
-            "{} more are counted and not listed here. verdict.json lists {}; `checker check FOLDER \
-             --json --limit {total}` lists all.",
+            "{} more are not listed here. verdict.json lists {}; `checker check FOLDER --json \
+             --limit {total}` lists all.",
             count(more),
             count(all.len() as u64)
         ),

@@ -55,14 +55,14 @@ struct Amounts {
 
 fn heading(guarantee: Guarantee) -> &'static str {
     match guarantee {
-        Guarantee::Durability => "What is acknowledged stays, and can be read",
+        Guarantee::Durability => "Acknowledged messages stay readable",
         Guarantee::UniqueOffsets => "One offset, one message",
         Guarantee::Replication => "All replicas hold the same log",
         Guarantee::Order => "Reads and writes keep their order",
-        Guarantee::Integrity => "Nothing is read that was not written",
-        Guarantee::Watermarks => "Watermarks and leaders are what they claim",
+        Guarantee::Integrity => "Only written messages are read",
+        Guarantee::Watermarks => "High watermarks and leader epochs are consistent",
         Guarantee::TransactionsAndGroups => "Transactions and groups",
-        Guarantee::Recovery => "After faults it goes on",
+        Guarantee::Recovery => "The cluster recovers from faults",
     }
 }
 
@@ -78,7 +78,7 @@ fn evidence(guarantee: Guarantee, a: &Amounts) -> (String, bool) {
                     "acknowledged messages"
                 ),
                 plural(a.delivered, "delivery", "deliveries"),
-                plural(a.passes, "complete pass", "complete passes")
+                plural(a.passes, "final read", "final reads")
             );
             (text, a.acknowledged > 0)
         }
@@ -91,7 +91,7 @@ fn evidence(guarantee: Guarantee, a: &Amounts) -> (String, bool) {
             (text, a.acknowledged + a.delivered > 0)
         }
         Guarantee::Replication => {
-            let text = plural(a.audits, "replica read", "replicas read");
+            let text = plural(a.audits, "replica log", "replica logs");
             (text, a.audits > 1)
         }
         Guarantee::Order => {
@@ -107,7 +107,7 @@ fn evidence(guarantee: Guarantee, a: &Amounts) -> (String, bool) {
             (format!("{text}, each with its checksum"), a.delivered > 0)
         }
         Guarantee::Watermarks => {
-            let text = plural(a.answers, "answer about offsets", "answers about offsets");
+            let text = plural(a.answers, "ListOffsets response", "ListOffsets responses");
             (text, a.answers > 0)
         }
         Guarantee::TransactionsAndGroups => {
@@ -152,7 +152,7 @@ pub fn guarantees(facts: &Facts<'_>) -> Guarantees {
     let rows: Vec<Row> = others.map(|name| row(facts, name, true)).collect();
     if !rows.is_empty() {
         groups.push(Group {
-            promise: "Others that were found",
+            promise: "Other findings",
             evidence: String::new(),
             rows,
         });

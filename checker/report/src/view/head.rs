@@ -94,9 +94,11 @@ fn sentence(facts: &Facts<'_>, class: &str) -> String {
                 false => format!("Found: {}.", found.join(", ")),
             }
         }
-        None => "This run has no verdict: it was cut off before it was checked. What it recorded \
-                 until then is shown below."
-            .to_owned(),
+        None => {
+            "This run has no verdict, because it ended before it was checked. What it recorded is \
+             shown below."
+                .to_owned()
+        }
     }
 }
 
@@ -112,13 +114,17 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
     let gone_since = (missing + unproven).saturating_sub(never);
     let missing_is = match (missing, never, gone_since) {
         (0, 0, _) if acknowledged == 0 => "nothing was acknowledged".to_owned(),
-        (0, 0, _) => "every one of them was read".to_owned(),
-        (0, never, _) => format!("{} never read, none proven lost", count(never)),
-        (_, 0, _) => "all read before, and gone since".to_owned(),
-        (_, never, 0) => format!("{} never read by anybody", count(never)),
-        (_, never, since) => format!("{} never read, {} gone since", count(never), count(since)),
+        (0, 0, _) => "all were polled".to_owned(),
+        (0, never, _) => format!("{} never polled, none proven lost", count(never)),
+        (_, 0, _) => "all were polled, then lost".to_owned(),
+        (_, never, 0) => format!("{} never polled", count(never)),
+        (_, never, since) => format!(
+            "{} never polled, {} polled and then lost",
+            count(never),
+            count(since)
+        ),
     };
-    let [_, uncertain, failed, _] = facts.rates.totals();
+    let [_, indeterminate, failed, _] = facts.rates.totals();
     let (worst, worst_is, long) = worst_gap(facts);
     let effective = facts.effective_faults();
     let skipped = facts.faults.iter().filter(|fault| fault.skipped).count();
@@ -127,7 +133,11 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
         Tile {
             value: count(acknowledged),
             label: "acknowledged",
-            detail: format!("{} uncertain, {} failed", count(uncertain), count(failed)),
+            detail: format!(
+                "{} indeterminate, {} failed",
+                count(indeterminate),
+                count(failed)
+            ),
             alarm: false,
         },
         Tile {
@@ -144,7 +154,7 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
         },
         Tile {
             value: worst,
-            label: "worst unavailability",
+            label: "longest write outage",
             detail: worst_is,
             alarm: long,
         },
@@ -156,9 +166,9 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
         },
         Tile {
             value: format!("{effective} of {requested}"),
-            label: "faults that bit",
+            label: "faults that took effect",
             detail: match requested {
-                0 if skipped == 0 => "none were asked for".to_owned(),
+                0 if skipped == 0 => "none were requested".to_owned(),
                 _ if skipped > 0 => format!("{}; {skipped} skipped", kinds(facts)),
                 _ => kinds(facts),
             },
@@ -169,7 +179,7 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
 
 fn leaders_known_of(facts: &Facts<'_>) -> String {
     if !facts.leaders.known() {
-        return "nobody was asked".to_owned();
+        return "leaders were not sampled".to_owned();
     }
     let led = facts.leaders.keys.iter().filter(|terms| !terms.is_empty());
     format!(
@@ -180,8 +190,8 @@ fn leaders_known_of(facts: &Facts<'_>) -> String {
 
 fn passes(facts: &Facts<'_>) -> String {
     match facts.passes() {
-        0 => "no complete pass".to_owned(),
-        n => plural(n, "complete pass", "complete passes"),
+        0 => "no final read".to_owned(),
+        n => plural(n, "final read", "final reads"),
     }
 }
 
@@ -191,7 +201,7 @@ fn kinds(facts: &Facts<'_>) -> String {
     kinds.sort_unstable();
     let groups = kinds.chunk_by(|a, b| a == b);
     let words: Vec<String> = groups
-        .map(|group| format!("{} {}", group.len(), group[0]))
+        .map(|group| checker_verdict::fault_count(group.len(), group[0]))
         .collect();
     words.join(", ")
 }
@@ -200,11 +210,11 @@ fn worst_gap(facts: &Facts<'_>) -> (String, String, bool) {
     let names = Names::new(facts.keys());
     match facts.availability.worst() {
         None if facts.unseen.acknowledged_in_all() == 0 => {
-            ("—".to_owned(), "nobody waited for long".to_owned(), false)
+            ("—".to_owned(), "no producer waited long".to_owned(), false)
         }
         None => (
             format!("< {}", duration(facts.availability.floor)),
-            "no partition made writers wait".to_owned(),
+            "no partition was unavailable".to_owned(),
             false,
         ),
         Some((key, gap)) => (

@@ -131,7 +131,7 @@ fn remarks(facts: &Facts<'_>) -> Vec<String> {
     let mut remarks = facts.folder.remarks.clone();
     if facts.faults.len() > crate::facts::DRAWN {
         remarks.push(format!(
-            "Of {} faults the first {} are drawn and listed; schedule.json has all.",
+            "Of {} faults, the first {} are drawn and listed; schedule.json has them all.",
             facts.faults.len(),
             crate::facts::DRAWN
         ));
@@ -197,7 +197,12 @@ fn glossary(facts: &Facts<'_>) -> Vec<Entry> {
     kinds.dedup();
     for kind in kinds {
         if let Some(text) = crate::glossary::fault(kind) {
-            entries.push(word(&mut slugs, kind, "fault", text));
+            entries.push(word(
+                &mut slugs,
+                &checker_verdict::fault_name(kind),
+                "fault",
+                text,
+            ));
         }
     }
     for (term, text) in crate::glossary::WORDS {

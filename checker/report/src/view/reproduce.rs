@@ -38,21 +38,21 @@ const SETTINGS: usize = 150;
 const RAW: usize = 64 * 1024;
 
 const FILES: [(&str, &str); 9] = [
-    ("history.jsonl", "every operation, as it happened"),
-    ("verdict.json", "what the checker found, in full"),
+    ("history.jsonl", "every operation, in order"),
+    ("verdict.json", "the verdict and all findings"),
     (
         "schedule.json",
         "faults as generated from the seed and as executed",
     ),
     ("run.json", "settings, versions, environment, timings"),
-    ("brokers/*.log", "what each broker wrote"),
+    ("brokers/*.log", "each broker's log"),
     ("metrics.jsonl", "samples of the brokers' metrics"),
     (
         "junit.xml, summary.md",
         "the verdict for build servers and pull requests",
     ),
-    ("digest.json", "what an index of many runs reads"),
-    ("*.png", "the pictures of this page"),
+    ("digest.json", "the summary that `harness index` reads"),
+    ("*.png", "the charts of this page"),
 ];
 
 /// Builds the section.

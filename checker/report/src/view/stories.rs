@@ -159,7 +159,7 @@ fn stretches(stories: &[&Story]) -> Vec<String> {
             n => {
                 let last = first + n as i64 - 1;
                 format!(
-                    "{key}: {} messages in a row, offsets {first}–{last}",
+                    "{key}: {} consecutive messages, offsets {first}–{last}",
                     count(n)
                 )
             }
@@ -167,7 +167,7 @@ fn stretches(stories: &[&Story]) -> Vec<String> {
     };
     let mut words: Vec<String> = all.iter().take(STRETCHES).map(describe).collect();
     if all.len() > STRETCHES {
-        words.push(format!("and {} further stretches", all.len() - STRETCHES));
+        words.push(format!("and {} more ranges", all.len() - STRETCHES));
     }
     words
 }
@@ -211,8 +211,8 @@ fn view(
 fn row(facts: &Facts<'_>, evidence: &Evidence) -> EvidenceRow {
     EvidenceRow {
         time: moment(evidence.time),
-        actor: clip(&evidence.actor, 80),
-        kind: clip(&evidence.kind, 40),
+        actor: clip(&evidence.who(), 80),
+        kind: clip(evidence.what(), 40),
         shows: match evidence.present {
             Some(true) if is_claim(evidence) => "claimed",
             Some(true) => "present",
@@ -237,8 +237,8 @@ fn turning(evidence: &[Evidence]) -> String {
         .iter()
         .find(|one| one.present == Some(false) && last.is_none_or(|last| one.time >= last.time));
     let describe = |one: &Evidence| match one.time {
-        time if time >= 0 => format!("{} ({}, {})", moment(time), one.actor, one.kind),
-        _ => format!("{} ({})", one.actor, one.kind),
+        time if time >= 0 => format!("{} ({}, {})", moment(time), one.who(), one.what()),
+        _ => format!("{} ({})", one.who(), one.what()),
     };
     match (last, first) {
         (Some(last), Some(first)) => format!(
@@ -261,9 +261,9 @@ fn turning(evidence: &[Evidence]) -> String {
 fn whereabouts(place: Whereabouts) -> &'static str {
     match place {
         Whereabouts::NotYetVisible => "not yet visible",
-        Whereabouts::ServedElsewhere => "on a broker, but not served to the reader",
+        Whereabouts::ServedElsewhere => "on a broker, but not served to the consumer",
         Whereabouts::OnNoReplica => "on no replica",
-        Whereabouts::Replaced => "replaced by another record",
-        Whereabouts::Unknown => "whereabouts unknown",
+        Whereabouts::Replaced => "replaced by another message",
+        Whereabouts::Unknown => "location unknown",
     }
 }

@@ -56,7 +56,7 @@ pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
         let injected = fault.asked.unwrap_or(from);
         AvailabilityRow {
             number: fault.number,
-            kind: fault.kind.clone(),
+            kind: checker_verdict::fault_name(&fault.kind),
             targets: match &fault.role {
                 Some(role) if fault.targets.is_empty() => role.clone(),
                 Some(role) => format!("{role} → {}", fault.targets),
@@ -85,7 +85,7 @@ pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
             missed: match (fault.took_effect(), fault.skipped) {
                 (true, _) => "",
                 (false, true) => "skipped",
-                (false, false) => "did not bite",
+                (false, false) => "did not take effect",
             },
         }
     });
@@ -109,11 +109,11 @@ fn outside(facts: &Facts<'_>, names: &Names<'_>) -> String {
         .max_by_key(|(key, gap)| (gap.length(), std::cmp::Reverse(*key)));
     match longest {
         None => format!(
-            "Outside faults nobody waited {} or longer.",
+            "Outside faults there was no gap of {} or more.",
             duration(facts.availability.floor)
         ),
         Some((key, gap)) => format!(
-            "Outside faults the longest wait was {}, on {} at {}.",
+            "Outside faults the longest gap was {}, on {} at {}.",
             duration(gap.length()),
             names.short(checker_history::KeyId(key as u32)),
             moment(gap.from)
@@ -168,16 +168,16 @@ pub fn errors(facts: &Facts<'_>) -> ErrorTable {
     let summary = match (all, info * 10 > all) {
         (0, _) => "No message was sent.".to_owned(),
         (all, weak) => format!(
-            "Of {} messages sent, {} were acknowledged, {} failed for certain, and the fate of {} \
-             was never told.{}",
+            "Of {} messages sent, {} were acknowledged, {} definitely failed, and {} were \
+             indeterminate.{}",
             count(all),
             count(ok),
             count(fail),
             count(info),
             match weak {
                 true =>
-                    " That is more than one in ten: the test is weak, because a message \
-                         without a promise cannot be lost.",
+                    " More than one in ten is indeterminate. That weakens the test, because only \
+                     an acknowledged message can be proven lost.",
                 false => "",
             }
         ),

@@ -50,7 +50,7 @@ fn an_anomaly_is_a_failure_with_its_story_and_a_run_that_proves_nothing_is_an_er
     assert_eq!(xml.matches("<failure ").count(), 2 * run.findings.len());
     assert!(xml.contains("(run 2): lost-write\""), "{xml}");
     for text in [xml, summary::document(&run)] {
-        for part in ["Lost writes: 2", "Broken: ", "acknowledged", "--seed 42"] {
+        for part in ["Lost writes: 2", "Violated: ", "acknowledged", "--seed 42"] {
             assert!(text.contains(part), "{part}: {text}");
         }
     }

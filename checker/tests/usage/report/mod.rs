@@ -37,7 +37,7 @@ const SECTIONS: [&str; 8] = [
     "timeline",
     "availability",
     "guarantees",
-    "power",
+    "confidence",
     "errors",
     "reproduce",
     "glossary",
@@ -156,7 +156,7 @@ fn lost_messages_come_first_and_have_stories() {
     let timeline = run.page.find("id=\"timeline\"").expect("has pictures");
     assert!(attention < timeline);
     let (tags, text) = markup::parse(&run.page);
-    assert!(text.contains("40 never read by anybody"));
+    assert!(text.contains("40 never polled"));
     assert!(
         text.contains("32 of 40"),
         "how many are shown, and how many there are"
@@ -164,7 +164,7 @@ fn lost_messages_come_first_and_have_stories() {
     let class = |tag: &&markup::Tag| !tag.closing && tag.attribute("class") == Some("story");
     assert_eq!(tags.iter().filter(class).count(), 32);
     assert!(text.contains("First provably gone"));
-    assert!(text.contains("per message, by powers of ten"));
+    assert!(text.contains("per message, log scale"));
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_run_that_was_cut_off_shows_what_there_is() {
     assert_pictures(&run.files);
     let (_, text) = markup::parse(&run.page);
     assert!(text.contains("This run has no verdict"));
-    assert!(text.contains("history.jsonl ends in the middle of a line"));
+    assert!(text.contains("history.jsonl is truncated in the middle of a line"));
     assert!(text.contains("? not checked"));
 }
 
@@ -191,7 +191,7 @@ fn an_empty_run_says_why_its_pictures_are_empty() {
     let (_, text) = markup::parse(&run.page);
     for why in [
         "no message was sent",
-        "nothing was read",
+        "nothing was polled",
         "nothing was acknowledged",
     ] {
         assert!(text.contains(why), "{why}");
@@ -358,8 +358,8 @@ fn broken_files_become_remarks() {
     let run = look(dir);
     assert_sound(&run.page);
     let (_, text) = markup::parse(&run.page);
-    assert!(text.contains("verdict.json cannot be understood"));
-    assert!(text.contains("run.json cannot be understood"));
+    assert!(text.contains("verdict.json cannot be parsed"));
+    assert!(text.contains("run.json cannot be parsed"));
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn a_page_that_is_thinned_out_says_so_and_keeps_what_violations_name() {
     let most = whole.len() - chunks.concat().len() / 2;
     let thin = fs::read_to_string(render_within(dir.path(), most).expect("rendered").html)
         .expect("written");
-    assert!(thin.len() <= most && thin.contains("Thinned out: this page holds"));
+    assert!(thin.len() <= most && thin.contains("To limit its size, this page contains"));
     assert!(thin.contains(&format!("The next {}<", verdict.totals["lost-write"] - 32)));
     let named = indexes(&held(&packed(&thin)["extra"]));
     for witness in list(&verdict.anomalies["lost-write"]) {

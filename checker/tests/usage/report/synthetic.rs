@@ -208,7 +208,7 @@ fn steps(tape: &mut Tape, fault: &Fault) {
     ];
     for (step, time) in steps {
         let value = json!({"fault": fault.kind, "id": fault.asked / MS, "step": step,
-            "targets": [format!("n{}", fault.target)], "role": "leader",
+            "targets": [fault.target], "role": "leader",
             "partition": format!("batch-{}", fault.partition)});
         tape.note(time, "nemesis", fault.kind, value);
     }
@@ -513,7 +513,7 @@ fn verdict(faults: &[Fault], partitions: &[Partition], lines: &[String]) -> Json
         .iter()
         .map(|fault| {
             json!({"id": (fault.asked / MS).to_string(), "fault": fault.kind,
-                "targets": [format!("n{}", fault.target)], "asked": fault.asked,
+                "targets": [fault.target], "asked": fault.asked,
                 "effective": fault.effective, "healed": fault.healed,
                 "verified": fault.verified, "aimed-at-leader": true, "leader-changes": 2,
                 "acknowledged": 512})
@@ -590,12 +590,12 @@ fn story(offset: usize, message: &Message, faults: &[Fault], lines: &[String]) -
         "sentence": format!("Acknowledged at offset {offset}, then gone."),
         "faults": fault.map_or_else(Vec::new, |fault| vec![(fault.asked / MS).to_string()]),
         "evidence": [
-            evidence(-20 * MS, "client 1", "sent", None, "sent in a batch of 60"),
-            evidence(0, "client 1", "acknowledged", Some(true), "acknowledged by broker 3"),
+            evidence(-20 * MS, "process 1", "sent", None, "sent in a batch of 60"),
+            evidence(0, "process 1", "acknowledged", Some(true), "acknowledged by broker 3"),
             evidence(150 * MS, "broker 3", "watermark", Some(true), "high watermark covers it"),
             evidence(4 * S, "broker 1", "watermark", Some(false), "high watermark below it"),
-            evidence(6 * S, "client 10", "fetch", Some(false), "read past its offset without it"),
-            evidence(9 * S, "client 100", "drain", Some(false), "complete pass without it"),
+            evidence(6 * S, "process 10", "fetch", Some(false), "read past its offset without it"),
+            evidence(9 * S, "process 100", "drain", Some(false), "made a final read without it"),
             evidence(10 * S, "broker 1", "audit", Some(false), "not in its log"),
             evidence(10 * S, "broker 2", "audit", Some(false), "not in its log"),
             evidence(10 * S, "broker 3", "audit", Some(false), "not in its log")]})

@@ -114,8 +114,8 @@ impl Watch {
     pub fn unchecked(&self) -> Option<String> {
         (self.unchecked > 0).then(|| {
             format!(
-                "{} records could not be compared with messages that had fallen out of the window \
-                 of {} messages of each key",
+                "{} messages could not be compared with older ones, which had left the window of \
+                 {} messages per key",
                 self.unchecked, self.window
             )
         })

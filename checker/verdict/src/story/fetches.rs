@@ -82,9 +82,9 @@ impl Fetches {
         let piece = |&id: &OpId, present: bool| {
             let op = history.op(id);
             let says = if present {
-                "was given it"
+                "polled it"
             } else {
-                "read on past its offset"
+                "read past its offset"
             };
             let piece = Piece {
                 time: op.completed.time,

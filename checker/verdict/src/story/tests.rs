@@ -58,9 +58,7 @@ fn the_story_of_a_vanished_message() {
             .starts_with("Message 2 of x was acknowledged at offset 1")
     );
     assert!(
-        story
-            .sentence
-            .ends_with("another message stands in its place."),
+        story.sentence.ends_with("another message has its offset."),
         "{}",
         story.sentence
     );
@@ -132,6 +130,6 @@ fn a_log_that_begins_behind_a_message_does_not_cover_it() {
     assert_eq!(last.present, Some(false));
     assert_eq!(
         last.says,
-        "says in epoch 1 that the log begins at 1, behind it"
+        "returned log start offset 1 in leader epoch 1, which is beyond it"
     );
 }

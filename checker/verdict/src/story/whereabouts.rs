@@ -28,17 +28,20 @@ pub(super) fn audited(facts: &Facts, subject: &Subject) -> Vec<(u32, Piece)> {
             says: match held {
                 Held::It(record) => {
                     format!(
-                        "holds it at offset {} (epoch {})",
+                        "holds it at offset {} (leader epoch {})",
                         record.offset, record.epoch
                     )
                 }
                 Held::Another(record) => format!(
-                    "holds message {} at its offset (epoch {})",
+                    "holds message {} at its offset (leader epoch {})",
                     history.values().json(record.value),
                     record.epoch
                 ),
                 Held::Nothing => match audit.records.last() {
-                    Some(last) => format!("does not hold it; its log ends at {}", last.offset + 1),
+                    Some(last) => format!(
+                        "does not hold it; its log end offset is {}",
+                        last.offset + 1
+                    ),
                     None => "does not hold it; its log is empty".to_owned(),
                 },
             },
@@ -155,13 +158,14 @@ fn replicas(facts: &Facts, evidence: &Evidence) -> usize {
 pub(super) fn says(whereabouts: Whereabouts) -> &'static str {
     match whereabouts {
         Whereabouts::NotYetVisible => {
-            "it is not yet visible: no broker's watermark or last stable offset covers it"
+            "it is not yet visible: it is not below any broker's high watermark or last stable \
+             offset"
         }
         Whereabouts::ServedElsewhere => {
-            "it exists: a broker holds it, or another reader was given it"
+            "it still exists: a broker holds it, or another consumer polled it"
         }
         Whereabouts::OnNoReplica => "no replica holds it",
-        Whereabouts::Replaced => "another message stands in its place",
-        Whereabouts::Unknown => "where it went, the history does not say",
+        Whereabouts::Replaced => "another message has its offset",
+        Whereabouts::Unknown => "the history does not show where it went",
     }
 }
