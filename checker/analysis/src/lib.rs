@@ -14,6 +14,7 @@ pub mod coverage;
 pub mod cycles;
 pub mod definition;
 mod evidence;
+pub mod expected;
 pub mod facts;
 mod findings;
 mod kind;

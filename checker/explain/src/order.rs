@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker_analysis::Kind;
 use checker_analysis::definition::Picture;
+use checker_analysis::expected::expected_messages;
 use checker_analysis::facts::{Facts, NONE};
 use checker_base::text::{clip, in_words};
 use checker_draw::{Ink, Scene, TextStyle};
@@ -87,7 +88,8 @@ fn table(
         .collect();
     places.extend(focus.iter().map(|&offset| Position::Offset(offset)));
     let places = nearest(&places, focus);
-    let expected = expected(&rows);
+    let offsets = places.iter().filter_map(|place| place.offset());
+    let expected = expected_messages(history, offsets.map(|offset| (key, offset)));
     let wrong = wrong_message(history, subject, detail);
     let name = clip(history.keys().name(key), 60);
     let columns = places.iter().map(|place| Column {
@@ -98,7 +100,8 @@ fn table(
         let op = history.op(*id);
         let cells = places.iter().enumerate().filter_map(|(at, place)| {
             let marks = marked.get(place)?;
-            let mut cell = cell(history, marks, expected.get(place));
+            let expected = place.offset().and_then(|at| expected.get(&(key, at)));
+            let mut cell = cell(history, marks, expected);
             if marks
                 .iter()
                 .any(|mark| wrong.is_some() && mark.value() == wrong)
@@ -117,17 +120,17 @@ fn table(
     });
     let drawn: Vec<Row> = drawn.collect();
     Table {
-        title: format!("{}: who sent and read what of {name}", subject.name()),
+        title: format!("{}: sends and polls of {name}", subject.name()),
         hint: hint(&rows),
         summary: format!("{}: offsets of {name} by operation", subject.name()),
         columns: columns.collect(),
         rows: drawn,
         legend: vec![
             (Ink::Series(0), "sent"),
-            (Ink::Read, "read"),
-            (Ink::Alarm, "what is wrong"),
-            (Ink::Ok, "ended ok"),
-            (Ink::Info, "nobody knows how"),
+            (Ink::Read, "polled"),
+            (Ink::Alarm, "anomaly"),
+            (Ink::Ok, "ok"),
+            (Ink::Info, "indeterminate"),
             (Ink::Fail, "failed"),
         ],
     }
@@ -149,20 +152,20 @@ fn wrong_message(history: &History, subject: Subject, detail: &Json) -> Option<V
 fn hint(rows: &[Marked]) -> String {
     let all = || rows.iter().flat_map(|(_, cells)| cells.values()).flatten();
     let any = |is: fn(&Mark) -> bool| all().any(is);
-    let mut parts = vec!["w sent, r read"];
+    let mut parts = vec!["w: sent, r: polled"];
     if any(|mark| matches!(mark, Mark::Read(_, Some(_)))) {
-        parts.push("r.. #2: as its second");
+        parts.push("#2: second in its poll");
     }
     if any(|mark| matches!(mark, Mark::Held(..))) {
-        parts.push("held: what a replica holds, and of which epoch");
+        parts.push("(e2): on a replica, from leader epoch 2");
     }
     if any(|mark| matches!(mark, Mark::Watermark)) {
-        parts.push("hw watermark: what lies before it is readable");
+        parts.push("hw: high watermark");
     }
     if any(|mark| matches!(mark, Mark::Committed | Mark::Fetched)) {
-        parts.push("committed: where the group reads on");
+        parts.push("committed, fetched: the group's offset");
     }
-    format!("{}; time goes down, offsets go across", parts.join(", "))
+    format!("{}; time runs down, offsets run across", parts.join(", "))
 }
 
 /// The columns that a range of offsets covers.
@@ -379,17 +382,6 @@ fn nearest(places: &BTreeSet<Position>, focus: &BTreeSet<i64>) -> Vec<Position> 
     chosen
 }
 
-/// The first value seen at each position.
-fn expected(rows: &[Marked]) -> BTreeMap<Position, Value> {
-    let mut expected = BTreeMap::new();
-    for (&place, marks) in rows.iter().flat_map(|(_, cells)| cells) {
-        if let (Position::Offset(_), Some(value)) = (place, marks.iter().find_map(Mark::value)) {
-            expected.entry(place).or_insert(value);
-        }
-    }
-    expected
-}
-
 fn cell(history: &History, marks: &[Mark], expected: Option<&Value>) -> Cell {
     let differs = |mark: &Mark| {
         let value = mark.value();
@@ -417,7 +409,7 @@ fn name_only(name: &str) -> Scene {
     };
     background(&mut scene);
     scene.words((24.0, 38.0), name, TextStyle::TITLE.sized(16.0));
-    let why = "This finding is about no offset: there is nothing to draw.";
+    let why = "This finding involves no offset, so there is nothing to draw.";
     scene.words((24.0, 62.0), why, TextStyle::SMALL.sized(12.0));
     scene
 }

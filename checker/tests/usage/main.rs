@@ -6,3 +6,4 @@ mod options;
 mod released;
 mod report;
 mod trials;
+mod wrong_message;

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use checker_analysis::expected::expected_messages;
 use checker_base::text::{clip, in_words};
-use checker_history::{History, KeyId, Outcome, Process, RunKind, Value};
+use checker_history::{Function, History, KeyId, Outcome, Process, RunKind, Value};
 
 use super::ended;
-use super::lookup::process;
 
 /// Offsets shown on each side of the one in question.
 const AROUND: i64 = 5;
@@ -37,9 +37,9 @@ pub enum Cell {
     Silent,
     /// It saw nothing there, but saw records on both sides.
     Absent,
-    /// A message that agrees with the acknowledgements.
+    /// The message that belongs there ([`expected_messages`]).
     Message(String),
-    /// A message that differs from what others saw there.
+    /// Another message, or several.
     Other(String),
 }
 
@@ -121,9 +121,12 @@ pub fn orders(history: &History, places: &[KeyOffset], end: i64) -> BTreeMap<Key
             }
         }
     }
+    let shown = by_key.values().flatten();
+    let shown = shown.flat_map(|(place, _)| around(*place).map(|offset| (place.key, offset)));
+    let expected = expected_messages(history, shown);
     let orders = by_key.into_values().flatten();
     orders
-        .map(|(place, rows)| (place, order(history, place, rows)))
+        .map(|(place, rows)| (place, order(history, place, rows, &expected)))
         .collect()
 }
 
@@ -166,20 +169,30 @@ fn clients(history: &History, by_key: &mut BTreeMap<KeyId, Vec<(KeyOffset, Rows)
 
 /// A consumer in one phase of the run. Rereading after a restart counts as a new observer.
 fn reader(history: &History, who: Process, time: i64) -> Who {
+    let who = who.name_in(Function::Poll);
     let phases = &history.phases;
     let at = phases.partition_point(|phase| phase.at.time <= time);
     let phase = at.checked_sub(1).map(|at| &phases[at]);
     let name = match phase {
-        Some(phase) => format!("{} · {}", process(who), clip(&phase.name, 24)),
-        None => process(who),
+        Some(phase) => format!("{who} · {}", clip(&phase.name, 24)),
+        None => who,
     };
     Who::Reader(phase.map_or(-1, |phase| phase.at.time), name)
 }
 
-fn order(history: &History, place: KeyOffset, rows: Rows) -> Order {
-    let from = (place.offset - AROUND).max(0);
-    let offsets: Vec<i64> = (from..=place.offset + AROUND).collect();
-    let expected = expected(&rows, &offsets);
+/// The offsets that a table shows.
+fn around(place: KeyOffset) -> std::ops::RangeInclusive<i64> {
+    (place.offset - AROUND).max(0)..=place.offset + AROUND
+}
+
+fn order(
+    history: &History,
+    place: KeyOffset,
+    rows: Rows,
+    expected: &BTreeMap<(KeyId, i64), Value>,
+) -> Order {
+    let offsets: Vec<i64> = around(place).collect();
+    let expected = |offset: i64| expected.get(&(place.key, offset)).copied();
     let of_interest = |(who, seen): &(Who, Seen)| {
         *who == Who::Acknowledged || seen.low <= Some(place.offset) && !seen.values.is_empty()
     };
@@ -191,26 +204,16 @@ fn order(history: &History, place: KeyOffset, rows: Rows) -> Order {
                 who: match who {
                     Who::Acknowledged => "acknowledged".to_owned(),
                     Who::Reader(_, name) => name,
-                    Who::Replica(_, broker) => format!("on broker {broker}'s disk"),
+                    Who::Replica(_, broker) => format!("replica on broker {broker}"),
                 },
                 cells: offsets
                     .iter()
-                    .zip(&expected)
-                    .map(|(offset, expected)| cell(history, &seen, *offset, *expected))
+                    .map(|&offset| cell(history, &seen, offset, expected(offset)))
                     .collect(),
             })
             .collect(),
         offsets,
     }
-}
-
-/// The expected value at each offset: the first acknowledged there, or else the first read there.
-fn expected(rows: &Rows, offsets: &[i64]) -> Vec<Option<Value>> {
-    let first = |offset: &i64| {
-        let mut seen = rows.values().filter_map(|seen| seen.values.get(offset));
-        seen.find_map(|values| values.first()).copied()
-    };
-    offsets.iter().map(first).collect()
 }
 
 fn cell(history: &History, seen: &Seen, offset: i64, expected: Option<Value>) -> Cell {
