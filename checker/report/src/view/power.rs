@@ -1,9 +1,10 @@
-//! The section on what the run exercised, which limits what its verdict proves.
+//! The section "Confidence": what the run exercised, which limits what its verdict proves.
 
 use std::collections::BTreeMap;
 
-use checker_base::text::{axis_number, count, plural};
+use checker_base::text::{axis_number, count};
 use checker_history::Outcome;
+use serde_json::Value as Json;
 
 use crate::facts::Facts;
 
@@ -61,7 +62,7 @@ pub fn power(facts: &Facts<'_>) -> Power {
             .collect(),
         mix: mix(facts),
         bound: bound(facts),
-        runs: runs(facts),
+        runs: facts.folder.power.as_ref().map_or_else(String::new, runs),
     }
 }
 
@@ -94,14 +95,29 @@ fn mix(facts: &Facts<'_>) -> Vec<MixRow> {
     .collect()
 }
 
-/// The sentence of `power.json`.
-fn runs(facts: &Facts<'_>) -> String {
-    let power = facts.folder.power.as_ref();
-    let sentence = power.and_then(|power| power.get("sentence")?.as_str());
-    let mut letters = sentence.unwrap_or_default().chars();
-    match letters.next() {
-        Some(first) => format!("{}{}.", first.to_uppercase(), letters.as_str()),
-        None => String::new(),
+/// With fewer trials, a 95 % bound is too wide to say anything: 26 % for ten, 95 % for one.
+const TRIALS_FOR_A_BOUND: u64 = 10;
+
+/// Describes the runs of `power.json`, with its bound only if there are enough of them.
+fn runs(power: &Json) -> String {
+    let number = |name: &str| power[name].as_u64().unwrap_or(0);
+    let (clean, all) = (
+        number("clean"),
+        number("clean").saturating_add(number("failed")),
+    );
+    match all {
+        // The verdict already describes the only run.
+        0 | 1 => String::new(),
+        2..TRIALS_FOR_A_BOUND => format!(
+            "Clean runs with this setup: {clean} of {all}. A confidence bound needs at least \
+             {TRIALS_FOR_A_BOUND} runs."
+        ),
+        _ => {
+            let mut letters = power["sentence"].as_str().unwrap_or_default().chars();
+            letters.next().map_or_else(String::new, |first| {
+                format!("{}{}.", first.to_uppercase(), letters.as_str())
+            })
+        }
     }
 }
 
@@ -115,14 +131,42 @@ fn bound(facts: &Facts<'_>) -> String {
     if !clean {
         return String::new();
     }
-    if effective == 0 {
-        return "No fault took effect, so this run says nothing about faults.".to_owned();
+    fault_bound(effective)
+}
+
+fn fault_bound(effective: u64) -> String {
+    match effective {
+        0 => "No fault took effect, so this run says nothing about faults.".to_owned(),
+        1..TRIALS_FOR_A_BOUND => String::new(),
+        _ => format!(
+            "None of the {} faults that took effect led to a forbidden anomaly. With 95 % \
+             confidence, fewer than {:.1} % of such faults would.",
+            count(effective),
+            (1.0 - 0.05f64.powf(1.0 / effective as f64)) * 100.0
+        ),
     }
-    let bound = 1.0 - 0.05f64.powf(1.0 / effective as f64);
-    format!(
-        "None of {} that took effect led to a forbidden anomaly. With 95 % confidence, fewer than \
-         {:.1} % of faults like these would; more runs make this number smaller.",
-        plural(effective, "fault", "faults"),
-        bound * 100.0
-    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_bound_over_runs_needs_ten_of_them() {
+        let of = |clean: u64, failed: u64| {
+            runs(&json!({"clean": clean, "failed": failed, "sentence": "below 25.9 %"}))
+        };
+        assert_eq!([of(0, 0), of(1, 0), of(0, 1)], ["", "", ""]);
+        assert!(of(8, 1).contains("8 of 9") && !of(8, 1).contains('%'));
+        assert_eq!(of(10, 0), "Below 25.9 %.");
+    }
+
+    #[test]
+    fn a_bound_over_faults_needs_ten_of_them() {
+        assert!(fault_bound(0).starts_with("No fault took effect"));
+        assert_eq!(fault_bound(9), "");
+        assert!(fault_bound(10).contains("fewer than 25.9 %"));
+    }
 }
