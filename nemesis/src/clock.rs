@@ -75,14 +75,17 @@ impl Skew {
             || (MIN_JUMP_MS..=MAX_JUMP_MS).contains(&self.jump_ms.saturating_abs());
         let drifts = self.drift_ppm == 0 || DRIFT_PPM.contains(&self.drift_ppm.unsigned_abs());
         if self == Self::NONE {
-            let what = "this clock is right: one of `jump-ms` and `drift-ppm` is not 0";
+            let what = "this fault does not change the clock; set `jump-ms` or `drift-ppm` to a \
+                        value other than 0";
             return Some(("jump-ms", what));
         }
         if !jumps {
-            let what = "a clock jumps by 1_000 ms to a year, ahead or (below 0) back";
+            let what = "`jump-ms` must be from 1_000 ms to a year; a negative value sets the clock \
+                        back";
             return Some(("jump-ms", what));
         }
-        let what = "a clock gains 10_000 to 200_000 microseconds a second, or (below 0) loses them";
+        let what = "`drift-ppm` must be from 10_000 to 200_000; a negative value slows the clock \
+                    down";
         (!drifts).then_some(("drift-ppm", what))
     }
 
@@ -98,7 +101,7 @@ impl Skew {
         if self.drift_ppm != 0 {
             let way = if self.drift_ppm > 0 { "gains" } else { "loses" };
             let millis = f64::from(self.drift_ppm.unsigned_abs()) / 1_000.0;
-            words.push(format!("{way} {millis} ms a second"));
+            words.push(format!("{way} {millis} ms per second"));
         }
         words.join(", ")
     }
@@ -153,7 +156,7 @@ mod tests {
         };
         assert_eq!(skew.ahead_ms(Duration::ZERO), -2_000);
         assert_eq!(skew.ahead_ms(Duration::from_secs(10)), -1_500);
-        assert_eq!(skew.describe(), "2 s behind, gains 50 ms a second");
+        assert_eq!(skew.describe(), "2 s behind, gains 50 ms per second");
         assert_eq!(Skew::NONE.ahead_ms(Duration::from_secs(10)), 0);
     }
 

@@ -50,7 +50,7 @@ impl ProcessCommand {
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// The container engine or the kernel returned an error.
-    #[error("{what} on {node} failed: {why}")]
+    #[error("{what} on {node:#} failed: {why}")]
     Refused {
         /// The operation.
         what: String,
@@ -60,7 +60,7 @@ pub enum ClusterError {
         why: String,
     },
     /// The operation timed out.
-    #[error("{what} on {node} did not end within {} s", limit.as_secs())]
+    #[error("{what} on {node:#} did not finish within {} s", limit.as_secs())]
     TimedOut {
         /// The operation.
         what: String,
@@ -70,7 +70,7 @@ pub enum ClusterError {
         limit: Duration,
     },
     /// No such node in this cluster.
-    #[error("there is no node {0} in this cluster")]
+    #[error("there is no {0:#} in this cluster")]
     NoSuchNode(NodeId),
 }
 
@@ -176,7 +176,7 @@ pub trait Cluster: Send + Sync {
         Err(ClusterError::Refused {
             what: format!("{command:?}"),
             node,
-            why: "the disks of this cluster do not obey".to_owned(),
+            why: "this cluster does not support disk faults".to_owned(),
         })
     }
 
@@ -203,9 +203,9 @@ pub trait Cluster: Send + Sync {
     ) -> Result<Vec<WireStatus>, ClusterError> {
         let _ = command;
         Err(ClusterError::Refused {
-            what: "a fault of the wire".to_owned(),
+            what: "a request fault".to_owned(),
             node,
-            why: "nothing stands between it and its clients".to_owned(),
+            why: "its clients use no proxy".to_owned(),
         })
     }
 
@@ -224,7 +224,7 @@ pub trait Cluster: Send + Sync {
         Err(ClusterError::Refused {
             what: "reading the clock".to_owned(),
             node,
-            why: "nobody here can ask it for the time".to_owned(),
+            why: "the clocks of this cluster cannot be read".to_owned(),
         })
     }
 

@@ -30,6 +30,7 @@ use crate::effect::process::restart_exited;
 use crate::effect::{Context, Effect, Failure, Measured, NOTHING};
 use crate::fault::{Fault, Resolved};
 use crate::journal::{Journal, Lease, unix_ms};
+use crate::kind::FaultKind;
 use crate::node::NodeId;
 use crate::roles::Roles;
 use crate::schedule::Schedule;
@@ -82,7 +83,7 @@ pub trait Observer: Send + Sync {
 #[derive(Debug, thiserror::Error)]
 pub enum NemesisError {
     /// A runtime command failed.
-    #[error("fault {id} ({fault}): {reason}")]
+    #[error("fault {id} ({}): {reason}", title(.fault))]
     Cluster {
         /// The fault's id.
         id: u32,
@@ -92,7 +93,7 @@ pub enum NemesisError {
         reason: ClusterError,
     },
     /// The fault was applied, but the measurement shows no effect.
-    #[error("fault {id} ({fault}) was applied, but did not take effect: {why}")]
+    #[error("fault {id} ({}) was applied, but did not take effect: {why}", title(.fault))]
     NoEffect {
         /// The fault's id.
         id: u32,
@@ -102,7 +103,7 @@ pub enum NemesisError {
         why: String,
     },
     /// The fault was reverted, but the measurement shows that it is still active.
-    #[error("fault {id} ({fault}) could not be healed: {why}")]
+    #[error("fault {id} ({}) could not be healed: {why}", title(.fault))]
     NotHealed {
         /// The fault's id.
         id: u32,
@@ -112,13 +113,17 @@ pub enum NemesisError {
         why: String,
     },
     /// The journal of leases could not be written.
-    #[error("the journal of faults {path:?} cannot be written: {reason}")]
+    #[error("the fault journal {path:?} cannot be written: {reason}")]
     Journal {
         /// The journal's path.
         path: PathBuf,
         /// The I/O error.
         reason: std::io::Error,
     },
+}
+
+fn title(name: &str) -> &str {
+    name.parse().map_or(name, |kind: FaultKind| kind.title())
 }
 
 /// The field of [`ExecutedFault::measured`] that [`ExecutedFault::unavailable`] reads.

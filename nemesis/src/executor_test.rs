@@ -580,7 +580,7 @@ async fn a_broker_that_syncs_nothing_skips_the_failed_sync_and_one_that_survives
     let execution = fixture.run(&[action.clone(), isolate(&[], false)]).await;
     assert!(execution.error.is_none());
     let skipped = execution.faults[0].skipped.as_deref().unwrap();
-    assert!(skipped.contains("n3 synced nothing"), "{skipped}");
+    assert!(skipped.contains("broker 3 synced nothing"), "{skipped}");
     assert!(execution.faults[0].verified_ms.is_some());
     assert!(
         execution.faults[1].effective_ms.is_some(),

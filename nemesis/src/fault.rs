@@ -45,9 +45,9 @@ impl Action {
     pub fn validate(&self, brokers: u32, partitions: u32) -> Result<(), String> {
         self.check_numbers(brokers, partitions)?;
         match self {
-            Self::Partition { .. } if brokers < 2 => {
-                Err("a partition needs two brokers; there is one (--brokers)".to_owned())
-            }
+            Self::Partition { .. } if brokers < 2 => Err(
+                "a network partition needs two brokers, and there is one (--brokers)".to_owned(),
+            ),
             _ => Ok(()),
         }
     }
@@ -184,7 +184,7 @@ impl Fault {
             if self.action.kind().is_of_disks() {
                 let report = context.cluster.disk_report(node);
                 if let Ok(None) = with_timeout(node, "the disk's report", report).await {
-                    return Some(format!("{node} has no data directory"));
+                    return Some(format!("{node:#} has no data directory"));
                 }
             }
         }

@@ -90,6 +90,18 @@ impl FaultKind {
         self.definition().name
     }
 
+    /// Returns the name used in sentences, where `partition` alone means a topic's partition.
+    #[must_use]
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::Partition => "network partition",
+            Self::OneWay => "one-way network partition",
+            Self::PortPartition => "network partition of one port",
+            Self::ClientPartition => "network partition of clients",
+            other => other.name(),
+        }
+    }
+
     /// Returns one line for `harness list` and `--help`.
     #[must_use]
     pub fn about(self) -> &'static str {
@@ -187,8 +199,8 @@ impl fmt::Display for FaultKind {
 /// The error for a value of `--nemesis` that is not a fault kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "unknown nemesis `{0}`: `harness list nemeses` has them; \
-     lists of them (partition,kill) and none are understood, too"
+    "unknown nemesis `{0}`; use a name from `harness list nemeses`, a list of names \
+     (partition,kill), or none"
 )]
 pub struct UnknownFault(pub String);
 

@@ -25,13 +25,33 @@ pub enum NodeState {
 #[serde(transparent)]
 pub struct NodeId(pub u32);
 
+/// `{}` gives `n3`, for the names of containers, files and JSON fields. `{:#}` gives `broker 3`,
+/// for messages.
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "n{}", self.0)
+        match f.alternate() {
+            false => write!(f, "n{}", self.0),
+            true if self.0 < FIRST_SERVICE => write!(f, "broker {}", self.0),
+            true => write!(f, "node {}", self.0),
+        }
     }
 }
 
-/// Formats a list of nodes or listeners.
+/// Nodes from this number on are usually supporting services.
+pub(crate) const FIRST_SERVICE: u32 = 9001;
+
+/// Formats the numbers of some nodes: `1, 3`.
+pub(crate) fn numbers(nodes: &[NodeId]) -> String {
+    join(&Vec::from_iter(nodes.iter().map(|node| node.0)), ", ")
+}
+
+/// `node 1`, or `nodes 1, 3`. A schedule counts nodes from 1, whatever their broker ids are.
+pub(crate) fn in_schedule(nodes: &[NodeId]) -> String {
+    let noun = if nodes.len() == 1 { "node" } else { "nodes" };
+    format!("{noun} {}", numbers(nodes))
+}
+
+/// Formats a list.
 pub(crate) fn join(items: &[impl fmt::Display], separator: &str) -> String {
     let names: Vec<String> = items.iter().map(ToString::to_string).collect();
     names.join(separator)

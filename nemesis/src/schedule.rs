@@ -82,8 +82,8 @@ pub enum SpecError {
     },
     /// Overlapping needs both an outer and an inner kind.
     #[error(
-        "--overlap needs a fault that holds (of links, slow-disk, clock) and one to come inside it \
-         (kill, pause, or one of the others); --nemesis {kinds} has not both"
+        "--overlap needs an outer fault (a network fault, slow-disk or clock) and one to nest in \
+         it (such as kill or pause); --nemesis {kinds} does not have both"
     )]
     NothingToOverlap {
         /// The requested kinds.
@@ -91,8 +91,8 @@ pub enum SpecError {
     },
     /// The main phase is too short for any fault.
     #[error(
-        "the main phase of {main_ms} ms is too short for a fault: {least_ms} ms are needed; \
-         give --time more, or --nemesis none"
+        "the main phase of {main_ms} ms is too short for a fault, which needs {least_ms} ms; raise \
+         --time, or use --nemesis none"
     )]
     TooShort {
         /// The requested length.

@@ -212,10 +212,10 @@ fn every_variant_of_a_partition_comes_up() {
         "isolate leader",
         "isolate controller",
         "isolate node",
-        "| the others",
+        "from the others",
         "ring",
         "bridge",
-        "spares the port of controller",
+        "except the controller port",
     ] {
         assert!(text.contains(part), "no `{part}` in\n{text}");
     }

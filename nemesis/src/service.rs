@@ -1,7 +1,7 @@
 //! Supporting services: the processes of a cluster that are not brokers, such as ZooKeeper,
 //! separate controllers, an object store or a database.
 
-use crate::node::NodeId;
+use crate::node::{FIRST_SERVICE, NodeId};
 
 /// One instance of a supporting service. Every method of [`crate::Cluster`] that takes a node also
 /// accepts its `node`, which [`crate::Cluster::nodes`] does not list.
@@ -20,7 +20,7 @@ pub struct Service {
 
 impl Service {
     /// The node number of a cluster's first service instance. Others count up from it.
-    pub const FIRST_NODE: u32 = 9001;
+    pub const FIRST_NODE: u32 = FIRST_SERVICE;
 
     /// Describes an instance.
     pub fn new(name: impl Into<String>, node: NodeId, port: Option<u16>) -> Self {

@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::node::{NodeId, join};
+use crate::node::{NodeId, in_schedule};
 use crate::replica::Replica;
 
 /// The target of a fault. A role is resolved to a node when the fault starts.
@@ -60,7 +60,7 @@ impl fmt::Display for Target {
         match self {
             Self::Leader { partition } => write!(f, "leader of partition {partition}"),
             Self::Follower { partition } => write!(f, "a follower of partition {partition}"),
-            Self::InSync { partition } => write!(f, "an in-sync member of partition {partition}"),
+            Self::InSync { partition } => write!(f, "an ISR member of partition {partition}"),
             Self::Replica { which } => which.fmt(f),
             Self::Controller => f.write_str("controller"),
             Self::GroupCoordinator => f.write_str("group coordinator"),
@@ -121,13 +121,13 @@ impl fmt::Display for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Isolate { target } => write!(f, "isolate {target}"),
-            Self::OneWay { target, deaf: true } => write!(f, "{target} hears nobody"),
-            Self::OneWay { target, .. } => write!(f, "nobody hears {target}"),
-            Self::Halves { side } => write!(f, "{} | the others", join(side, " ")),
-            Self::Bridge { order } => write!(f, "bridge {}", join(order, " - ")),
-            Self::Ring { order } => write!(f, "majorities ring {}", join(order, " > ")),
-            Self::Clients { target } => write!(f, "clients do not reach {target}"),
-            Self::AllClients => f.write_str("clients reach nobody"),
+            Self::OneWay { target, deaf: true } => write!(f, "drop packets to {target}"),
+            Self::OneWay { target, .. } => write!(f, "drop packets from {target}"),
+            Self::Halves { side } => write!(f, "split {} from the others", in_schedule(side)),
+            Self::Bridge { order } => write!(f, "bridge of {}", in_schedule(order)),
+            Self::Ring { order } => write!(f, "majorities ring of {}", in_schedule(order)),
+            Self::Clients { target } => write!(f, "cut clients off from {target}"),
+            Self::AllClients => f.write_str("cut clients off from all brokers"),
         }
     }
 }

@@ -132,11 +132,11 @@ impl Context {
             return Ok(response);
         }
         Err(Failure::Cluster(ClusterError::Refused {
-            what: format!("`{}` of the agent", command.name()),
+            what: format!("the agent's `{}`", command.name()),
             node,
             why: response
                 .error
-                .unwrap_or_else(|| "it does not say".to_owned()),
+                .unwrap_or_else(|| "it gave no reason".to_owned()),
         }))
     }
 
@@ -162,7 +162,7 @@ impl Context {
             return Ok(response.probes);
         }
         Err(Failure::Measured(format!(
-            "the agent of {from} probed {} of {} addresses",
+            "the agent of {from:#} probed {} of {} addresses",
             response.probes.len(),
             to.len()
         )))
@@ -228,7 +228,7 @@ pub(crate) async fn no_rule_left(
     match response.rules.iter().find(|rule| rule.tag == tag) {
         None => Ok(()),
         Some(rule) => Err(Failure::Measured(format!(
-            "{node} still has the rule `{}`",
+            "{node:#} still has the rule `{}`",
             rule.what
         ))),
     }

@@ -21,10 +21,10 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
     if state != NodeState::Running {
         let why = match state {
             NodeState::Stopped { code: Some(code) } => {
-                format!("{node} exited again, with exit code {code}; see its log")
+                format!("{node:#} exited again, with exit code {code}; see its log")
             }
-            NodeState::Stopped { code: None } => format!("{node} is still down"),
-            _ => format!("{node} accepts connections and does not respond"),
+            NodeState::Stopped { code: None } => format!("{node:#} is still down"),
+            _ => format!("{node:#} accepts connections and does not respond"),
         };
         return Err(Failure::Unavailable(node, why));
     }
@@ -41,8 +41,8 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
         None => Err(Failure::Unavailable(
             node,
             format!(
-                "{node} runs, but its {listener} port does not answer: {}",
-                probe.error.as_deref().unwrap_or("no answer")
+                "{node:#} is running, but its {listener} port does not respond: {}",
+                probe.error.as_deref().unwrap_or("no response")
             ),
         )),
     }
@@ -57,7 +57,8 @@ async fn verify_listening(context: &Context, node: NodeId, port: Option<u16>) ->
     match context.probe(node, &to, RESPONSE_TIMEOUT, None).await?[0].connect_us {
         Some(us) => Ok(json!({"process": "running", "connect-us": us})),
         None => {
-            let why = format!("{node} runs, but does not accept connections on port {port}");
+            let why =
+                format!("{node:#} is running, but does not accept connections on port {port}");
             Err(Failure::Unavailable(node, why))
         }
     }

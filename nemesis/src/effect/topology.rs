@@ -54,7 +54,10 @@ impl Context {
     /// Replaces the node numbers of services in a message by their names.
     pub fn with_names(&self, text: &str) -> String {
         let rename = |text: String, node: NodeId| match self.service_name(node) {
-            Some(name) => text.replace(&node.to_string(), &name),
+            Some(name) => {
+                let text = text.replace(&format!("{node:#}"), &name);
+                text.replace(&node.to_string(), &name)
+            }
             None => text,
         };
         let services = self.service_nodes().into_iter();
@@ -113,7 +116,7 @@ impl Context {
 
     /// Returns the node from which to measure this one: a broker if possible, or else a service.
     pub fn neighbor(&self, node: NodeId) -> Result<NodeId, Failure> {
-        let none = || Failure::NoTarget(format!("there is no other node to measure {node} from"));
+        let none = || Failure::NoTarget(format!("there is no other node to probe {node:#} from"));
         self.others(node).next().ok_or_else(none)
     }
 }

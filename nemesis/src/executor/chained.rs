@@ -241,13 +241,13 @@ impl Running<'_> {
                 active.any(|(other, nodes)| nodes.contains(&node) && action.excludes(other))
             };
             if self.stages.borrow().iter().any(is_held) {
-                return Some(format!("{node} already has such a fault"));
+                return Some(format!("{node:#} already has such a fault"));
             }
             if action.kind().stops_brokers()
                 && let Ok(NodeState::Stopped { .. }) = state(&self.context, node).await
             {
                 // Healing would start it, and hide that it has exited.
-                return Some(format!("{node} is down"));
+                return Some(format!("{node:#} is down"));
             }
         }
         None

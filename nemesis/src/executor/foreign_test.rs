@@ -518,7 +518,10 @@ async fn a_second_disk_is_replaced_only_after_the_first_broker_has_caught_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_last_copy_is_never_destroyed() {
-    for (brokers, why) in [(2, "no in-sync replica besides n2"), (3, "n1 is in no ISR")] {
+    for (brokers, why) in [
+        (2, "no in-sync replica besides broker 2"),
+        (3, "broker 1 is in no ISR"),
+    ] {
         let mut fake = cluster(brokers, false);
         fake.catch_up = Duration::from_secs(3_600);
         let (fake, faults) = run(fake, &new_disks()).await;

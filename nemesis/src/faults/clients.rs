@@ -24,11 +24,11 @@ use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::NodeId;
 use crate::shape::Target;
 
-const HOW: &str = "exact: SIGKILL or SIGSTOP to librdkafka's client, which is a process of its own";
+const HOW: &str = "exact: SIGKILL or SIGSTOP to a librdkafka client that runs in its own process";
 
 pub(super) const CLIENT_CRASH: Definition = Definition {
     name: "client-crash",
-    about: "kill -9 of a client in the middle of an operation; another takes its place",
+    about: "kill -9 of a client in the middle of an operation; a new client replaces it",
     category: Category::Client,
     needs: &[],
     nesting: Nesting::Inner,
@@ -43,7 +43,8 @@ pub(super) const CLIENT_CRASH: Definition = Definition {
 
 pub(super) const ZOMBIE_CLIENT: Definition = Definition {
     name: "zombie-client",
-    about: "freezes a client in an operation; it goes on when another has taken its place",
+    about: "pauses a client in the middle of an operation, and resumes it after a new client has \
+            replaced it",
     // A zombie consumer can only do harm by committing offsets for a group.
     draw: |draw| Action::ZombieClient {
         client: draw_client(draw, Client::draw_producer),
@@ -118,7 +119,7 @@ struct ClientEffect {
 impl ClientEffect {
     fn clients<'a>(&self, context: &'a Context) -> Result<&'a Arc<dyn ClientControl>, Failure> {
         let no_clients =
-            || Failure::NoTarget("the clients of this workload cannot be struck".to_owned());
+            || Failure::NoTarget("this workload does not support client faults".to_owned());
         context.clients.as_ref().ok_or_else(no_clients)
     }
 
@@ -149,7 +150,7 @@ impl Effect for ClientEffect {
 
     async fn verify_active(&self, context: &Context) -> Measured {
         let Some(struck) = self.struck(context).await else {
-            return Err(Failure::Measured("nobody was struck".to_owned()));
+            return Err(Failure::Measured("no client was affected".to_owned()));
         };
         let client = struck.client.to_string();
         let process = match (self.fault, struck.state) {
@@ -160,7 +161,7 @@ impl Effect for ClientEffect {
         if struck.answered {
             // The operation had already completed, and its result arrived late.
             return Err(Failure::NoTarget(format!(
-                "{client} had just done its work"
+                "{client} had just finished its operation"
             )));
         }
         Ok(json!({"client": client, "process": process, "operation": "cut off"}))
@@ -190,11 +191,11 @@ impl Effect for ClientEffect {
         };
         let client = struck.client;
         if struck.successes == 0 {
-            let why = format!("nothing has gone well in the place of {client} since");
+            let why = format!("the replacement of {client} has not completed an operation yet");
             return Err(Failure::Measured(why));
         }
         if self.fault == ClientFault::Freeze && !struck.answered {
-            let why = format!("{client} goes on, and its operation has no end yet");
+            let why = format!("{client} was resumed, but its operation has not finished");
             return Err(Failure::Measured(why));
         }
         Ok(json!({"successors-operations": struck.successes, "its-own-ended": struck.answered}))

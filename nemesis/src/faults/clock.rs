@@ -19,7 +19,8 @@ use crate::node::NodeId;
 
 pub(super) const CLOCK: Definition = Definition {
     name: "clock",
-    about: "a broker's time of day jumps by seconds to hours, or drifts; it waits as long as ever",
+    about: "a broker's wall clock jumps by seconds to hours, or drifts; its monotonic clock is \
+            unaffected",
     category: Category::Clock,
     needs: &[],
     nesting: Nesting::Outer,
@@ -27,14 +28,14 @@ pub(super) const CLOCK: Definition = Definition {
     in_all: InAll::OnlySimulated,
     runtimes: Runtimes {
         docker: Some(
-            "fair: Apache Kafka (--target kafka) is told another time by libfaketime, and files \
-             keep their true dates; the image of our broker does not have that library",
+            "fair: libfaketime shifts the time of Apache Kafka (--target kafka), but not file \
+             timestamps; the reference broker's image does not have that library",
         ),
         // It runs only the reference broker, without libfaketime.
         namespaces: None,
         local: None,
         external: None,
-        sim: Some("each machine has a time of day of its own"),
+        sim: Some("each simulated machine has its own wall clock"),
     },
     commands: &[],
     draw: |draw| Action::Clock {
@@ -95,7 +96,7 @@ impl ClockEffect {
         match reading.within_ms <= MAX_UNCERTAINTY_MS {
             true => Ok(reading),
             false => Err(Failure::Measured(format!(
-                "{} took {} ms to tell the time",
+                "{:#} took {} ms to report its time",
                 self.node,
                 reading.within_ms * 2
             ))),
@@ -113,7 +114,7 @@ impl ClockEffect {
             let failure = match self.read(context).await {
                 Ok(reading) if wanted(&reading, began.elapsed()) => return Ok(reading),
                 Ok(reading) => Failure::Measured(format!(
-                    "the clock of {} is {} ms ahead",
+                    "the clock of {:#} is {} ms ahead",
                     self.node, reading.ahead_ms
                 )),
                 Err(failure) => failure,
@@ -171,7 +172,7 @@ impl Effect for ClockEffect {
         let reading = self.read(context).await?;
         if !is_ahead(&reading, 0, CORRECT_MS) {
             return Err(Failure::Measured(format!(
-                "the clock of {} is still {} ms ahead",
+                "the clock of {:#} is still {} ms ahead",
                 self.node, reading.ahead_ms
             )));
         }

@@ -24,14 +24,14 @@ use crate::shape::Target;
 
 pub(super) const RESET: Definition = Definition {
     name: "reset",
-    about: "connections to a node are reset (RST), and new ones refused",
+    about: "resets a node's connections (RST), and refuses new ones",
     category: Category::Network,
     needs: &[],
     nesting: Nesting::Outer,
     in_all: InAll::Yes,
-    runtimes: Runtimes::isolated("exact: nftables answers each packet with a TCP reset")
+    runtimes: Runtimes::isolated("exact: nftables responds to each packet with a TCP reset")
         .local(
-            "fair: our link resets connections that stand, and new ones after they were accepted",
+            "fair: the TCP proxy resets established connections, and new ones after accepting them",
         )
         .external(Runtimes::AGENT),
     commands: &[],
@@ -43,13 +43,13 @@ pub(super) const RESET: Definition = Definition {
 
 pub(super) const HALF_OPEN: Definition = Definition {
     name: "half-open",
-    about: "connections that stand go silent, and nobody is told; new ones work",
+    about: "established connections silently stop delivering data; new ones work",
     runtimes: Runtimes::isolated(
-        "exact: packets of connections that stood are dropped; new ones pass",
+        "exact: packets of established connections are dropped; new connections pass",
     )
     .local(
-        "fair: our link holds what arrives over connections that stood; their senders are \
-         acknowledged",
+        "fair: the TCP proxy holds the data of established connections, but TCP still acknowledges \
+         it",
     )
     .external(Runtimes::AGENT),
     draw: |draw| Action::HalfOpen {
@@ -79,10 +79,7 @@ fn or_default(listeners: &[Listener]) -> &[Listener] {
 fn describe(target: &Target, listeners: &[Listener]) -> String {
     match target {
         Target::Service { .. } => format!("the port of {target}"),
-        _ => format!(
-            "the port of {} of {target}",
-            join(or_default(listeners), ", ")
-        ),
+        _ => format!("the {} port of {target}", join(or_default(listeners), ", ")),
     }
 }
 
@@ -123,7 +120,7 @@ impl Ports {
     fn command(&self, context: &Context) -> Result<PortsOf, Failure> {
         let node = self.node;
         if context.service(node).is_some_and(|it| it.port.is_none()) {
-            return Err(Failure::NoTarget(format!("no port of {node} is known")));
+            return Err(Failure::NoTarget(format!("no port of {node:#} is known")));
         }
         let peers = match (self.of_clients, self.of_nodes) {
             (true, true) => context.peers_of(node)?,
@@ -170,7 +167,7 @@ impl Ports {
         let times: Result<Vec<u64>, String> = self.connects(context).await?.into_iter().collect();
         let times = times.map_err(|why| {
             let node = self.node;
-            Failure::Measured(format!("a new connection to {node}: {why}"))
+            Failure::Measured(format!("a new connection to {node:#}: {why}"))
         })?;
         Ok(json!(times))
     }
@@ -217,7 +214,7 @@ impl Effect for ResetEffect {
         };
         if state != NodeState::Running || !results.iter().all(refused) {
             return Err(Failure::Measured(format!(
-                "{} is {state:?}, and connecting went {results:?}",
+                "{:#} is {state:?}, and connection attempts gave {results:?}",
                 self.0.node
             )));
         }
@@ -265,7 +262,9 @@ impl Effect for HalfOpenEffect {
         while context.agent(self.0.node, &command).await?.rules.is_empty() {
             if began.elapsed() > TRAFFIC_TIMEOUT {
                 let node = self.0.node;
-                return Err(Failure::NoTarget(format!("{node} has no connection there")));
+                return Err(Failure::NoTarget(format!(
+                    "{node:#} has no connection there"
+                )));
             }
             sleep(POLL_INTERVAL).await;
         }

@@ -100,24 +100,24 @@ impl Runtimes {
     /// Faults that send signals to brokers.
     pub const SIGNALS: Self = Self::isolated("exact: the signal itself")
         .local("exact: the signal itself")
-        .external("as a --driver's commands do it; measured over Kafka's protocol")
-        .sim("tasks of the simulated process end or stand still");
+        .external("by the commands of a --driver; verified over Kafka's protocol")
+        .sim("the tasks of the simulated process are stopped or paused");
     /// Faults that queue packets in the agent.
     pub const NFQUEUE: Self =
-        Self::isolated("exact: each packet is held by NFQUEUE, TCP notices what it would")
+        Self::isolated("exact: NFQUEUE holds each packet, so TCP sees the delay")
             .external(Self::AGENT);
     /// Faults that delay packets, or on `local` the bytes of a stream.
     pub const DELAY: Self = Self::NFQUEUE.local(
-        "fair: our link holds each portion of a stream for its time; acknowledgements of TCP are \
-         not delayed",
+        "fair: the TCP proxy delays each chunk of the stream, but not TCP's acknowledgements",
     );
     /// Disk faults that are not simulated.
     pub const FUSE: Self = Self::isolated(
-        "exact: a file system (FUSE) under the data directory, mounted when it is asked for",
+        "exact: a FUSE file system under the data directory, mounted only when needed",
     )
     .external("--compose only, on a private copy of the project");
     /// Disk faults that are also simulated.
-    pub const DISKS: Self = Self::FUSE.sim("disks in memory that lose, tear and refuse");
+    pub const DISKS: Self =
+        Self::FUSE.sim("in-memory disks that lose writes, tear them and return errors");
 
     /// Supports the two runtimes that isolate nodes: `docker` and `namespaces`.
     pub const fn isolated(how: &'static str) -> Self {

@@ -20,12 +20,12 @@ use crate::node::{Listener, NodeId};
 
 pub(super) const DELAY_WATERMARK: Definition = Definition {
     name: "delay-watermark",
-    about: "delays the traffic of the replication port, each way",
+    about: "delays replication traffic in each direction, so that the high watermark lags",
     category: Category::Network,
     needs: &[],
     nesting: Nesting::Outer,
     in_all: InAll::Yes,
-    runtimes: Runtimes::DELAY.sim("segments of simulated TCP arrive late"),
+    runtimes: Runtimes::DELAY.sim("simulated TCP segments arrive late"),
     commands: &[],
     draw,
 };
@@ -94,9 +94,10 @@ impl PortDelay {
         let to = [(self.node, self.listener)];
         let probe = &context.probe(peer, &to, self.both() + MARGIN, None).await?[0];
         let failed = || {
-            let error = probe.error.as_deref().unwrap_or("no answer");
+            let error = probe.error.as_deref().unwrap_or("no response");
             let (node, listener) = (self.node, self.listener);
-            let why = format!("connecting from {peer} to the {listener} port of {node}: {error}");
+            let why =
+                format!("connecting from {peer:#} to the {listener} port of {node:#}: {error}");
             Failure::Measured(why)
         };
         probe
@@ -157,7 +158,7 @@ impl Effect for PortDelay {
     async fn verify_healed(&self, context: &Context) -> Measured {
         let response = context.agent(self.node, &AgentCommand::Status).await?;
         if let Some(rule) = response.rules.iter().find(|rule| rule.tag == self.tag) {
-            let why = format!("{} still has the rule `{}`", self.node, rule.what);
+            let why = format!("{:#} still has the rule `{}`", self.node, rule.what);
             return Err(Failure::Measured(why));
         }
         let took = self.round_trip(context).await?;

@@ -25,7 +25,7 @@ use crate::node::NodeId;
 
 pub(super) const DISK_FULL: Definition = Definition {
     name: "disk-full",
-    about: "a disk without room, for a while",
+    about: "a broker's disk is full for a while",
     category: Category::Disk,
     needs: &[],
     nesting: Nesting::InnerOnRequest,
@@ -48,7 +48,7 @@ pub(super) const SYNC_ERROR: Definition = Definition {
 
 pub(super) const SLOW_DISK: Definition = Definition {
     name: "slow-disk",
-    about: "a disk whose syncs take very long",
+    about: "a broker's fsyncs become very slow",
     nesting: Nesting::Outer,
     draw: |draw| Action::SlowDisk {
         target: draw.target(),
@@ -68,7 +68,7 @@ pub(super) const READ_ERROR: Definition = Definition {
 
 pub(super) const BIT_FLIP: Definition = Definition {
     name: "bit-flip",
-    about: "one bit of a broker's records turns over on its disk, silently",
+    about: "silently flips one bit in a broker's log on disk",
     in_all: InAll::No,
     runtimes: Runtimes::FUSE,
     draw: |draw| Action::BitFlip {
@@ -79,7 +79,7 @@ pub(super) const BIT_FLIP: Definition = Definition {
 
 pub(super) const TRUNCATION: Definition = Definition {
     name: "truncation",
-    about: "kill -9 of a broker, whose newest file of records then lacks some of its end",
+    about: "kill -9 of a broker, and truncation of its newest log file",
     draw: |draw| Action::Truncation {
         target: draw.target(),
     },
@@ -98,7 +98,7 @@ async fn command(context: &Context, node: NodeId, command: DiskOrder) -> Result<
     let sent = context.cluster.disk(node, command);
     match with_timeout(node, "a command to the disk", sent).await {
         Err(Failure::Cluster(ClusterError::Refused { why, .. })) if why.contains(NO_RECORDS) => {
-            Err(Failure::NoTarget(format!("{node} has written no file")))
+            Err(Failure::NoTarget(format!("{node:#} has written no file")))
         }
         done => done,
     }
@@ -163,7 +163,7 @@ impl Effect for DiskFullEffect {
         let before = report(context, self.node).await?.unwrap_or_default();
         self.refused.store(before.refused, Ordering::Relaxed);
         let full = context.cluster.disk(self.node, DiskOrder::Full(true));
-        with_timeout(self.node, "fill the disk", full).await
+        with_timeout(self.node, "filling the disk", full).await
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
@@ -186,7 +186,7 @@ impl Effect for DiskFullEffect {
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
         let empty = context.cluster.disk(self.node, DiskOrder::Full(false));
-        with_timeout(self.node, "empty the disk", empty).await
+        with_timeout(self.node, "freeing disk space", empty).await
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
@@ -234,7 +234,7 @@ impl Effect for SyncErrorEffect {
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let fail = context.cluster.disk(self.node, DiskOrder::FailSync(true));
-        with_timeout(self.node, "fail a sync", fail).await
+        with_timeout(self.node, "failing an fsync", fail).await
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
@@ -257,12 +257,12 @@ impl Effect for SyncErrorEffect {
         match waits.is_some_and(|disk| disk.sync_will_fail) {
             // A broker that is cut off from the controller may have nothing to sync.
             true => Err(Failure::NoTarget(format!(
-                "{} synced nothing within {} s",
+                "{:#} synced nothing within {} s",
                 self.node,
                 SYNC_TIMEOUT.as_secs()
             ))),
             false => Err(Failure::Measured(format!(
-                "{} goes on after a sync that failed",
+                "{:#} keeps running after a failed fsync",
                 self.node
             ))),
         }
@@ -270,7 +270,7 @@ impl Effect for SyncErrorEffect {
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
         let spare = context.cluster.disk(self.node, DiskOrder::FailSync(false));
-        with_timeout(self.node, "spare the syncs", spare).await?;
+        with_timeout(self.node, "restoring fsyncs", spare).await?;
         start(context, self.node).await
     }
 
@@ -286,7 +286,7 @@ impl Behavior for SlowDisk {
     }
 
     fn describe(&self) -> String {
-        format!("{}: {} ms a sync", self.target, self.sync_ms)
+        format!("{}: {} ms per fsync", self.target, self.sync_ms)
     }
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
@@ -305,7 +305,7 @@ struct SlowDiskEffect {
 impl SlowDiskEffect {
     async fn set(&self, context: &Context, sync: Duration) -> Result<(), Failure> {
         let command = context.cluster.disk(self.node, DiskOrder::Slow(sync));
-        with_timeout(self.node, "slow the disk", command).await
+        with_timeout(self.node, "slowing the disk", command).await
     }
 }
 
@@ -352,7 +352,7 @@ impl Effect for SlowDiskEffect {
 /// The broker did no I/O that the fault could affect.
 fn no_io(node: NodeId, done: &str) -> Failure {
     Failure::NoTarget(format!(
-        "{node} {done} nothing within {} s",
+        "{node:#} {done} nothing within {} s",
         SYNC_TIMEOUT.as_secs()
     ))
 }
@@ -491,7 +491,7 @@ impl Effect for TruncationEffect {
     async fn verify_active(&self, context: &Context) -> Measured {
         let state = state(context, self.node).await?;
         if !matches!(state, NodeState::Stopped { .. }) {
-            return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
+            return Err(Failure::Measured(format!("{:#} is {state:?}", self.node)));
         }
         let cut = report(context, self.node).await?.and_then(|disk| disk.cut);
         Ok(json!({"process": "gone", "cut": cut}))

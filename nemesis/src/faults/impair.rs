@@ -22,7 +22,7 @@ use crate::node::{Listener, NodeId};
 
 pub(super) const LATENCY: Definition = Definition {
     name: "latency",
-    about: "every packet of a node takes longer, by a varying time (jitter)",
+    about: "delays every packet of a node by a varying time (jitter)",
     category: Category::Network,
     needs: &[],
     nesting: Nesting::Outer,
@@ -43,7 +43,7 @@ pub(super) const LATENCY: Definition = Definition {
 
 pub(super) const REORDER: Definition = Definition {
     name: "reorder",
-    about: "some packets of a node are overtaken by later ones",
+    about: "reorders some of a node's packets",
     runtimes: Runtimes::NFQUEUE,
     draw: |draw| {
         impair(draw, |draw| Impairment::Reorder {
@@ -56,7 +56,7 @@ pub(super) const REORDER: Definition = Definition {
 
 pub(super) const LOSS: Definition = Definition {
     name: "loss",
-    about: "some packets of a node are lost",
+    about: "drops some of a node's packets",
     draw: |draw| {
         impair(draw, |draw| Impairment::Loss {
             percent: draw.rng.random_range(10..=30),
@@ -67,11 +67,9 @@ pub(super) const LOSS: Definition = Definition {
 
 pub(super) const BANDWIDTH: Definition = Definition {
     name: "bandwidth",
-    about: "a node's link carries few bytes a second",
-    runtimes: Runtimes::NFQUEUE.local(
-        "fair: our link carries so many bytes a second; some hundred KiB more fit into the buffers \
-         of sockets",
-    ),
+    about: "limits the bandwidth of a node's link",
+    runtimes: Runtimes::NFQUEUE
+        .local("fair: the TCP proxy limits the rate; socket buffers take a few hundred KiB more"),
     draw: |draw| {
         impair(draw, |draw| Impairment::Rate {
             kib_per_second: draw.one_of(&RATES_KIB),
@@ -82,7 +80,7 @@ pub(super) const BANDWIDTH: Definition = Definition {
 
 pub(super) const TRICKLE: Definition = Definition {
     name: "trickle",
-    about: "a node's link carries next to nothing: a large request takes very long",
+    about: "limits a node's link so severely that a large request takes very long",
     draw: |draw| {
         impair(draw, |draw| Impairment::Rate {
             kib_per_second: draw.rng.random_range(2..=TRICKLE_KIB),
@@ -165,10 +163,10 @@ impl Impairment {
                 jitter_ms,
             } => format!("{delay_ms} to {} ms each way", delay_ms + jitter_ms),
             Self::Reorder { percent, delay_ms } => {
-                format!("{percent} % wait {delay_ms} ms and are overtaken")
+                format!("{percent} % delayed by {delay_ms} ms and reordered")
             }
             Self::Loss { percent } => format!("{percent} % lost each way"),
-            Self::Rate { kib_per_second } => format!("{kib_per_second} KiB a second each way"),
+            Self::Rate { kib_per_second } => format!("{kib_per_second} KiB/s each way"),
         }
     }
 }
@@ -273,7 +271,7 @@ impl Link {
             probe => {
                 let why = probe.and_then(|probe| probe.error.clone());
                 let why = why.unwrap_or_else(|| "no result".to_owned());
-                let why = format!("sending {bytes} bytes to {}: {why}", self.node);
+                let why = format!("sending {bytes} bytes to {:#}: {why}", self.node);
                 Err(Failure::Measured(why))
             }
         }
@@ -328,7 +326,7 @@ impl Effect for Link {
             return match rate <= most * 3 / 2 {
                 true => Ok(json!({"bytes-per-second": rate, "at-most": most})),
                 false => Err(Failure::Measured(format!(
-                    "{rate} bytes a second get through, {most} should"
+                    "{rate} bytes per second get through, but the limit is {most}"
                 ))),
             };
         }
@@ -354,7 +352,7 @@ impl Effect for Link {
         match active {
             true => Ok(details),
             false => Err(Failure::Measured(format!(
-                "not so that {expected}: {details}"
+                "expected that {expected}, but measured {details}"
             ))),
         }
     }

@@ -19,7 +19,7 @@ use crate::node::{Listener, NodeId};
 
 pub(super) const KILL: Definition = Definition {
     name: "kill",
-    about: "kill -9 of a broker, started again some seconds later",
+    about: "kill -9 of a broker, which is restarted a few seconds later",
     category: Category::OneProcess,
     needs: &[],
     nesting: Nesting::Inner,
@@ -33,7 +33,7 @@ pub(super) const KILL: Definition = Definition {
 
 pub(super) const KILL_FOLLOWERS: Definition = Definition {
     name: "kill-followers",
-    about: "kill -9 of all in-sync followers of a partition at once; their leader is left alone",
+    about: "kill -9 of all in-sync followers of a partition at once; the leader keeps running",
     category: Category::Other,
     nesting: Nesting::InnerOnRequest,
     in_all: InAll::No,
@@ -82,7 +82,7 @@ impl Effect for KillEffect {
     async fn verify_active(&self, context: &Context) -> Measured {
         let state = state(context, self.node).await?;
         if !matches!(state, NodeState::Stopped { .. }) {
-            return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
+            return Err(Failure::Measured(format!("{:#} is {state:?}", self.node)));
         }
         if context
             .service(self.node)
@@ -98,7 +98,7 @@ impl Effect for KillEffect {
                 Ok(json!({"process": "gone", "client-port": error}))
             }
             _ => Err(Failure::Measured(format!(
-                "the port of {} still accepts connections",
+                "the port of {:#} still accepts connections",
                 self.node
             ))),
         }

@@ -84,13 +84,15 @@ impl NewDiskEffect {
         let mut own = sets.iter().filter(|set| set.replicas.contains(&node));
         if let Some(set) = own.find(has_no_other) {
             let partition = &set.partition;
-            return Some(format!("{partition} has no in-sync replica besides {node}"));
+            return Some(format!(
+                "{partition} has no in-sync replica besides {node:#}"
+            ));
         }
         let is_behind = |other: &&NodeId| sets.iter().all(|set| !set.in_sync.contains(other));
         let replicas = sets.iter().flat_map(|set| &set.replicas);
         let behind = replicas.filter(|other| **other != node).find(is_behind)?;
         Some(format!(
-            "{behind} is in no ISR, so it may lack the metadata that {node} holds"
+            "{behind:#} is in no ISR, so it may lack the metadata that {node:#} holds"
         ))
     }
 
@@ -137,10 +139,10 @@ impl Effect for NewDiskEffect {
         let node = self.node;
         let state = state(context, node).await?;
         if !matches!(state, NodeState::Stopped { .. }) {
-            return Err(Failure::Measured(format!("{node} is {state:?}")));
+            return Err(Failure::Measured(format!("{node:#} is {state:?}")));
         }
         match self.destroyed.load(Ordering::Relaxed) {
-            0 => Err(Failure::NoTarget(format!("the disk of {node} was empty"))),
+            0 => Err(Failure::NoTarget(format!("the disk of {node:#} was empty"))),
             bytes => Ok(json!({"process": "gone", "destroyed-bytes": bytes})),
         }
     }

@@ -19,19 +19,19 @@ use crate::node::{Listener, NodeId, join};
 use crate::shape::{Shape, Target};
 use plan::{Plan, is_between_brokers};
 
-const SEGMENTS: &str = "segments of simulated TCP: sent again when healed";
-const DROPPED: Runtimes =
-    Runtimes::isolated("exact: packets are dropped by nftables where they arrive")
-        .local(
-            "fair: our link holds every byte; a connect seems to succeed, and what is held \
-             arrives at once when healed",
-        )
-        .external(Runtimes::AGENT)
-        .sim(SEGMENTS);
+const SEGMENTS: &str = "simulated TCP segments are dropped, and retransmitted after healing";
+const DROPPED: Runtimes = Runtimes::isolated("exact: nftables drops packets at the receiver")
+    .local(
+        "fair: the TCP proxy holds all data; connecting appears to succeed, and held data arrives \
+         at once after healing",
+    )
+    .external(Runtimes::AGENT)
+    .sim(SEGMENTS);
 
 pub(super) const PARTITION: Definition = Definition {
     name: "partition",
-    about: "cuts links between brokers: a leader, one node, halves, a ring, a bridge",
+    about: "a network partition between brokers: isolates a leader or a node, or forms halves, a \
+            ring or a bridge",
     category: Category::Network,
     needs: &[],
     nesting: Nesting::Outer,
@@ -46,7 +46,7 @@ pub(super) const PARTITION: Definition = Definition {
 
 pub(super) const ONE_WAY: Definition = Definition {
     name: "one-way",
-    about: "cuts one direction of a node's links: it is not heard, or it does not hear",
+    about: "a one-way network partition: drops a node's inbound or its outbound packets",
     runtimes: DROPPED,
     draw: |draw| Action::Partition {
         shape: Shape::OneWay {
@@ -62,7 +62,7 @@ pub(super) const ONE_WAY: Definition = Definition {
 
 pub(super) const PORT_PARTITION: Definition = Definition {
     name: "port-partition",
-    about: "cuts one port of a node: replication alone, or the controller alone",
+    about: "cuts off one port of a node: only replication, or only the controller",
     runtimes: DROPPED,
     draw: |draw| {
         let target = draw.target();
@@ -84,11 +84,13 @@ pub(super) const PORT_PARTITION: Definition = Definition {
 
 pub(super) const CLIENT_PARTITION: Definition = Definition {
     name: "client-partition",
-    about: "cuts clients off from a broker, or from all; brokers hear each other",
+    about: "cuts clients off from one broker or from all; brokers still reach each other",
     runtimes: Runtimes::isolated(
-        "exact, for all clients of a broker at once: they have one address",
+        "exact, but for all clients of a broker at once, because they share one address",
     )
-    .local("fair: our link holds every byte of all clients at once; a connect seems to succeed")
+    .local(
+        "fair: the TCP proxy holds the data of all clients at once; connecting appears to succeed",
+    )
     .external(Runtimes::AGENT)
     .sim(SEGMENTS),
     draw: |draw| {
@@ -183,10 +185,10 @@ impl Behavior for Partition {
     fn describe(&self) -> String {
         let mut text = self.shape.to_string();
         if !self.spares.is_empty() {
-            text += &format!("; spares the port of {}", join(&self.spares, ", "));
+            text += &format!("; except the {} port", join(&self.spares, ", "));
         }
         if !self.only.is_empty() {
-            text += &format!("; only the port of {}", join(&self.only, ", "));
+            text += &format!("; only the {} port", join(&self.only, ", "));
         }
         if self.clients {
             text += "; clients too";
@@ -216,10 +218,10 @@ impl Behavior for Partition {
         let names_all = self.nodes().len() == brokers as usize;
         match &self.shape {
             Shape::Halves { side } if side.is_empty() || names_all => {
-                Err("a side has some of the nodes, and neither none nor all")
+                Err("a side must have at least one node, and not all of them")
             }
             Shape::Ring { .. } | Shape::Bridge { .. } if !names_all => {
-                Err("the order has all nodes")
+                Err("the order must list all nodes")
             }
             _ => Ok(()),
         }
@@ -253,7 +255,7 @@ impl Behavior for Partition {
             false => Vec::new(),
         };
         if plan.links.is_empty() && without_clients.is_empty() {
-            let why = "the cluster has no link that this partition cuts";
+            let why = "the cluster has no link for this network partition to cut";
             return Some(Box::new(Inapplicable(why.to_owned())));
         }
         if !(plan.links.iter()).any(|link| is_between_brokers(context, *link)) {

@@ -17,7 +17,7 @@ use crate::node::NodeId;
 
 pub(super) const PAUSE: Definition = Definition {
     name: "pause",
-    about: "freezes a broker's process, its connections stay open",
+    about: "pauses a broker's process; its connections stay open",
     category: Category::OneProcess,
     needs: &[],
     nesting: Nesting::Inner,
@@ -70,7 +70,7 @@ impl Effect for PauseEffect {
     async fn verify_active(&self, context: &Context) -> Measured {
         let state = state(context, self.node).await?;
         if state != NodeState::Paused {
-            return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
+            return Err(Failure::Measured(format!("{:#} is {state:?}", self.node)));
         }
         if context.is_service(self.node) {
             return Ok(json!({"process": "paused"}));
@@ -81,7 +81,7 @@ impl Effect for PauseEffect {
             .probe(self.node, &to, PROBE_TIMEOUT, Some(question))
             .await?[0];
         if let Some(us) = probe.answer_us {
-            let why = format!("{} answered in {us} us while paused", self.node);
+            let why = format!("{:#} responded in {us} us while paused", self.node);
             return Err(Failure::Measured(why));
         }
         Ok(json!({

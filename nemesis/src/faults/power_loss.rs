@@ -14,11 +14,11 @@ use crate::cluster::{DiskOrder, NodeState};
 use crate::effect::process::{start_all, state, verify_all_responsive};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
-use crate::node::{Listener, NodeId, join};
+use crate::node::{Listener, NodeId, in_schedule};
 
 pub(super) const LOSE_UNSYNCED: Definition = Definition {
     name: "lose-unsynced",
-    about: "power loss of a machine: un-synced writes are gone",
+    about: "power loss on one machine: unsynced writes are lost",
     category: Category::Disk,
     needs: &[],
     nesting: Nesting::InnerOnRequest,
@@ -33,7 +33,7 @@ pub(super) const LOSE_UNSYNCED: Definition = Definition {
 
 pub(super) const TORN_WRITES: Definition = Definition {
     name: "torn-writes",
-    about: "power loss of a machine: un-synced writes are there in parts",
+    about: "power loss on one machine: unsynced writes survive only in part",
     draw: |draw| Action::PowerLoss {
         target: draw.target(),
         torn: true,
@@ -43,7 +43,7 @@ pub(super) const TORN_WRITES: Definition = Definition {
 
 pub(super) const BLACKOUT: Definition = Definition {
     name: "blackout",
-    about: "power loss of several machines at once",
+    about: "power loss on several machines at once",
     draw: |draw| {
         let mut nodes = draw.shuffled_nodes();
         let majority = (nodes.len() / 2 + 1).min(nodes.len());
@@ -86,7 +86,7 @@ impl Behavior for Blackout {
 
     fn describe(&self) -> String {
         let torn = if self.torn { ", writes torn" } else { "" };
-        format!("{}{torn}", join(&self.nodes, " "))
+        format!("{}{torn}", in_schedule(&self.nodes))
     }
 
     fn nodes(&self) -> &[NodeId] {
@@ -123,7 +123,7 @@ impl Effect for PowerLossEffect {
         for node in &self.nodes {
             let state = state(context, *node).await?;
             if !matches!(state, NodeState::Stopped { .. }) {
-                return Err(Failure::Measured(format!("{node} is {state:?}")));
+                return Err(Failure::Measured(format!("{node:#} is {state:?}")));
             }
             if context.is_service(*node) {
                 continue;
@@ -132,7 +132,7 @@ impl Effect for PowerLossEffect {
                 .cluster
                 .reach(*node, Listener::Client, PROBE_TIMEOUT);
             if with_timeout(*node, "reach", reach).await?.is_some() {
-                return Err(Failure::Measured(format!("{node} accepts connections")));
+                return Err(Failure::Measured(format!("{node:#} accepts connections")));
             }
         }
         let mut details = json!({"process": "gone", "torn": self.torn});

@@ -18,12 +18,12 @@ use crate::node::NodeId;
 
 pub(super) const CPU: Definition = Definition {
     name: "cpu",
-    about: "busy threads beside a broker take the processor",
+    about: "busy threads compete with a broker for the CPU",
     category: Category::Other,
     needs: &[],
     nesting: Nesting::Inner,
     in_all: InAll::Yes,
-    runtimes: Runtimes::managed("rough: the machine's processors, which all nodes share")
+    runtimes: Runtimes::managed("rough: the machine's CPUs, which all nodes share")
         .external(Runtimes::AGENT),
     commands: &[],
     draw: |draw| Action::Pressure {
@@ -35,7 +35,7 @@ pub(super) const CPU: Definition = Definition {
 
 pub(super) const MEMORY: Definition = Definition {
     name: "memory",
-    about: "memory is taken beside a broker, and held",
+    about: "another process takes and holds memory next to a broker",
     nesting: Nesting::InnerOnRequest,
     runtimes: Runtimes::managed("rough: the machine's memory, which all nodes share")
         .external(Runtimes::AGENT),
@@ -65,8 +65,8 @@ impl Behavior for Pressure {
     fn describe(&self) -> String {
         let (target, threads) = (&self.target, self.threads_per_cpu);
         match self.mib {
-            0 => format!("beside {target}: {threads} busy threads a processor"),
-            mib => format!("beside {target}: {mib} MiB"),
+            0 => format!("next to {target}: {threads} busy threads per CPU"),
+            mib => format!("next to {target}: {mib} MiB"),
         }
     }
 
@@ -90,7 +90,12 @@ struct PressureEffect {
 impl PressureEffect {
     async fn strain(&self, context: &Context) -> Result<agent::Strain, Failure> {
         let response = context.agent(self.node, &AgentCommand::Strain).await?;
-        let none = || Failure::Measured(format!("the agent of {} measures nothing", self.node));
+        let none = || {
+            Failure::Measured(format!(
+                "the agent of {:#} reported no measurement",
+                self.node
+            ))
+        };
         response.strain.ok_or_else(none)
     }
 }
@@ -134,7 +139,9 @@ impl Effect for PressureEffect {
         let strain = self.strain(context).await?;
         match (strain.threads, strain.mib) {
             (0, 0) => Ok(json!(strain)),
-            _ => Err(Failure::Measured(format!("still taken: {strain:?}"))),
+            _ => Err(Failure::Measured(format!(
+                "the load is still there: {strain:?}"
+            ))),
         }
     }
 }

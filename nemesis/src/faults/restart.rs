@@ -18,12 +18,12 @@ use crate::draw::Role;
 use crate::effect::process::{start, start_all, state, verify_all_responsive, verify_responsive};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
-use crate::node::{NodeId, join};
+use crate::node::{NodeId, in_schedule};
 use crate::shape::Target;
 
 pub(super) const STOP: Definition = Definition {
     name: "stop",
-    about: "SIGTERM to a broker, which shuts down gracefully; started again later",
+    about: "graceful shutdown of a broker (SIGTERM), which is restarted later",
     category: Category::OneProcess,
     needs: &[],
     nesting: Nesting::Inner,
@@ -37,7 +37,7 @@ pub(super) const STOP: Definition = Definition {
 
 pub(super) const ROLLING_RESTART: Definition = Definition {
     name: "rolling-restart",
-    about: "stops and starts one broker after the other",
+    about: "restarts the brokers one after another",
     category: Category::Other,
     nesting: Nesting::InnerOnRequest,
     draw: |draw| {
@@ -78,7 +78,7 @@ async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
         NodeState::Stopped { code } if code.is_none_or(|code| code == TERMINATED) => Ok(code),
         NodeState::Stopped { code } if !context.is_reference(node) => Ok(code),
         other => Err(Failure::Measured(format!(
-            "{node} did not shut down gracefully: it is {other:?}"
+            "{node:#} did not shut down gracefully: it is {other:?}"
         ))),
     }
 }
@@ -142,7 +142,7 @@ impl Effect for StopEffect {
         let code = *self.code.lock().unwrap_or_else(PoisonError::into_inner);
         match state(context, self.node).await? {
             NodeState::Stopped { .. } => Ok(json!({"process": "ended", "exit-code": code})),
-            other => Err(Failure::Measured(format!("{} is {other:?}", self.node))),
+            other => Err(Failure::Measured(format!("{:#} is {other:?}", self.node))),
         }
     }
 
@@ -162,8 +162,8 @@ impl Behavior for RollingRestart {
     }
 
     fn describe(&self) -> String {
-        let order = join(&self.order, " then ");
-        format!("{order}, each down for {} ms", self.down_ms)
+        let order = in_schedule(&self.order);
+        format!("{order} in turn, each down for {} ms", self.down_ms)
     }
 
     fn nodes(&self) -> &[NodeId] {
@@ -304,7 +304,7 @@ impl ChaseEffect {
                 is_back = true;
             }
             if Instant::now() > deadline {
-                let why = format!("nobody was elected after {old} was killed");
+                let why = format!("no new leader was elected after {old:#} was killed");
                 return Err(Failure::Measured(why));
             }
             sleep(POLL_INTERVAL).await;
@@ -344,7 +344,8 @@ impl Effect for ChaseEffect {
         match matches!(state, NodeState::Stopped { .. }) && hit.len() as u32 >= self.times {
             true => Ok(json!({"killed": hit})),
             false => Err(Failure::Measured(format!(
-                "{hit:?} were killed, and {last} is {state:?}"
+                "{} leaders were killed, and {last:#} is {state:?}",
+                hit.len()
             ))),
         }
     }

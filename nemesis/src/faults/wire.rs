@@ -35,7 +35,7 @@ pub(super) const DROP_RESPONSE: Definition = Definition {
     nesting: Nesting::Outer,
     in_all: InAll::NotSimulated,
     runtimes: Runtimes::managed(
-        "exact: a proxy of ours between the clients and the broker, request by request",
+        "exact: a Kafka proxy between the clients and the broker acts on single requests",
     )
     .external(Runtimes::PROXY)
     .sim("the same proxy, on the simulated network"),
@@ -52,14 +52,14 @@ pub(super) const DELAY_RESPONSE: Definition = Definition {
 
 pub(super) const DUPLICATE_REQUEST: Definition = Definition {
     name: "duplicate-request",
-    about: "a request reaches a broker twice, with others between or at once",
+    about: "a request reaches a broker twice, at once or after other requests",
     draw: |draw| draw_action(draw, FaultKind::DuplicateRequest),
     ..DROP_RESPONSE
 };
 
 pub(super) const DELAY_REQUEST: Definition = Definition {
     name: "delay-request",
-    about: "a request is cut off from its sender, and reaches the broker later",
+    about: "a request reaches the broker late, after its connection was closed",
     draw: |draw| draw_action(draw, FaultKind::DelayRequest),
     ..DROP_RESPONSE
 };
@@ -73,18 +73,18 @@ pub(super) const ERROR_CODE: Definition = Definition {
 
 pub(super) const STALE_METADATA: Definition = Definition {
     name: "stale-metadata",
-    about: "clients that ask who leads are told what was so before",
+    about: "clients get stale Metadata responses, with old leaders",
     draw: |draw| draw_action(draw, FaultKind::StaleMetadata),
     ..DROP_RESPONSE
 };
 
 pub(super) const ONE_CLIENT: Definition = Definition {
     name: "one-client",
-    about: "cuts one client off from one broker, which all other clients reach",
+    about: "cuts one client off from one broker, which all other clients still reach",
     needs: &[Need::ClientIds],
     runtimes: Runtimes::managed(
-        "fair: a proxy of ours holds what goes to and fro; a connect seems to succeed, and what is \
-         held arrives at once when healed",
+        "fair: the Kafka proxy holds requests and responses; connecting appears to succeed, and \
+         held data arrives at once after healing",
     )
     .external(Runtimes::PROXY),
     draw: |draw| draw_action(draw, FaultKind::OneClient),
@@ -223,10 +223,10 @@ impl WireFault {
                     Some(partition) => format!(" of partition {partition}"),
                     None => String::new(),
                 };
-                format!("{percent} % of {name} requests{whose} answered {lie}")
+                format!("{percent} % of {name} requests{whose} fail with {lie}")
             }
-            Self::StaleMetadata => "metadata as it was before".to_owned(),
-            Self::OneClient { client } => format!("{client} alone is cut off"),
+            Self::StaleMetadata => "stale Metadata responses".to_owned(),
+            Self::OneClient { client } => format!("only {client} is cut off"),
         }
     }
 }
@@ -446,13 +446,13 @@ impl Effect for WireEffect {
                 .await?
                 .is_empty()
             {
-                return Err(Failure::Measured(format!("{node} still has it")));
+                return Err(Failure::Measured(format!("{node:#} still has the fault")));
             }
             let reach = context
                 .cluster
                 .reach(*node, Listener::Client, PROBE_TIMEOUT);
             if with_timeout(*node, "reach", reach).await?.is_none() {
-                let why = format!("a client cannot connect to {node}");
+                let why = format!("a client cannot connect to {node:#}");
                 return Err(Failure::Measured(why));
             }
         }

@@ -38,7 +38,7 @@ impl Cut {
                 with_timeout(from, "reaches", firewall(context).reaches(from, to)).await?;
             let seen = if reaches { "answered" } else { "timeout" };
             if reaches != open {
-                let why = format!("a connection from {from} to {to}: {seen}");
+                let why = format!("a connection from {from:#} to {to:#}: {seen}");
                 return Err(Failure::Measured(why));
             }
             Ok(json!({"from": from, "to": to, "port": Listener::Replication, "seen": seen}))

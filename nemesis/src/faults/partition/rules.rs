@@ -106,7 +106,7 @@ impl Cut {
                 let seen = seen(&result);
                 if !wanted(&result) {
                     return Err(Failure::Measured(format!(
-                        "a connection from {from} to the {listener} port of {node}: {seen}"
+                        "a connection from {from:#} to the {listener} port of {node:#}: {seen}"
                     )));
                 }
                 let port = match context.is_service(*node) {
@@ -179,7 +179,7 @@ impl Cut {
             let excused = self.clients_of.contains(&node) || (some && !self.plan.only.is_empty());
             for rule in rules {
                 if rule.packets == 0 && !excused {
-                    let why = format!("{node}: the rule `{}` has dropped nothing", rule.what);
+                    let why = format!("{node:#}: the rule `{}` has dropped nothing", rule.what);
                     return Err(Failure::Measured(why));
                 }
                 dropped += rule.packets;
@@ -232,7 +232,7 @@ impl Effect for Cut {
             .iter()
             .find(|(_, observed)| *observed)
         {
-            let why = format!("clients still reach {node}");
+            let why = format!("clients still reach {node:#}");
             return Err(Failure::Measured(why));
         }
         Ok(json!({"cut": cut, "spared": spared, "dropped-packets": dropped}))
@@ -250,7 +250,7 @@ impl Effect for Cut {
     async fn verify_healed(&self, context: &Context) -> Measured {
         for (node, rules) in self.rules(context).await? {
             if let Some(rule) = rules.first() {
-                let why = format!("{node} still has the rule `{}`", rule.what);
+                let why = format!("{node:#} still has the rule `{}`", rule.what);
                 return Err(Failure::Measured(why));
             }
         }

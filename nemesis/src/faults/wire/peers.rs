@@ -154,7 +154,7 @@ impl Effect for PeerEffect {
         match state.refused.first_key_value() {
             Some((node, why)) if state.refused.len() == self.nodes.len() => {
                 Err(Failure::NoTarget(format!(
-                    "{} requests to {node} cannot be intercepted: {why}",
+                    "{} requests to {node:#} cannot be intercepted: {why}",
                     self.request
                 )))
             }
@@ -179,7 +179,7 @@ impl Effect for PeerEffect {
             let response = context.agent(node, &AgentCommand::Status).await?;
             if response.rules.iter().any(|rule| rule.tag == self.tag) {
                 return Err(Failure::Measured(format!(
-                    "{node} still intercepts requests"
+                    "{node:#} still intercepts requests"
                 )));
             }
         }
