@@ -53,15 +53,20 @@ impl Exit {
         match self {
             Exit::Valid => "valid: nothing forbidden was seen, and the run proves something",
             Exit::Invalid => "invalid: a forbidden anomaly was found",
-            Exit::Unknown => "unknown: a bound was hit, or there was too little data",
-            Exit::Vacuous => "vacuous: what the run was to exercise did not happen",
-            Exit::Stalled => {
-                "stalled: nothing lost, but progress stopped, or a broker ended by itself"
+            Exit::Unknown => {
+                "unknown: a limit was hit, there was too little data, or the run was cut short"
             }
-            Exit::Infrastructure => "infrastructure: no cluster, or a fault that would not heal",
+            Exit::Vacuous => "vacuous: what the run was meant to exercise did not happen",
+            Exit::Stalled => {
+                "stalled: nothing is proven lost, but progress stopped, or a broker exited \
+                 unexpectedly"
+            }
+            Exit::Infrastructure => {
+                "infrastructure: there was no cluster, or a fault could not be applied or healed"
+            }
             Exit::Usage => "usage: the command line is wrong",
             Exit::BadInput => "bad input: a file is malformed",
-            Exit::Internal => "internal error of the harness",
+            Exit::Internal => "internal error: a bug in the harness",
         }
     }
 }

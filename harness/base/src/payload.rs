@@ -52,12 +52,12 @@ impl fmt::Display for Corrupt {
             Corrupt::Length {
                 stated: Some(stated),
                 got,
-            } => write!(f, "{got} bytes where {stated} were sent"),
-            Corrupt::Magic => write!(f, "not a message of this harness"),
+            } => write!(f, "{got} bytes, but {stated} were sent"),
+            Corrupt::Magic => write!(f, "not a message from this harness"),
             Corrupt::Checksum => write!(f, "checksum does not match"),
-            Corrupt::Run(run) => write!(f, "message of another run ({run:016x})"),
+            Corrupt::Run(run) => write!(f, "message from another run ({run:016x})"),
             Corrupt::Partition { sent_to, value } => {
-                write!(f, "value {value} was sent to partition {sent_to}")
+                write!(f, "message {value} was sent to partition {sent_to}")
             }
         }
     }

@@ -70,7 +70,7 @@ impl<'a> Text<'a> {
             Ok(table) => Ok(table.into_inner()),
             Err(error) => {
                 let at = error.span().unwrap_or(0..0);
-                Err(self.error_at(at, format!("this is no TOML: {}", error.message().trim())))
+                Err(self.error_at(at, format!("invalid TOML: {}", error.message().trim())))
             }
         }
     }
@@ -116,7 +116,7 @@ impl<'a> Text<'a> {
         let known: Vec<&str> = known.into_iter().collect();
         let hint = match nearest(name, known.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
-            None => format!("known are {}", known.join(", ")),
+            None => format!("expected one of {}", known.join(", ")),
         };
         self.error_at(at, format!("unknown {kind} `{name}`; {hint}"))
     }

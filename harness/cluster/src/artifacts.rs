@@ -60,13 +60,12 @@ pub enum FindError {
     #[error("the broker {path:?} cannot be run: {reason}")]
     Unreadable { path: PathBuf, reason: io::Error },
     /// It is not the reference broker.
-    #[error("{path:?} is no broker of ours: {found}")]
+    #[error("{path:?} is not the reference broker: {found}")]
     NoBroker { path: PathBuf, found: String },
     /// It was built without seeded bugs.
     #[error(
-        "--seeded-bug needs a broker with switches of seeded bugs, and {path:?} has none: leave \
-         --broker-binary away (the harness has them), or build one: cargo build -p broker \
-         --features seeded-bugs"
+        "--seeded-bug needs a broker built with seeded bugs, and {path:?} has none; omit \
+         --broker-binary, or build one: cargo build -p broker --features seeded-bugs"
     )]
     NoSeededBugs { path: PathBuf },
 }
@@ -122,12 +121,12 @@ impl fmt::Display for Artifacts {
         let path = self.broker.path().display();
         match &self.choice {
             Choice::Itself(_) => write!(f, "the harness itself")?,
-            Choice::Other => return write!(f, "none of ours"),
+            Choice::Other => return write!(f, "not the reference broker"),
             Choice::Named => write!(f, "{path}")?,
-            Choice::Beside => write!(f, "{path}, which lies beside the harness")?,
+            Choice::Beside => write!(f, "{path}, beside the harness")?,
         }
         let with = if self.seeded_bugs { "with" } else { "without" };
-        write!(f, ", {with} switches of seeded bugs")?;
+        write!(f, ", built {with} seeded bugs")?;
         match &self.choice {
             Choice::Itself(Some(why)) => write!(f, " ({why})"),
             _ => Ok(()),
@@ -165,8 +164,8 @@ pub fn find(harness: &Executable, wanted: Wanted<'_>) -> Result<Artifacts, FindE
                     choice: Choice::Beside,
                 });
             }
-            Ok(Some(_)) => Some("has none".to_owned()),
-            Ok(None) => Some("is of another build".to_owned()),
+            Ok(Some(_)) => Some("has no seeded bugs".to_owned()),
+            Ok(None) => Some("is from another build".to_owned()),
             Err(error) => Some(error.to_string()),
         },
     };
@@ -191,7 +190,7 @@ fn named(path: &Path) -> Result<(Executable, bool), FindError> {
         return Err(FindError::NoBroker {
             path: path.to_owned(),
             found: format!(
-                "its --help ({}) knows no --min-insync-replicas",
+                "its --help ({}) does not list --min-insync-replicas",
                 help.status
             ),
         });

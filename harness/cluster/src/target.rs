@@ -12,7 +12,7 @@ pub enum Target {
     /// The reference broker of this repository.
     #[default]
     Broker,
-    /// Apache Kafka (KRaft, every node broker and controller), in containers.
+    /// Apache Kafka in containers, in KRaft mode with combined brokers and controllers.
     // Also the broker of any other target file, whose path is kept beside this value.
     Kafka,
 }
@@ -54,7 +54,7 @@ pub type Setting = (String, String);
 pub enum DurabilityName {
     /// After fdatasync.
     Fsync,
-    /// After the write, as Kafka does: durable by replication.
+    /// After the write, without fsync. As in Kafka, durability comes from replication.
     Replicated,
 }
 

@@ -128,7 +128,7 @@ pub fn encode(
             };
         }
         Found::Damage { offset } => {
-            tracing::warn!(broker, %offset, "a log cannot be read from here on");
+            tracing::warn!(broker, %offset, "the rest of a log cannot be read");
             // Records that could not be read must not count as missing.
             if let Some((_, end)) = &mut current {
                 *end = offset.min(*end);

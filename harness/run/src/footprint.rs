@@ -73,10 +73,7 @@ pub fn describe(config: &Config) -> String {
     }
     if let Some(driver) = driver {
         steps.push("start brokers that are down, and stop those again at the end".to_owned());
-        steps.push(format!(
-            "do the faults of the schedule ({})",
-            config.nemesis
-        ));
+        steps.push(format!("inject the scheduled faults ({})", config.nemesis));
         if driver.offers(FaultKind::Kill) {
             steps.push("KILL ALL BROKERS at once, and start them again".to_owned());
         }

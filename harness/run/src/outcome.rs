@@ -127,7 +127,7 @@ impl Config {
             None => Folder::create(&self.out, self.seed),
         };
         let out = self.out.display();
-        let folder = folder.with_context(|| format!("no folder can be made in {out}"))?;
+        let folder = folder.with_context(|| format!("cannot create a folder in {out}"))?;
         folder.make_latest()?;
         Ok(folder)
     }
@@ -135,5 +135,6 @@ impl Config {
 
 /// Checks a history file, as `harness check` and `checker check` do.
 pub(crate) fn check(history: &Path) -> anyhow::Result<Verdict> {
-    checker::check_path(history, &Options::default()).context("our own history is bad")
+    checker::check_path(history, &Options::default())
+        .context("the harness recorded an invalid history")
 }

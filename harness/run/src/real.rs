@@ -55,12 +55,12 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
 pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     let mut tokio = tokio::runtime::Builder::new_multi_thread();
     let tokio = tokio.worker_threads(2).enable_all().build();
-    tokio.context("no asynchronous runtime")
+    tokio.context("cannot start the async runtime")
 }
 
 pub async fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
     let shutdown = ShutdownSignal::listen(move |level| observer(Event::Interrupted(level)));
-    shutdown.context("signals cannot be handled")
+    shutdown.context("cannot install signal handlers")
 }
 
 /// Runs on the `reused` cluster, or else on one of its own.
@@ -74,7 +74,7 @@ pub async fn record(
     let (folder, began) = (config.open_folder()?, Instant::now());
     let reason = match source {
         ClusterSource::Managed(managed) => Some(managed.why.clone()),
-        ClusterSource::Driver(open) => Some(format!("by {}", open.driver.name())),
+        ClusterSource::Driver(open) => Some(format!("controlled by {}", open.driver.name())),
         ClusterSource::Bootstrap(_) => None,
     };
     observer(Event::Started {
@@ -181,7 +181,7 @@ impl RealCluster {
         // The journal comes first: its lock shows other runs that this one is alive.
         let open_journal = || {
             let journal = Journal::open(&journal_dir(&config.out), &owner);
-            journal.context("the journal of faults cannot be written")
+            journal.context("the fault journal cannot be written")
         };
         let (testbed, journal) = match source {
             ClusterSource::Managed(managed) => {
@@ -244,7 +244,9 @@ impl RealCluster {
         let testbed = &self.testbed;
         if !keep {
             if let Err(error) = testbed.down().await {
-                bail!("the cluster could not be taken down: {error:#}; `harness heal` tries again");
+                bail!(
+                    "the cluster could not be removed: {error:#}; run `harness heal` to try again"
+                );
             }
             return close(self.journal);
         }
@@ -325,7 +327,7 @@ fn unscheduled(config: &Config, schedule: &Schedule) -> Vec<String> {
 fn close(journal: Option<Arc<Journal>>) -> anyhow::Result<()> {
     let journal = journal.and_then(Arc::into_inner);
     let closed = journal.map_or(Ok(()), Journal::close);
-    closed.context("the journal of faults cannot be removed")
+    closed.context("the fault journal cannot be removed")
 }
 
 #[async_trait(?Send)]

@@ -166,7 +166,7 @@ fn what_is_missing(
         if view.isr.len() != view.replicas.len() {
             let (isr, replicas) = (&view.isr, &view.replicas);
             return Some(format!(
-                "partition {partition}: of {replicas:?} only {isr:?} in sync"
+                "partition {partition} is under-replicated: replicas {replicas:?}, ISR {isr:?}"
             ));
         }
     }

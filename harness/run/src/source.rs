@@ -29,7 +29,7 @@ pub fn journal_dir(out: &Path) -> PathBuf {
 /// Removes what killed runs left behind.
 fn heal_killed_runs(out: &Path) -> anyhow::Result<()> {
     for line in block_on(runtime::heal(&journal_dir(out), false))??.removed {
-        notice!("left by a killed run, removed: {line}");
+        notice!("removed what a killed run left behind: {line}");
     }
     Ok(())
 }
@@ -114,16 +114,16 @@ impl ManagedRuntime {
         let selected = block_on(runtime::select_for(choice, faults))??;
         let (kind, name, why) = (selected.kind, selected.kind.name(), &selected.why);
         if config.keep && !kind.can_keep() {
-            bail!("--keep needs Docker: {name} ends with the harness ({why})");
+            bail!("--keep needs Docker: a cluster in {name} stops when the harness exits ({why})");
         }
         let missing = |fault: &&FaultKind| fault.fidelity(kind.platform()).is_none();
         if let Some(fault) = faults.iter().find(missing) {
             bail!(
-                "--nemesis {fault} is not possible in {name} ({why}); `harness list nemeses` says \
-                 what is, or give --runtime {name} and --nemesis all"
+                "--nemesis {fault} is not possible in {name} ({why}); see `harness list nemeses`, \
+                 or use --runtime {name} with --nemesis all"
             );
         }
-        let harness = Executable::this().context("the harness does not find its own program")?;
+        let harness = Executable::this().context("cannot find the harness's own executable")?;
         let wanted = Wanted {
             named: cluster.broker_binary.as_deref(),
             seeded_bugs: cluster.seeded_bug.is_some(),

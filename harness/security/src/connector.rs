@@ -51,7 +51,7 @@ impl Connector {
     pub fn take(properties: &mut Properties) -> Result<Option<Self>, SettingError> {
         if let Some(set) = properties.take(&["config.providers"]) {
             return Err(
-                set.wrong("these are classes of Java's; write the values themselves into the file")
+                set.wrong("Java classes are not supported; put the values themselves in the file")
             );
         }
         let Some(protocol) = properties.take(&["security.protocol"]) else {
@@ -146,7 +146,7 @@ impl Connector {
             stream = Box::new(
                 handshake
                     .await
-                    .map_err(|_| Failure::Silent("the handshake of TLS"))??,
+                    .map_err(|_| Failure::Silent("the TLS handshake"))??,
             );
         }
         // Sent even without SASL: in TLS 1.3, a rejected client certificate only shows now.

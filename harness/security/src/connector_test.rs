@@ -137,9 +137,9 @@ async fn a_broker_certificate_is_accepted_or_rejected_with_a_reason() {
         (&usual, &other, "is for two.test, not for one.test"),
         (&usual, &other_bare, "is for CN=two.test, not for one.test"),
         (&usual, &old, "expired at 2020-02-03"),
-        (&usual, &not_kafka, "not signed by an authority"),
+        (&usual, &not_kafka, "not signed by a trusted"),
         (&nameless, &other, "in"),
-        (&nameless, &not_kafka, "not signed by an authority"),
+        (&nameless, &not_kafka, "not signed by a trusted"),
         (&trusting(&not_kafka.certificate), &not_kafka, "in"),
         (&trusting(&old.certificate), &old, "expired at 2020-02-03"),
         (
@@ -160,18 +160,18 @@ async fn a_client_shows_its_certificate() {
     let not_kafka = Authority::new().unwrap().issue("client").unwrap();
     for (certificate, key, expected) in [
         (client.certificate.as_str(), client.key.as_str(), "in"),
-        ("", "", "wants a client certificate"),
+        ("", "", "requires a client certificate"),
         (
             &not_kafka.certificate,
             &not_kafka.key,
-            "wants a client certificate",
+            "requires a client certificate",
         ),
         (
             &old.certificate,
             &old.key,
             "f:3: ssl.certificate.pem: the client's certificate expired",
         ),
-        (&client.certificate, &broker.key, "the key is not that of"),
+        (&client.certificate, &broker.key, "the key does not match"),
         (&client.certificate, "", "its key is missing"),
     ] {
         let [certificate, key] = [certificate, key].map(|pem| pem.replace('\n', "\\n"));
@@ -403,11 +403,11 @@ async fn a_token_is_fetched_once_and_never_quoted() {
 #[test]
 fn errors_name_the_line_and_omit_the_value() {
     for (text, expected) in [
-        ("TLS", "f:1: security.protocol: possible are `PLAINTEXT`"),
+        ("TLS", "f:1: security.protocol: expected one of `PLAINTEXT`"),
         ("SASL_PLAINTEXT", "it needs sasl.mechanism"),
         (
             "SASL_PLAINTEXT\nsasl.mechanism=GSSAPI",
-            "f:2: sasl.mechanism: possible are",
+            "f:2: sasl.mechanism: expected one of",
         ),
         (
             "SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.password=sesame",

@@ -10,7 +10,7 @@ pub enum Failure {
     #[error("{0}")]
     Broken(String),
     /// The named step timed out.
-    #[error("no answer to {0}")]
+    #[error("no response to {0}")]
     Silent(&'static str),
 }
 

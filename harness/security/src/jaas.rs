@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::str::Chars;
 
-const FORM: &str = "it is not `LoginModule required name=\"value\" ...;` (a line that goes on ends in a backslash)";
+const FORM: &str = "it is not `LoginModule required name=\"value\" ...;` (a continued line must \
+                    end in a backslash)";
 const NO_SECTION: &str = "it has no section `KafkaClient { LoginModule required ...; };`";
 
 pub type Options = BTreeMap<String, String>;

@@ -50,7 +50,7 @@ pub(crate) fn decode_list<M: Decodable>(frame: &[u8], version: i16) -> Result<M,
 }
 
 pub(crate) fn not_kafka() -> Failure {
-    Failure::Refused("its answer is not of Kafka's protocol; see to the port".to_owned())
+    Failure::Refused("its response is not in Kafka's protocol; check the port".to_owned())
 }
 
 /// The SASL session of one connection, and when to re-authenticate.
@@ -170,7 +170,7 @@ impl Login<'_> {
             (0, _) => Ok(()),
             (_, true) => Err(without_sasl()),
             (_, false) => Err(Failure::Refused(format!(
-                "it offers {}, not {}; see to sasl.mechanism",
+                "it offers {}, not {}; check sasl.mechanism",
                 offered.join(", "),
                 self.session.mechanism.name
             ))),
@@ -195,7 +195,9 @@ impl Login<'_> {
             Credentials::Bearer(_) => "token",
         };
         let text = secrets::hidden(text).replace(char::is_control, " ");
-        Failure::Refused(format!("it refuses the {what} of {place} ({name}: {text})"))
+        Failure::Refused(format!(
+            "login refused: it rejects the {what} in {place} ({name}: {text})"
+        ))
     }
 
     #[doc(hidden)]
@@ -206,5 +208,5 @@ impl Login<'_> {
 }
 
 pub(crate) fn without_sasl() -> Failure {
-    Failure::Refused("it has no SASL on this port; see to security.protocol".to_owned())
+    Failure::Refused("it has no SASL on this port; check security.protocol".to_owned())
 }

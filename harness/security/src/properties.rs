@@ -62,7 +62,7 @@ impl Property {
                 .iter()
                 .map(|(name, _)| format!("`{name}`"))
                 .collect();
-            self.wrong(format!("possible are {}", names.join(", ")))
+            self.wrong(format!("expected one of {}", names.join(", ")))
         })
     }
 }

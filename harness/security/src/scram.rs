@@ -62,7 +62,7 @@ impl Scram {
         };
         let both = field("r=")
             .filter(|both| both.starts_with(nonce))
-            .ok_or("its challenge lacks our nonce")?;
+            .ok_or("its challenge lacks the client's nonce")?;
         let salt = field("s=")
             .and_then(|salt| BASE64_STANDARD.decode(salt).ok())
             .ok_or("its challenge has no salt")?;

@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use crate::jks;
 use crate::properties::text_of;
 
-const WRONG_KEY_PASSWORD: &str = "the key is encrypted, and ssl.key.password does not open it";
+const WRONG_KEY_PASSWORD: &str = "the key is encrypted, and ssl.key.password does not decrypt it";
 /// Java 17 cannot read the PBES2 keys that OpenSSL writes by default.
 const OTHER_CIPHER: &str = "the key's cipher is not supported; `openssl pkcs8 -topk8 -v1 \
                             PBE-SHA1-3DES` converts it to one that Java's clients read too";

@@ -76,12 +76,12 @@ impl Tls {
         stream: S,
     ) -> Result<TlsStream<S>, Failure> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            Failure::Refused(format!("`{host}` is no name that a certificate can have"))
+            Failure::Refused(format!("`{host}` is not a valid name for a certificate"))
         })?;
         self.connector
             .connect(name, stream)
             .await
-            .map_err(|error| failure("the handshake of TLS", &error))
+            .map_err(|error| failure("the TLS handshake", &error))
     }
 }
 
@@ -107,7 +107,7 @@ fn versions(
     if let Some(set) = properties.take(&["ssl.enabled.protocols"]) {
         versions.retain(|(name, _)| set.value.contains(name));
         if versions.is_empty() {
-            return Err(set.wrong("possible are TLSv1.2 and TLSv1.3"));
+            return Err(set.wrong("expected TLSv1.2 or TLSv1.3"));
         }
     }
     Ok(versions.into_iter().map(|(_, version)| version).collect())
@@ -191,12 +191,12 @@ fn identity(properties: &mut Properties) -> Result<Option<CertifiedKey>, Setting
     valid_at(own, UnixTime::now())
         .map_err(|error| named.wrong(format!("the client's certificate {}", invalidity(&error))))?;
     let key = any_supported_type(&key).map_err(|_| {
-        store.wrong("the key is none of RSA (2048 to 4096 bits), P-256, P-384, Ed25519")
+        store.wrong("the key must be RSA (2048 to 4096 bits), P-256, P-384 or Ed25519")
     })?;
     let certified = CertifiedKey::new(chain, key);
     // Leave any other objection of rustls to the broker.
     if certified.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
-        return Err(store.wrong("the key is not that of the client's certificate"));
+        return Err(store.wrong("the key does not match the client's certificate"));
     }
     Ok(Some(certified))
 }
@@ -207,7 +207,10 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<Error>())
     else {
-        return Failure::Broken(format!("it hung up during {what} ({})", error.kind()));
+        return Failure::Broken(format!(
+            "it closed the connection during {what} ({})",
+            error.kind()
+        ));
     };
     Failure::Refused(match error {
         Error::InvalidCertificate(error) => format!("its certificate {}", invalidity(error)),
@@ -220,25 +223,32 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
             | Alert::CertificateRevoked
             | Alert::DecryptError),
         ) => format!(
-            "it wants a client certificate that it trusts ({alert:?}); see to ssl.keystore.location or ssl.certificate.location"
+            "it requires a client certificate that it trusts ({alert:?}); check \
+             ssl.keystore.location or ssl.certificate.location"
         ),
         // A broker sends these while shutting down.
         Error::AlertReceived(
             alert @ (Alert::UserCanceled | Alert::CloseNotify | Alert::InternalError),
         ) => {
-            return Failure::Broken(format!("it hung up during {what} ({alert:?})"));
+            return Failure::Broken(format!(
+                "it closed the connection during {what} ({alert:?})"
+            ));
         }
         Error::InvalidMessage(_) => {
-            "it does not speak TLS; see to the port and to security.protocol".to_owned()
+            "it does not speak TLS; check the port and security.protocol".to_owned()
         }
-        other => format!("there is no agreement on TLS: {other}"),
+        other => format!("the TLS handshake failed: {other}"),
     })
 }
 
 /// Describes a certificate error, as the end of a sentence about the certificate.
 fn invalidity(error: &CertificateError) -> String {
-    let untrusted =
-        || format!("is not signed by an authority that is trusted; name that in {TRUST_SETTINGS}");
+    let untrusted = || {
+        format!(
+            "is not signed by a trusted certificate authority; set that authority in \
+             {TRUST_SETTINGS}"
+        )
+    };
     let date = |time: &UnixTime| {
         jiff::Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(jiff::Timestamp::MAX)
     };
@@ -246,10 +256,9 @@ fn invalidity(error: &CertificateError) -> String {
         CertificateError::ExpiredContext { not_after, .. } => {
             format!("expired at {}; renew it", date(not_after))
         }
-        CertificateError::NotValidYetContext { not_before, .. } => format!(
-            "is not valid before {}; see to the clocks",
-            date(not_before)
-        ),
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            format!("is not valid before {}; check the clocks", date(not_before))
+        }
         CertificateError::NotValidForNameContext {
             expected,
             presented,
@@ -291,7 +300,7 @@ fn invalidity(error: &CertificateError) -> String {
         other => match other.to_string() {
             why if why.contains("CaUsedAsEndEntity") => untrusted(),
             why if why.contains("UnsupportedCertVersion") => {
-                "is of X.509 version 1; issue it again with a subjectAltName".to_owned()
+                "uses X.509 version 1; issue it again with a subjectAltName".to_owned()
             }
             why => format!("is not accepted: {why}"),
         },

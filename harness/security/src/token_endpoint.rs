@@ -53,7 +53,8 @@ impl TokenEndpoint {
         options: &mut Properties,
         url: &Property,
     ) -> Result<Self, SettingError> {
-        let malformed = || url.wrong("it is no URL that begins with https://, http:// or file:");
+        let malformed =
+            || url.wrong("it must be a URL that begins with https://, http:// or file:");
         let uri: Uri = url.value.parse().map_err(|_| malformed())?;
         let mut either = |names: &[&str], in_module: &[&str]| {
             properties
@@ -133,7 +134,7 @@ impl TokenEndpoint {
         }
         let fetched = timeout(REQUEST_TIMEOUT, self.fetch())
             .await
-            .unwrap_or_else(|_| Err("it does not answer".into()));
+            .unwrap_or_else(|_| Err("it does not respond".into()));
         let now = Instant::now();
         let next = match (fetched, held.take().filter(|old| now < old.ends_at)) {
             (Ok((token, life)), _) => Held {
@@ -192,7 +193,9 @@ impl TokenEndpoint {
             .filter(|_| head.status.is_success())
         else {
             let why = secrets::hidden(response["error"].as_str().unwrap_or("no access_token"));
-            return Err(format!("it answers {} ({})", head.status, why.escape_debug()).into());
+            return Err(
+                format!("it responds with {} ({})", head.status, why.escape_debug()).into(),
+            );
         };
         let seconds = response["expires_in"].as_u64().unwrap_or(DEFAULT_SECONDS);
         Ok((token.to_owned(), Duration::from_secs(seconds.min(86_400))))

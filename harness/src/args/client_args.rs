@@ -15,19 +15,19 @@ const PREFIX_BYTES_MAX: usize = 150;
 /// Flags about the clients (docs/secured-clusters.md).
 #[derive(Clone, Debug, Args)]
 pub struct ClientArgs {
-    /// TLS, SASL and more for every client: a `client.properties` as Kafka's tools take it, or with
-    /// librdkafka's names (docs/secured-clusters.md). Only its path is stored.
+    /// TLS, SASL and other settings for every client: a `client.properties` as for Kafka's tools,
+    /// or with librdkafka's names (docs/secured-clusters.md). Only its path is stored.
     #[arg(long, value_name = "FILE")]
     pub client_config_file: Option<PathBuf>,
-    /// A setting of every client, may be repeated, and wins over the file's
-    /// (`compression.type=lz4`). Secrets are refused: they belong into --client-config-file.
+    /// A setting for every client, such as `compression.type=lz4`, which overrides the file's. May
+    /// be repeated. Secrets are refused: put them in --client-config-file.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub client_config: Vec<Setting>,
-    /// The cluster that the harness starts demands TLS and SCRAM-SHA-512 of its clients, with an
-    /// authority, a certificate and a password that are made for it.
+    /// Require TLS and SCRAM-SHA-512 on the cluster that the harness starts. A certificate
+    /// authority, a certificate and a password are generated for it.
     #[arg(long)]
     pub secure: bool,
-    /// What the names of topics, groups and transactions begin with on somebody else's cluster.
+    /// The prefix of topic names, group ids and transactional ids on an external cluster.
     #[arg(long, default_value = "harness-", value_name = "TEXT", value_parser = parse_prefix)]
     pub prefix: String,
     /// What the settings come to, once they are read.
@@ -45,10 +45,18 @@ impl ClientArgs {
         };
         self.access = source.read().map_err(|error| error.0)?;
         if is_external && self.secure {
-            return Err("--secure is for a cluster that the harness starts; somebody else's is entered by --client-config-file FILE".to_owned());
+            return Err(
+                "--secure is for a cluster that the harness starts; for an external cluster, use \
+                 --client-config-file FILE"
+                    .to_owned(),
+            );
         }
         if !is_external && self.access.connector.is_some() {
-            return Err("security.protocol is for somebody else's cluster: give --bootstrap, --driver or --compose; one that the harness starts gets TLS and SASL by --secure".to_owned());
+            return Err(
+                "security.protocol is for an external cluster (--bootstrap, --driver or \
+                 --compose); for a cluster that the harness starts, use --secure"
+                    .to_owned(),
+            );
         }
         let names_a_cluster = self
             .access

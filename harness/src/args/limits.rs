@@ -26,16 +26,16 @@ impl RunArgs {
 
     #[must_use]
     pub fn limits(&self) -> Limits {
-        let no_group = (!self.has_group()).then_some(
-            "the consumers of this run are in no group: --members 2, or --sub-via subscribe",
-        );
+        let no_group = (!self.has_group())
+            .then_some("this run has no consumer group; add --members 2 or --sub-via subscribe");
         let no_transactions = match self.is_our_broker() {
             true => Some(
-                "the broker under test has no transactions, and so no coordinator of them: \
-                 --target kafka has",
+                "the broker under test has no transactions, and so no transaction coordinator; use \
+                 --target kafka",
             ),
-            false => (!self.transactions)
-                .then_some("the producers of this run have no transactions: --transactions"),
+            false => {
+                (!self.transactions).then_some("this run has no transactions; add --transactions")
+            }
         };
         Limits {
             no_group,

@@ -30,7 +30,7 @@ fn parse(text: &str) -> Result<OddList, String> {
         let found = Oddity::ALL.into_iter().find(|odd| odd.name() == name);
         found.ok_or_else(|| match nearest(name, (ODDITIES.all)()) {
             Some(near) => format!("unknown oddity `{name}`; did you mean `{near}`?"),
-            None => format!("unknown oddity `{name}`; `harness list oddities` has them"),
+            None => format!("unknown oddity `{name}`; `harness list oddities` lists them"),
         })
     };
     let named: Result<Vec<Oddity>, String> = text.split(',').map(str::trim).map(known).collect();

@@ -29,75 +29,75 @@ pub(super) const TRICKLES: u32 = 6;
 #[derive(Clone, Debug, Args)]
 #[command(args = super::flags::arguments())]
 pub struct RunArgs {
-    /// Faults: partition, kill, pause, delay-watermark and many more (`harness list nemeses`), a
-    /// list of them (partition,kill); all (each that the runtime offers, in turn; give it --time);
-    /// random (in each period some of them together, or none); or none [default: partition; none
-    /// for large-batch and for somebody else's cluster].
+    /// The faults to inject: one or more names from `harness list nemeses` (partition,kill); all
+    /// (the runtime's faults in turn, which needs a long --time); random (a random subset in each
+    /// period); or none [default: partition; none for large-batch and for an external cluster].
     #[arg(long, value_name = "LIST", value_parser = NEMESES, hide_possible_values = true)]
     pub nemesis: Option<NemesisList>,
-    /// What is sent and read.
+    /// What the producers and consumers do.
     #[arg(long, value_enum, default_value_t = Workload::Batch)]
     pub workload: Workload,
     /// Where the cluster runs.
     #[arg(long, value_enum, default_value_t = RuntimeName::Auto)]
     pub runtime: RuntimeName,
-    /// Everything random is drawn from it; printed and stored [default: a fresh one].
+    /// The seed of all random choices. It is printed and stored [default: a new one].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// How many runs there are, one after the other, with seeds counted up from --seed.
+    /// Number of runs, with consecutive seeds starting at --seed.
     #[arg(long, default_value_t = 1, value_name = "N",
         value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub seeds: u64,
-    /// Go on with the remaining seeds also after one that failed.
+    /// Continue with the remaining seeds after one has failed.
     #[arg(long)]
     pub keep_going: bool,
-    /// Messages to be acknowledged at least [default: 100000; large-batch: 5000].
+    /// Minimum number of acknowledged messages [default: 100000; large-batch: 5000].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub messages: Option<u64>,
-    /// Messages of one batch, which is one operation of the history.
+    /// Messages per batch. A batch is one operation in the history.
     #[arg(long, default_value_t = BATCH, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub batch: u32,
     /// Partitions of the topic [default: 6; large-batch: 3].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=1000))]
     pub partitions: Option<i32>,
-    /// Seconds of the main phase, in which the faults are; it goes on until enough messages are
+    /// Length of the main phase, in which faults are injected. It is extended until --messages are
     /// acknowledged.
     #[arg(long, default_value = "36", value_name = "SECONDS", value_parser = parse_seconds)]
     pub time: Duration,
-    /// Messages a second of all large batches together; 0: as fast as possible
-    /// [default: 1.25 times what --messages in --time needs].
+    /// Messages per second, over all large batches; 0 is as fast as possible [default: 1.25 times
+    /// the rate that reaches --messages in --time].
     #[arg(long, value_name = "N", value_parser = parse_rate)]
     pub rate: Option<f64>,
-    /// What producers wait for: 0, 1 or all.
+    /// The producers' acks: 0, 1 or all.
     #[arg(long, default_value = "all", value_parser = str::parse::<Acks>)]
     pub acks: Acks,
-    /// Payload sizes in bytes, many small ones, some large; K and M are understood.
+    /// The range of payload sizes in bytes; most payloads are small. The suffixes K and M are
+    /// accepted.
     #[arg(long, default_value = "100..10240", value_name = "MIN..MAX", value_parser = parse_size)]
     pub size: RangeInclusive<usize>,
-    /// Producers, each a thread and a librdkafka client.
+    /// Number of producers. Each has its own thread and librdkafka client.
     #[arg(long, default_value_t = 4, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=256))]
     pub producers: u32,
-    /// Further producers that send 20 messages to one partition each, ten times a second: between
-    /// two large batches there is no moment without a write at risk.
+    /// Extra producers that each send 20 messages to one partition ten times per second, so that
+    /// writes are in flight between large batches too.
     #[arg(long, default_value_t = TRICKLES, value_name = "N",
         value_parser = clap::value_parser!(u32).range(0..=256))]
     pub trickles: u32,
-    /// Consumers, each with its share of the partitions.
+    /// Number of consumers, which share the partitions.
     #[arg(long, default_value_t = 2, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=256))]
     pub consumers: u32,
-    /// Batches are transactions, of which one in ten is aborted on purpose (needs a broker with
-    /// transactions: --target kafka, --bootstrap, --driver or --compose).
+    /// Send each batch as a transaction, and abort one in ten on purpose. Needs a broker with
+    /// transactions: --target kafka, --bootstrap, --driver or --compose.
     #[arg(long)]
     pub transactions: bool,
-    /// How consumers come to their partitions: each has its share (assign), or a group decides
-    /// (subscribe).
+    /// How consumers get their partitions.
     #[arg(long, value_enum, default_value_t = SubVia::Assign)]
     pub sub_via: SubVia,
-    /// Further consumers, members of one group that commit what they have read, beside those of
-    /// --sub-via assign [default: 2 on our broker; 0 on others, for large-batch and --schedule].
+    /// Extra consumers that form a consumer group and commit their offsets, in addition to those of
+    /// --sub-via assign [default: 2 on the reference broker; 0 on others, for large-batch and with
+    /// --schedule].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=256))]
     pub members: Option<u32>,
     /// `--change-topics`.
@@ -106,97 +106,97 @@ pub struct RunArgs {
     /// `--slow-consumers`.
     #[arg(from_global, id = "slow-consumers")]
     pub slow_consumers: u32,
-    /// Share of the messages of large batches that goes to one partition, drawn from the seed.
+    /// The fraction of the messages in large batches that goes to one partition, which the seed
+    /// chooses.
     #[arg(long, default_value_t = 0.0, value_name = "SHARE", value_parser = parse_share)]
     pub hot: f64,
-    /// Brokers of the cluster.
+    /// Number of brokers.
     #[arg(long, default_value_t = 3, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=9))]
     pub brokers: u32,
-    /// Replicas of each partition [default: 3, or the number of brokers].
+    /// The topic's replication factor [default: 3, or the number of brokers if that is lower].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..=9))]
     pub replication_factor: Option<i16>,
-    /// Fewest in-sync replicas for a write with acks=all [default: 2, or the replicas that there
-    /// are].
+    /// The topic's min.insync.replicas [default: 2, or the replication factor if that is lower].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=9))]
     pub min_insync_replicas: Option<i32>,
     /// The broker under test.
     #[command(flatten)]
     pub target: TargetArgs,
-    /// A setting of every topic of the run, may be repeated (`retention.ms=600000`).
+    /// A setting for every topic of the run, such as `retention.ms=600000`. May be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub topic_config: Vec<Setting>,
-    /// When the broker counts a write as held [default: fsync; replicated for --target kafka,
+    /// When a replica counts a write as stored [default: fsync; replicated for --target kafka,
     /// where fsync sets `log.flush.interval.messages=1`].
     #[arg(long, value_enum)]
     pub durability: Option<DurabilityName>,
-    /// Producers retry without idempotence (always so unless acks=all).
+    /// Turn off producer idempotence. It is always off unless acks=all.
     #[arg(long)]
     pub no_idempotence: bool,
-    /// A rule of the broker that is switched off, to see the alarm ring (`harness list
-    /// seeded-bugs`).
+    /// Switch on a bug in the reference broker, to see it caught (`harness list seeded-bugs`).
     #[arg(long, value_name = "NAME", value_parser = BUGS, hide_possible_values = true)]
     pub seeded_bug: Option<SeededBug>,
-    /// The program of the broker under test, of whatever build [default: `broker` beside this
-    /// program, if it is of the same build, else this program itself].
+    /// The reference broker's executable, from any build [default: `broker` next to this program if
+    /// it is from the same build, otherwise this program itself].
     #[arg(long, value_name = "PATH")]
     pub broker_binary: Option<PathBuf>,
-    /// The brokers answer as others may, and keep their promises all the same, so that whoever
-    /// accuses them is wrong: a list of names (`harness list oddities`), or all.
+    /// Make the brokers respond in unusual but harmless ways, to test for false alarms: names from
+    /// `harness list oddities`, or all.
     #[arg(long, value_name = "LIST", value_parser = ODDITIES, hide_possible_values = true)]
     pub odd: Option<OddList>,
-    /// Partitions cut the clients off, too, not only brokers from each other.
+    /// Network partitions also cut off clients, not only other brokers.
     #[arg(long)]
     pub cut_clients: bool,
-    /// Processes fail while the network does: faults of --nemesis that hold (partition,
-    /// delay-watermark, one-way, slow-disk) have the others inside them.
+    /// Inject the other faults of --nemesis during its long-lasting ones (such as partition,
+    /// delay-watermark, one-way and slow-disk).
     #[arg(long)]
     pub overlap: bool,
-    /// Passes of the large-batch workload, each on a fresh topic.
+    /// Repetitions of the large-batch workload, each on a new topic.
     #[arg(long, default_value_t = 1, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub repeat: u32,
-    /// Seconds until a message that is not acknowledged is given up.
+    /// Seconds after which a producer gives up on an unacknowledged message.
     #[arg(long, default_value = "30", value_name = "SECONDS", value_parser = parse_seconds)]
     pub delivery_timeout: Duration,
     /// Seconds that the cluster has to recover after the last fault.
     #[arg(long, default_value = "30", value_name = "SECONDS", value_parser = parse_seconds)]
     pub recovery_limit: Duration,
-    /// Stop at the first violation that is seen while the run goes on: heal, check, report, exit 1.
+    /// Stop at the first alarm during the run: heal the faults, check the history, report, and exit
+    /// with 1.
     #[arg(long)]
     pub fail_fast: bool,
-    /// Faults as that file tells them, instead of --nemesis: what --dry-run=toml prints, or a
-    /// run's schedule.toml; its settings hold where no flag says otherwise.
+    /// Take the faults from this file instead of --nemesis: the output of --dry-run=toml, or a
+    /// run's schedule.toml. Its settings apply unless a flag overrides them.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nemesis", "overlap"])]
     pub schedule: Option<PathBuf>,
-    /// Print the schedule of faults, and what would be done to somebody else's cluster, and do
-    /// nothing; as TOML the schedule can be edited and given to --schedule.
+    /// Print the schedule of faults, and what would be done to an external cluster, but run
+    /// nothing. The TOML form can be edited and passed to --schedule.
     #[arg(long, value_enum, value_name = "FORM", num_args = 0..=1, require_equals = true,
         default_missing_value = "text")]
     pub dry_run: Option<Form>,
-    /// Show the run on the whole terminal while it goes on: watermarks by partition, unseen
-    /// messages, faults, alarms. Needs a terminal on standard error.
+    /// Show the run full-screen: each partition's high watermark, unseen messages, faults and
+    /// alarms. Needs a terminal on standard error.
     #[arg(long)]
     pub tui: bool,
-    /// One JSON object on standard output, or one for each of several runs.
+    /// Print one JSON object on standard output, or one for each of several runs.
     #[arg(long)]
     pub json: bool,
-    /// Folder of the runs; each run has its own in it, and `latest` points to the newest.
+    /// The folder for results. Each run gets a subfolder, and `latest` points to the newest.
     #[arg(long, default_value = "results", value_name = "DIR")]
     pub out: PathBuf,
-    /// Leave the cluster running at the end (`harness heal` removes it); on somebody else's
-    /// cluster, leave the run's topics there.
+    /// Leave the cluster running at the end (`harness heal` removes it). On an external cluster,
+    /// keep the run's topics.
     #[arg(long)]
     pub keep: bool,
-    /// Addresses of somebody else's cluster (HOST:PORT,...); implies --runtime external.
+    /// Test the external cluster at these addresses (HOST:PORT,...). Implies --runtime external.
     #[arg(long, value_name = "ADDRESSES")]
     pub bootstrap: Option<String>,
-    /// Somebody else's cluster, and the commands that start, stop, kill and pause its brokers: a
-    /// `driver.toml` (docs/drivers.md); implies --runtime external.
+    /// Test an external cluster whose brokers are started, stopped, killed and paused by the
+    /// commands in this `driver.toml` (docs/drivers.md). Implies --runtime external.
     #[arg(long, value_name = "FILE", conflicts_with = "bootstrap")]
     pub driver: Option<PathBuf>,
-    /// Somebody else's cluster in the running containers of a compose file, which are killed,
-    /// stopped, paused and started; implies --runtime external.
+    /// Test the running containers of this Compose file, which are killed, stopped, paused and
+    /// started. Implies --runtime external.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap", "driver"])]
     pub compose: Option<PathBuf>,
     /// How the clients get in.
@@ -225,9 +225,9 @@ pub struct RunArgs {
 /// How a schedule is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Form {
-    /// For people.
+    /// A table.
     Text,
-    /// To be edited, and given to --schedule.
+    /// For editing, and for --schedule.
     Toml,
     /// As in schedule.json.
     Json,
@@ -278,10 +278,18 @@ impl RunArgs {
     /// Reads the client settings, and the secrets that are omitted from a stored run.
     pub fn read_secrets(&mut self) -> Result<(), String> {
         if self.runtime() == RuntimeName::Sim && self.clients.is_given() {
-            return Err("--runtime sim has neither TLS nor librdkafka: leave away --secure, --client-config and --client-config-file".to_owned());
+            return Err(
+                "--runtime sim has neither TLS nor librdkafka; omit --secure, --client-config and \
+                 --client-config-file"
+                    .to_owned(),
+            );
         }
         if self.keep && self.clients.secure {
-            return Err("--keep and --secure exclude each other: authority and password end with the harness".to_owned());
+            return Err(
+                "--keep and --secure exclude each other: the certificate authority and the \
+                 password are deleted when the harness exits"
+                    .to_owned(),
+            );
         }
         let of_reference = self.is_our_broker();
         read_broker_config(&mut self.target.broker_config, of_reference)?;

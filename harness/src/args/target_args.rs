@@ -11,8 +11,8 @@ use harness_kafka::secure::concealed;
 /// Flags about the broker under test.
 #[derive(Clone, Debug, Default, Args)]
 pub struct TargetArgs {
-    /// The broker under test: `broker` (ours), `kafka` (Apache Kafka; its image is built by
-    /// `targets/kafka/build-image.sh`), or a target file that describes yours
+    /// The broker under test: `broker` (the reference broker), `kafka` (Apache Kafka;
+    /// `targets/kafka/build-image.sh` builds its image), or a target file that describes yours
     /// (docs/target-files.md).
     #[arg(long, value_name = "NAME|FILE", default_value = "broker", value_parser = parse_target)]
     pub target: Target,
@@ -20,10 +20,10 @@ pub struct TargetArgs {
     /// its PATH and the jars in /opt/kafka/libs [default there: harness-kafka:4.3.1].
     #[arg(long, value_name = "NAME")]
     pub image: Option<String>,
-    /// A setting of every broker, may be repeated: a property of Kafka
-    /// (`unclean.leader.election.enable=true`), a flag of ours without its dashes, or one of
-    /// a target file's `settings`. On an external cluster it only declares retention that the
-    /// cluster does not report.
+    /// A setting for every broker: a Kafka property (`unclean.leader.election.enable=true`), a flag
+    /// of the reference broker without its dashes, or one of a target file's `settings`. May be
+    /// repeated. On an external cluster it only declares retention settings that the cluster does
+    /// not report.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub broker_config: Vec<Setting>,
 }
@@ -68,8 +68,8 @@ impl TargetArgs {
         }
         if self.target == Target::Broker {
             return Err(
-                "--nemesis clock needs --target kafka, or --runtime sim: a process is told another \
-                 time by libfaketime, which the image of our broker does not have"
+                "--nemesis clock needs --target kafka or --runtime sim: it uses libfaketime, which \
+                 the reference broker's image does not have"
                     .to_owned(),
             );
         }

@@ -75,7 +75,7 @@ impl RunArgs {
         if let Some(bug) = self.seeded_bug {
             let bug = bug.name();
             return Err(format!(
-                "--seeded-bug {bug} is one of our broker, not of {target}"
+                "--seeded-bug {bug} exists only in the reference broker, not in {target}"
             ));
         }
         let is_default = self.durability.is_none() || self.durability == file.durability();
@@ -102,7 +102,9 @@ impl RunArgs {
         }
         let in_container = self.platform() == Platform::Docker;
         if self.keep && !in_container {
-            return Err("--keep needs containers: namespaces end with the harness".to_owned());
+            return Err(
+                "--keep needs containers: namespaces are removed when the harness exits".to_owned(),
+            );
         }
         if self.target.image.is_some() && !in_container {
             return Err("--image cannot be applied: --runtime namespaces runs no image".to_owned());

@@ -64,7 +64,7 @@ fn parse_nemesis(text: &str) -> Result<NemesisList, String> {
     }
     let alone = |name: &&str| ["none", "all", "random"].contains(name);
     if let Some(word) = text.split(',').map(str::trim).find(alone) {
-        return Err(format!("`{word}` stands alone"));
+        return Err(format!("`{word}` cannot be combined with other values"));
     }
     let mut kinds = Vec::new();
     for name in text.split(',').map(str::trim) {
@@ -87,7 +87,7 @@ fn parse_bug(text: &str) -> Result<SeededBug, String> {
         let names = SeededBug::ALL.iter().map(|bug| bug.name());
         match nearest(text, names) {
             Some(near) => format!("unknown seeded bug `{text}`; did you mean `{near}`?"),
-            None => format!("unknown seeded bug `{text}`; `harness list seeded-bugs` has them"),
+            None => format!("unknown seeded bug `{text}`; `harness list seeded-bugs` lists them"),
         }
     })
 }
@@ -96,21 +96,23 @@ pub(crate) fn parse_seconds(text: &str) -> Result<Duration, String> {
     let number = text.strip_suffix('s').unwrap_or(text);
     match number.parse::<f64>() {
         Ok(seconds) if (1.0..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
-        _ => Err(format!("`{text}` is no number of seconds from 1 to 86400")),
+        _ => Err(format!(
+            "`{text}` is not a number of seconds from 1 to 86400"
+        )),
     }
 }
 
 pub(super) fn parse_rate(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(rate) if (0.0..=1e9).contains(&rate) => Ok(rate),
-        _ => Err(format!("`{text}` is no number of messages a second")),
+        _ => Err(format!("`{text}` is not a number of messages per second")),
     }
 }
 
 pub(super) fn parse_share(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err(format!("`{text}` is no share from 0 to 1")),
+        _ => Err(format!("`{text}` is not a fraction from 0 to 1")),
     }
 }
 
@@ -120,7 +122,8 @@ pub(super) fn parse_size(text: &str) -> Result<RangeInclusive<usize>, String> {
     let (min, max) = (parse_bytes(min)?, parse_bytes(max)?);
     if min < MIN_BYTES || min > max || max > 900_000 {
         return Err(format!(
-            "sizes go from {MIN_BYTES} to 900000 bytes, the smaller one first; `{text}` does not"
+            "`{text}` is not a range within {MIN_BYTES} to 900000 bytes, with the smaller size \
+             first"
         ));
     }
     Ok(min..=max)
@@ -136,6 +139,6 @@ fn parse_bytes(text: &str) -> Result<usize, String> {
     };
     let number: usize = digits
         .parse()
-        .map_err(|_| format!("`{text}` is no number of bytes"))?;
+        .map_err(|_| format!("`{text}` is not a number of bytes"))?;
     Ok(number.saturating_mul(factor))
 }

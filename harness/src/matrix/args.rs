@@ -15,36 +15,36 @@ pub struct MatrixArgs {
     /// Where the clusters run: sim, docker, namespaces or local.
     #[arg(long, value_enum, default_value_t = RuntimeName::Sim)]
     pub runtime: RuntimeName,
-    /// Only these bugs [default: all that are built].
+    /// Only these bugs [default: all that are implemented].
     #[arg(long, value_delimiter = ',', value_name = "NAME,..", value_parser = BUGS,
         hide_possible_values = true)]
     pub bugs: Vec<SeededBug>,
-    /// Only these odd brokers (`harness list oddities`, or all), and no bugs but those of --bugs
-    /// [default: all, beside the bugs].
+    /// Only these oddities (`harness list oddities`, or all), and no bugs except those of --bugs
+    /// [default: all, in addition to the bugs].
     #[arg(long, value_name = "LIST", value_parser = ODDITIES, hide_possible_values = true)]
     pub odd: Option<OddList>,
-    /// Only these gross failures (docs/seeded-bugs.md has their names), or all. Each runs once, in
-    /// processes on the loopback [default: all, beside the bugs].
+    /// Only these gross failures (docs/seeded-bugs.md lists them), or all. Each runs once, in
+    /// processes on the loopback interface [default: all, in addition to the bugs].
     #[arg(long, value_delimiter = ',', value_name = "NAME,..", value_parser = gross::parse_name)]
     pub gross: Vec<String>,
-    /// Runs of each bug, of each control, and of each odd broker.
+    /// Number of runs for each bug, each control and each oddity.
     #[arg(long, default_value_t = 20, value_name = "N",
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=1_000_000))]
     pub seeds: usize,
     /// The first seed.
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub seed: u64,
-    /// Simulations at a time [default: one a core; elsewhere always one].
+    /// Number of simulations at a time [default: one per core; other runtimes always use one].
     #[arg(long, value_name = "N",
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=256))]
     pub jobs: Option<usize>,
-    /// Leave out the runs without a bug.
+    /// Skip the control runs, which have no bug.
     #[arg(long)]
     pub no_controls: bool,
-    /// Folder of the results; they go to `matrix/` in it.
+    /// The folder for results, which go to its `matrix/`.
     #[arg(long, default_value = "results", value_name = "DIR")]
     pub out: PathBuf,
-    /// One JSON object on standard output.
+    /// Print JSON on standard output.
     #[arg(long)]
     pub json: bool,
 }

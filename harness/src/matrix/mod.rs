@@ -56,7 +56,8 @@ fn with_hunts(args: &MatrixArgs, hunts: u64) -> Exit {
 
 fn made(args: &MatrixArgs, hunts: u64) -> anyhow::Result<Exit> {
     let dir = args.out.join("matrix");
-    std::fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
+    std::fs::create_dir_all(&dir)
+        .with_context(|| format!("{} cannot be created", dir.display()))?;
     let started = jiff::Timestamp::now().to_string();
     let (experiments, skipped) = planned(args);
     let controls = match args.no_controls {
@@ -97,7 +98,7 @@ fn made(args: &MatrixArgs, hunts: u64) -> anyhow::Result<Exit> {
     let stored = store(&dir, matrix, args)?;
     let accusations: u64 = stored.odd.iter().map(|row| row.tally.alarms).sum();
     if accusations > 0 {
-        to_stderr!("{accusations} runs accused brokers that are odd, and kept every promise");
+        to_stderr!("{accusations} runs raised a false alarm on an odd but correct broker");
     }
     let false_alarms: u64 = stored.controls.iter().map(|row| row.tally.alarms).sum();
     if false_alarms > 0 {
@@ -255,7 +256,7 @@ fn stored(dir: &Path) -> anyhow::Result<Vec<Matrix>> {
             continue;
         };
         let matrix = serde_json::from_slice(&text)
-            .with_context(|| format!("{} is no table; remove it", path.display()))?;
+            .with_context(|| format!("{} is not a valid table; remove it", path.display()))?;
         all.push(matrix);
     }
     Ok(all)

@@ -219,7 +219,7 @@ fn cells(row: Option<&Row>) -> String {
         (0, None) => "**escapes**".to_owned(),
         (0, Some((_, why))) => {
             let some = row.tally.broken.len();
-            format!("no verdict, but {some} runs ended early, as the first: {why}")
+            format!("no verdict, but {some} runs ended early; the first: {why}")
         }
         _ => anomalies(&row.tally),
     };

@@ -25,14 +25,14 @@ const FLAGS: [(&str, &str, &str); 9] = [
     ("runtime", "RUNTIME", "A cluster in this runtime"),
     ("brokers", "N", "A cluster of this many brokers"),
     ("client-config-file", "FILE", "TLS and SASL settings"),
-    ("client-config", "KEY=VALUE", "One such setting"),
+    ("client-config", "KEY=VALUE", "One client setting"),
 ];
 
 /// The flags that select a cluster.
 pub(crate) fn cluster_flags() -> [Arg; FLAGS.len()] {
     FLAGS.map(|(name, value, help)| {
         let flag = Arg::new(name).long(name).value_name(value).help(help);
-        let flag = flag.help_heading("Which faults a cluster can have");
+        let flag = flag.help_heading("Check the faults of one cluster");
         flag.action(ArgAction::Append)
     })
 }

@@ -85,7 +85,7 @@ pub(crate) fn doctor_with(faults: &[Availability], json: bool) -> Exit {
         detail: fault.detail().to_owned(),
         for_what: "--nemesis",
     }));
-    let width = if faults.is_empty() { 12 } else { 17 };
+    let width = findings.iter().map(|it| it.what.len()).max().unwrap_or(0);
     let word = |health| match health {
         Health::Good => "good",
         Health::Missing => "missing",

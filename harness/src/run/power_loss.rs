@@ -122,7 +122,7 @@ pub fn tabulate(args: &PowerLossArgs) -> anyhow::Result<Exit> {
     });
     let folder = args.out.join("power-loss");
     std::fs::create_dir_all(&folder)
-        .with_context(|| format!("no folder can be made in {}", args.out.display()))?;
+        .with_context(|| format!("cannot create a folder in {}", args.out.display()))?;
     std::fs::write(folder.join("table.md"), &page).context("the table cannot be written")?;
     std::fs::write(folder.join("table.json"), format!("{stored:#}\n"))
         .context("the table cannot be written")?;
@@ -198,8 +198,8 @@ fn schedule(run: &RunArgs, seed: u64, dark: usize) -> anyhow::Result<Schedule> {
 
 fn line(row: &Row) -> String {
     format!(
-        "{:10} min.insync.replicas {} {} of {BROKERS} dark: {} seeds, {} acknowledged, {} lost, \
-         {} vanished: {}",
+        "{:10} min.insync.replicas {}, {} of {BROKERS} lose power: {} seeds, {} acknowledged, {} \
+         lost, {} vanished: {}",
         row.durability,
         row.min_isr,
         row.dark,
@@ -220,7 +220,7 @@ fn markdown(args: &PowerLossArgs, rows: &[Row]) -> String {
          `{} power-loss --seed {} --seeds {}`\n\n\
          Lost: acknowledged, and never read (lost-write, lost-tail). Vanished: read, and gone \
          afterwards.\n\n\
-         | durability | min.insync.replicas | brokers dark at once | promised | power losses | \
+         | durability | min.insync.replicas | brokers that lose power | promised | power losses | \
          acknowledged | lost | vanished | seeds with loss | promise |\n\
          |---|---:|---:|---|---:|---:|---:|---:|---:|---|\n",
         args.seed,

@@ -9,17 +9,17 @@ use crate::args::{DurabilityName, RunArgs, RuntimeName};
 /// How much is simulated for each row of the table.
 #[derive(Clone, Debug, Args)]
 pub struct PowerLossArgs {
-    /// Seeds of each row, each a whole run with about four power losses.
+    /// Number of runs for each row. A run has about four power losses.
     #[arg(long, default_value_t = 20, value_name = "N",
         value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub seed: u64,
-    /// Folder of the results; the table goes to `power-loss/` in it.
+    /// The folder for results; the table goes to its `power-loss/`.
     #[arg(long, default_value = "results", value_name = "DIR")]
     pub out: PathBuf,
-    /// One JSON object on standard output instead of the table.
+    /// Print JSON on standard output instead of the table.
     #[arg(long)]
     pub json: bool,
 }

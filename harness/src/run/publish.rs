@@ -106,7 +106,7 @@ impl<'a> Series<'a> {
         };
         let record = Writer::create(&args.out, &plan).with_context(|| {
             format!(
-                "the series cannot be recorded in {}; give another --out",
+                "the series cannot be recorded in {}; use another --out",
                 args.out.display()
             )
         })?;

@@ -74,7 +74,7 @@ pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
 fn read_json(path: &Path) -> anyhow::Result<Json> {
     let shown = path.display();
     let text = std::fs::read_to_string(path).with_context(|| format!("{shown} cannot be read"))?;
-    serde_json::from_str(&text).with_context(|| format!("{shown} is no JSON"))
+    serde_json::from_str(&text).with_context(|| format!("{shown} is not valid JSON"))
 }
 
 fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
@@ -82,7 +82,7 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
     let Some(words) = &stored.flags else {
         let command = stored.command.as_deref();
         bail!(
-            "{dir} was made by a harness that did not store its flags; its command was: {}",
+            "{dir} is from a harness version that did not store its flags; its command was: {}",
             command.unwrap_or("not stored either")
         );
     };
@@ -127,7 +127,7 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
         words.push(format!("--runtime={}", runtime.name()));
     }
     let run = RunArgs::parsed(words);
-    let run = run.map_err(|said| anyhow::anyhow!("{dir}: its flags are not understood: {said}"))?;
+    let run = run.map_err(|said| anyhow::anyhow!("{dir}: its stored flags are invalid: {said}"))?;
     let mut run = run.sized();
     run.drop_inapplicable(&BTreeMap::new())
         .map_err(anyhow::Error::msg)?;
@@ -166,13 +166,13 @@ fn check_unedited(faults: &[Fault], executed: &[ExecutedFault]) -> anyhow::Resul
     };
     if let Some(done) = executed.iter().find(|done| edited(done)) {
         bail!(
-            "schedule.toml was edited: its fault {} is not the one that was carried out; replay \
-             it with --targets role and --times scheduled",
+            "schedule.toml was edited: its fault {} is not the one that was executed; replay it \
+             with --targets role and --times scheduled",
             done.fault.id
         );
     }
     if executed.is_empty() && !faults.is_empty() {
-        bail!("schedule.json does not say how the faults were carried out");
+        bail!("schedule.json does not record how the faults were executed");
     }
     Ok(())
 }

@@ -149,16 +149,17 @@ impl Runner {
             Ok((tokio, shutdown))
         });
         let signals = signals.as_ref().map_err(|error| anyhow::anyhow!("{error}"));
-        signals.context("signals cannot be handled")
+        signals.context("cannot install signal handlers")
     }
 
     fn run_child(&self, args: &RunArgs, seed: u64) -> anyhow::Result<Option<(Exit, Outcome)>> {
         let (tokio, shutdown) = self.signals()?;
         let folder = Folder::create(&args.out, seed);
         let folder =
-            folder.with_context(|| format!("no folder can be made in {}", args.out.display()))?;
+            folder.with_context(|| format!("cannot create a folder in {}", args.out.display()))?;
 
-        let program = std::env::current_exe().context("this program has no path")?;
+        let program =
+            std::env::current_exe().context("cannot find the harness's own executable")?;
         let mut command = tokio::process::Command::new(program);
         command.args(repeat::flags(args, seed)).arg("--out");
         command.arg(&args.out).args(args.json.then_some("--json"));
@@ -184,7 +185,7 @@ impl Runner {
                 std::future::pending().await
             };
             tokio::select! {
-                output = child.wait_with_output() => output.context("a run is lost"),
+                output = child.wait_with_output() => output.context("waiting for a run failed"),
                 never = forward => never,
             }
         })?;

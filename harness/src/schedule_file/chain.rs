@@ -22,14 +22,14 @@ pub(super) fn read(
 ) -> Result<Chain, SourceError> {
     let wrong = |what: &str| text.error_at(written.span(), what);
     let table = written.get_ref().as_table();
-    let table = table.ok_or_else(|| wrong("a chain is a table with fields"))?;
+    let table = table.ok_or_else(|| wrong("a chain must be a table"))?;
     if let Some(key) = table.keys().find(|it| !FIELDS.contains(&&**it.get_ref())) {
-        return Err(text.unknown(key.span(), "field of a chain", key.get_ref(), FIELDS));
+        return Err(text.unknown(key.span(), "chain field", key.get_ref(), FIELDS));
     }
     let at_ms = time(text, table, "at-ms")?.ok_or_else(|| wrong("this chain lacks `at-ms`"))?;
     let partition = table.get("partition").map_or(Ok(0), |value| {
         let number = json_of(value).as_u64().and_then(|it| it.try_into().ok());
-        number.ok_or_else(|| text.error_at(value.span(), "`partition` is a number from 0 up"))
+        number.ok_or_else(|| text.error_at(value.span(), "`partition` must be a number from 0 up"))
     })?;
     let faults = tables(text, table, "fault", "chain.fault")?;
     if faults.is_empty() {
@@ -61,7 +61,7 @@ fn timing(text: Text<'_>, table: &DeTable<'_>) -> Result<Timing, SourceError> {
                 let names = Vec::from_iter(fitting.map(|it| json!(it).to_string()));
                 text.error_at(
                     value.span(),
-                    format!("`{name}` is one of {}", names.join(", ")),
+                    format!("`{name}` must be one of {}", names.join(", ")),
                 )
             })
         });
@@ -91,8 +91,8 @@ pub(super) fn check(
                 action.kind()
             ),
             Some(partition) if partition > last => format!(
-                "this fault's chain watches partition {partition}, but they are 0 to {last} \
-                 (--partitions)"
+                "this fault's chain watches partition {partition}, but the partitions are 0 to \
+                 {last} (--partitions)"
             ),
             _ => continue,
         };

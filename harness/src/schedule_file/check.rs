@@ -46,7 +46,7 @@ fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), Sour
         .map(Platform::name)
         .collect();
     let fix = if platforms.is_empty() {
-        "no runtime has it".to_owned()
+        "no runtime supports it".to_owned()
     } else {
         format!("it needs --runtime {}", platforms.join(" or "))
     };
@@ -85,8 +85,9 @@ fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
         if let Some(earlier) = across {
             let (line, id) = (text.line(&earlier.whole), earlier.fault.id);
             let what = format!(
-                "this fault begins while fault {id} (line {line}) holds, and is not inside it: a \
-                 fault comes after another, or begins later and ends no later; only the faults of a [[chain]] overlap freely"
+                "this fault begins while fault {id} (line {line}) is active, but is not nested in \
+                 it; start it after that fault, or start it later and end it no later. Only the \
+                 faults of a [[chain]] overlap freely"
             );
             return Err(text.error_at(later.length.clone(), what));
         }

@@ -33,7 +33,7 @@ pub(super) fn read(
     chain_ms: Option<u64>,
 ) -> Result<Entry, SourceError> {
     let DeValue::Table(table) = written.get_ref() else {
-        let what = format!("a fault is a table with fields, this is {}", sort(written));
+        let what = format!("a fault must be a table, but this is {}", sort(written));
         return Err(text.error_at(written.span(), what));
     };
     let reader = Reader {
@@ -49,7 +49,7 @@ pub(super) fn read(
     let at_ms = chain_ms.map_or_else(|| reader.time("at-ms").map(|(ms, _)| ms), Ok)?;
     let (for_ms, length) = reader.time("for-ms")?;
     if for_ms == 0 {
-        return Err(text.error_at(length, "a fault lasts for at least a millisecond"));
+        return Err(text.error_at(length, "a fault must last at least a millisecond"));
     }
     let action = reader.action()?;
     Ok(Entry {
@@ -75,7 +75,7 @@ pub(super) fn milliseconds(
     match json_of(value).as_u64() {
         Some(number) if number <= LONGEST_MS => Ok(number),
         _ => {
-            let what = format!("`{name}` is a whole number of milliseconds, up to a day");
+            let what = format!("`{name}` must be a whole number of milliseconds, up to a day");
             Err(text.error_at(value.span(), what))
         }
     }

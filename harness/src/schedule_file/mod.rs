@@ -180,8 +180,8 @@ pub(crate) fn with_chains(
     settings: &[(String, toml::Value)],
 ) -> String {
     let mut text = format!(
-        "# Schedule of faults of seed {}. `harness run --schedule FILE` carries it out.\n\
-         # Times are milliseconds since the main phase began.\n",
+        "# The fault schedule of seed {}. `harness run --schedule FILE` executes it.\n# Times are \
+         milliseconds since the main phase began.\n",
         schedule.seed
     );
     let mut line = |line: String| {

@@ -159,7 +159,7 @@ fn a_zero_or_absurd_skew_is_reported() {
              }}\njump-ms = {jump}\ndrift-ppm = {drift}"
         ))
     };
-    assert_error(clock("0", "0"), 6, "is right");
+    assert_error(clock("0", "0"), 6, "does not change the clock");
     assert_error(clock("-3_600_000", "50"), 7, "10_000");
 }
 

@@ -199,7 +199,7 @@ fn what_a_killed_harness_left_is_healed_by_the_next_one() {
         assert_exit(&healed, 0, "");
         let said = String::from_utf8_lossy(&healed.stdout).into_owned();
         assert!(
-            said.contains(&format!("a fault of broker {node}")),
+            said.contains(&format!("a fault on broker {node}")),
             "{said}"
         );
         for node in 1..=3 {

@@ -141,15 +141,15 @@ pub fn assert_rejections_are_reported(user: &mut Watched, address: &str) {
         (
             "{password}",
             "{password}x",
-            "it refuses the user name or password of wrong:3",
+            "login refused: it rejects the user name or password in wrong:3",
         ),
         (
             "=ca.pem",
             "=client.pem",
-            "its certificate is not signed by an authority",
+            "its certificate is not signed by a trusted",
         ),
-        ("=client.pem", "=", "it wants a client certificate"),
-        ("=SASL_SSL", "=SSL", "it wants a login by SASL"),
+        ("=client.pem", "=", "it requires a client certificate"),
+        ("=SASL_SSL", "=SSL", "it requires SASL authentication"),
         ("=SASL_SSL", "=PLAINTEXT", "it speaks TLS"),
     ] {
         user.write("wrong", &CLIENT.replace(right, wrong));

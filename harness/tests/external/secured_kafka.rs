@@ -124,7 +124,7 @@ fn every_mechanism_gets_in_and_stays_in() {
     let no_jwt = format!(
         "{line} sasl.mechanism=OAUTHBEARER --client-config sasl.oauthbearer.token.endpoint.url=file:token"
     );
-    assert_contains(&user.run(&no_jwt, 5), "it refuses the token");
+    assert_contains(&user.run(&no_jwt, 5), "it rejects the token");
     let file = "--client-config-file client.properties";
     let by_number = address.replace("localhost", "127.0.0.1");
     assert_contains(

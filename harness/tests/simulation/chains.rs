@@ -79,7 +79,12 @@ fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
     let dir = tempfile::tempdir().expect("a folder");
     for (right, wrong, line, fix) in [
         ("isr-expanded", "isr-grown", 14, r#""isr-expanded""#),
-        ("next-fault", "previous-healed", 17, "`until` is one of"),
+        (
+            "next-fault",
+            "previous-healed",
+            17,
+            "`until` must be one of",
+        ),
         ("at-ms", "at", 3, "at-ms"),
         (
             "at-ms = 500",

@@ -147,7 +147,10 @@ fn what_cannot_be_applied_is_refused_before_anything_runs() {
             "--runtime sim --broker-config log-retenton-ms=1",
             "did you mean `log-retention-ms`",
         ),
-        ("--runtime sim --broker-config data-dir=x", "sets it itself"),
+        (
+            "--runtime sim --broker-config data-dir=x",
+            "controls this setting",
+        ),
         ("--runtime sim --keep", "--keep cannot be applied"),
         (
             "--bootstrap 127.0.0.1:1 --durability fsync",

@@ -29,7 +29,7 @@ const WRITE_BYTES: usize = 1 << 20;
 
 /// The history could not be written. What was written so far can still be checked.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the history {path} cannot be written: {why}; free some room there and run again")]
+#[error("cannot write the history {path}: {why}; free some disk space and run again")]
 pub struct HistoryError {
     path: PathBuf,
     why: String,
@@ -226,7 +226,7 @@ impl Shared {
         while queue.weight + weight > QUEUE_BYTES_MAX && queue.weight > 0 {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() || queue.failure.is_some() {
-                self.fail(&mut queue, "the disk does not keep up".to_owned());
+                self.fail(&mut queue, "the disk is too slow".to_owned());
                 return queue.next;
             }
             queue = self

@@ -26,7 +26,10 @@ fn a_broker_of_the_same_build_beside_the_harness_is_taken() {
     // It has no seeded bugs, but the harness does.
     let found = find(&harness, BUGS).unwrap();
     assert!(found.seeded_bugs && found.broker.is_file_of(&harness));
-    assert!(found.to_string().contains("broker has none"), "{found}");
+    assert!(
+        found.to_string().contains("broker has no seeded bugs"),
+        "{found}"
+    );
 }
 
 #[test]
@@ -34,7 +37,7 @@ fn a_broker_of_another_build_is_rejected_with_a_reason() {
     let (dir, harness) = installed("built from sources 0, without switches of seeded bugs");
     let found = find(&harness, Wanted::default()).unwrap();
     assert!(found.broker.is_file_of(&harness));
-    assert!(found.to_string().contains("of another build"), "{found}");
+    assert!(found.to_string().contains("from another build"), "{found}");
     std::fs::remove_file(dir.path().join(BESIDE)).unwrap();
     let found = find(&harness, Wanted::default()).unwrap();
     assert_eq!(found.choice, Choice::Itself(None));
@@ -51,8 +54,8 @@ fn a_broker_that_is_named_must_be_one() {
     let broker = dir.path().join(BESIDE);
     let broker = broker.to_str().unwrap();
     assert_eq!(of(broker, false).unwrap().choice, Choice::Named);
-    assert!(error(broker, true).contains("has none: leave --broker-binary away"));
-    assert!(error("/bin/true", false).contains("is no broker of ours"));
+    assert!(error(broker, true).contains("has none; omit --broker-binary"));
+    assert!(error("/bin/true", false).contains("is not the reference broker"));
     assert!(error("/no/such/broker", false).contains("No such file"));
     assert!(error(file!(), false).contains("cannot be run"));
 }

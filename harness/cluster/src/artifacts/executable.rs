@@ -61,7 +61,7 @@ impl Executable {
         let mut magic = [0; ELF.len()];
         let read = file.read_exact(&mut magic);
         if read.is_err() || magic != ELF {
-            let why = "it is no program for Linux (ELF); a script is none either";
+            let why = "it is not a Linux executable (ELF); scripts are not supported";
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         Ok(Self {

@@ -29,7 +29,7 @@ pub fn of(path: &Path, content: &[u8]) -> Result<Libraries, String> {
     if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr);
         let (path, why) = (path.display(), why.trim());
-        return Err(format!("the libraries of {path} are not all there: {why}"));
+        return Err(format!("{path} needs libraries that are missing: {why}"));
     }
     let files = lines
         .lines()

@@ -21,9 +21,9 @@ const ERROR_WORDS: [&str; 3] = ["ERROR", "FATAL", "Exception"];
 
 pub fn make(run_dir: &Path) -> Result<PathBuf, RuntimeError> {
     let data = run_dir.join(DATA);
-    let making = format!("making {}", data.display());
+    let making = format!("creating {}", data.display());
     fs::create_dir_all(&data).map_err(RuntimeError::at(making))?;
-    fs::write(data.join(MARK), "").map_err(RuntimeError::at("marking the data"))?;
+    fs::write(data.join(MARK), "").map_err(RuntimeError::at("marking the data directory"))?;
     Ok(data)
 }
 
@@ -33,7 +33,7 @@ pub fn remove(run_dir: &Path, healed: &mut Healed) -> Result<(), RuntimeError> {
     if !data.join(MARK).exists() {
         return Ok(());
     }
-    let unmounting = format!("unmounting what is below {}", data.display());
+    let unmounting = format!("unmounting everything under {}", data.display());
     let stale = disks::unmount_below(&data).map_err(RuntimeError::at(unmounting))?;
     let lines = stale.iter().map(|at| format!("mount {}", at.display()));
     healed.removed.extend(lines);
@@ -138,7 +138,7 @@ pub fn log_tail(file: &Path) -> String {
 
 pub fn make_logs(run_dir: &Path) -> Result<(), RuntimeError> {
     let logs = run_dir.join(LOGS);
-    let making = format!("making {}", logs.display());
+    let making = format!("creating {}", logs.display());
     fs::create_dir_all(&logs).map_err(RuntimeError::at(making))
 }
 

@@ -61,8 +61,8 @@ impl Definition {
             enter: |_, _| Ok(()),
             entered: || None,
             up: |_, _| {
-                let why = "somebody else's is there already, or is not";
-                Box::pin(ready(Err(RuntimeError::failed("making a cluster", why))))
+                let why = "the harness does not start an external cluster";
+                Box::pin(ready(Err(RuntimeError::failed("starting a cluster", why))))
             },
             sweep: |_, _, _| Box::pin(ready(Ok(()))),
             heal: |_, _| Box::pin(ready(Ok(()))),
@@ -72,7 +72,8 @@ impl Definition {
 
 pub(super) const AUTO: Definition = Definition::new(
     "auto",
-    "Docker where its engine answers, else namespaces where the kernel allows them, else local",
+    "Docker if its engine responds, otherwise namespaces if the kernel allows them, otherwise \
+     local",
     Platform::Namespaces,
 );
 

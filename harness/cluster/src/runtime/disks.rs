@@ -39,12 +39,12 @@ pub fn possible() -> Result<(), String> {
     match fs::OpenOptions::new().read(true).write(true).open(DEVICE) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(format!(
-            "{DEVICE} is not there: load it (sudo modprobe fuse); inside a container: \
-             --device {DEVICE} --cap-add SYS_ADMIN"
+            "{DEVICE} does not exist: run `sudo modprobe fuse`, or in a container add --device \
+             {DEVICE} --cap-add SYS_ADMIN"
         )),
         Err(error) => Err(format!(
-            "{DEVICE}: {error}; run as root, or let everybody have it (sudo chmod 666 {DEVICE}, \
-             as most distributions do)"
+            "{DEVICE}: {error}; run as root, or give all users access (sudo chmod 666 {DEVICE}, as \
+             most distributions do)"
         )),
     }
 }
@@ -64,7 +64,7 @@ pub fn possible_on(platform: Platform) -> Result<(), String> {
         return Ok(());
     };
     Err(format!(
-        "without root, disks for containers need {lacking}; --runtime namespaces does without"
+        "without root, disk faults in containers need {lacking}; --runtime namespaces does not"
     ))
 }
 
@@ -152,7 +152,7 @@ impl Disk {
 
     pub async fn report(&self) -> Result<DiskReport, ClusterError> {
         let report = self.send(&DiskRequest::Report).await;
-        report.map_err(|why| refused("asking the disk", self.node, why))
+        report.map_err(|why| refused("sending a command to the disk", self.node, why))
     }
 
     /// Applies a fault. A power loss first drops the node's traffic: a killed process would close
@@ -167,7 +167,7 @@ impl Disk {
             cluster.kill(self.node).await?;
         }
         let done = self.send(&DiskRequest::Order(order)).await;
-        done.map_err(|why| refused(format!("{order:?} of the disk"), self.node, why))?;
+        done.map_err(|why| refused(format!("the disk command {order:?}"), self.node, why))?;
         Ok(())
     }
 
@@ -206,14 +206,19 @@ async fn read(output: &mut BufReader<ChildStdout>) -> Result<DiskReport, String>
     match timeout(RESPONSE_TIMEOUT, output.read_line(&mut line)).await {
         Ok(Ok(_)) => {}
         Ok(Err(error)) => return Err(error.to_string()),
-        Err(_) => return Err(format!("no answer within {} s", RESPONSE_TIMEOUT.as_secs())),
+        Err(_) => {
+            return Err(format!(
+                "no response within {} s",
+                RESPONSE_TIMEOUT.as_secs()
+            ));
+        }
     }
     let response: DiskReply =
         serde_json::from_str(&line).map_err(|error| format!("{error}: {line:?}"))?;
     match (response.error, response.report) {
         (Some(error), _) => Err(error),
         (None, Some(report)) => Ok(report),
-        (None, None) => Err("it reports nothing".to_owned()),
+        (None, None) => Err("it returned no report".to_owned()),
     }
 }
 

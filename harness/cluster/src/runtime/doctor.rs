@@ -58,18 +58,18 @@ pub async fn examine() -> Vec<Finding> {
             version("CC", "cc", "Debian: sudo apt install build-essential"),
             "building from source: linking, and librdkafka",
         ),
-        finding("cores", cores(), "three brokers and their clients at once"),
+        finding("cores", cores(), "running three brokers and their clients"),
         finding("netfilter queue", netfilter(), "--nemesis delay-watermark"),
         finding(
             "FUSE",
             fuse(Platform::Namespaces),
-            "--nemesis lose-unsynced, disk-full and others of disks",
+            "disk faults, such as --nemesis lose-unsynced",
         ),
         finding("clocks", clocks().await, "--target kafka --nemesis clock"),
         finding(
             "FUSE, docker",
             fuse(Platform::Docker),
-            "faults of disks in containers",
+            "disk faults in containers",
         ),
     ]);
     findings
@@ -94,29 +94,29 @@ fn cores() -> Result<String, String> {
     if count >= 2 {
         return Ok(count.to_string());
     }
-    let detail = "1: runs are slow, and faults are hard to tell from a busy machine; 2 are better";
+    let detail = "1: runs are slow, and a busy machine can look like a fault; use at least 2";
     Err(detail.to_owned())
 }
 
 /// NFQUEUE appears in `/proc` once its module is loaded, which may happen only on first use.
 fn netfilter() -> Result<String, String> {
     if std::path::Path::new("/proc/net/netfilter/nfnetlink_queue").exists() {
-        return Ok("the kernel has it".to_owned());
+        return Ok("supported by the kernel".to_owned());
     }
-    let detail = "not loaded (the kernel may load it when it is first used; else: sudo modprobe \
+    let detail = "not loaded (the kernel may load it on first use; otherwise run: sudo modprobe \
                   nfnetlink_queue xt_NFQUEUE); every other fault works without it";
     Err(detail.to_owned())
 }
 
 fn fuse(platform: Platform) -> Result<String, String> {
     disks::possible_on(platform)
-        .map(|()| "the kernel has it, and this user may use it".to_owned())
-        .map_err(|why| format!("{why}; in simulation disks fail without it"))
+        .map(|()| "supported by the kernel, and accessible to this user".to_owned())
+        .map_err(|why| format!("{why}; simulated disk faults work without it"))
 }
 
 async fn clocks() -> Result<String, String> {
     let found = docker::clocks::examine().await;
-    found.map_err(|why| format!("{why}; in simulation clocks go wrong without it"))
+    found.map_err(|why| format!("{why}; simulated clock faults work without it"))
 }
 
 #[cfg(test)]

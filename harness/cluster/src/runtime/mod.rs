@@ -120,7 +120,9 @@ pub struct Selected {
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
     /// None of the candidate runtimes works on this machine.
-    #[error("no runtime works here:\n{missing}\n`harness doctor` says how to get one")]
+    #[error(
+        "no runtime works on this machine:\n{missing}\n`harness doctor` shows how to set one up"
+    )]
     NoRuntime {
         /// What is missing, a line for each runtime.
         missing: String,
@@ -131,7 +133,7 @@ pub enum RuntimeError {
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     /// A cluster failed to start, and so did its cleanup.
-    #[error("{why}; what had come up is not taken down: {left}")]
+    #[error("{why}; and what had already started could not be removed: {left}")]
     Left { why: Box<Self>, left: Box<Self> },
 }
 

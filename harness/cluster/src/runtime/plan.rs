@@ -144,10 +144,9 @@ impl Disks {
         let ordered = spec.program == Program::Kafka;
         let seed = u64::from(crc32c::crc32c(spec.run_id.as_bytes()));
         for node in nodes {
-            let what = format!("a disk for {node} that faults can be done to (FUSE)");
+            let what = format!("mounting a fault-injecting disk (FUSE) for {node:#}");
             let disk = Disk::mount(agent, &dir, node, (ordered, seed)).await;
-            let disk =
-                disk.map_err(|why| format!("{why}; every other kind of fault works without one"));
+            let disk = disk.map_err(|why| format!("{why}; only disk faults need one"));
             self.0.insert(node, disk.map_err(RuntimeError::at(what))?);
         }
         Ok(())
@@ -159,7 +158,7 @@ impl Disks {
         node: NodeId,
         order: DiskOrder,
     ) -> Result<(), ClusterError> {
-        let why = "this run began without disks that faults can be done to";
+        let why = "this run was started without support for disk faults";
         match self.0.get(&node) {
             Some(disk) => disk.obey(cluster, order).await,
             None => Err(refused(format!("{order:?}"), node, why)),
@@ -182,7 +181,7 @@ impl Disks {
 
     pub async fn unmount(&self) -> Result<(), RuntimeError> {
         for (node, disk) in &self.0 {
-            let unmounting = format!("unmounting the disk of {node}");
+            let unmounting = format!("unmounting the disk of {node:#}");
             disk.down().await.map_err(RuntimeError::at(unmounting))?;
         }
         Ok(())

@@ -315,7 +315,7 @@ impl<N: Network> Cluster for ProcessCluster<N> {
 
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
         if !N::SUPPORTS_DISK_FAULTS {
-            let why = "the disks of this cluster do not obey";
+            let why = "this cluster does not support disk faults";
             return Err(refused(format!("{order:?}"), node, why));
         }
         self.disks.apply(self, self.node(node)?.id, order).await
@@ -377,7 +377,7 @@ impl<N: Network> Runtime for ProcessCluster<N> {
             NodeState::Stopped { .. } => {
                 data::link_or_copy(&data::of_node(&self.layout.spec.dir, node), to)
             }
-            _ => Err(io::Error::other("its broker runs")),
+            _ => Err(io::Error::other("the broker is running")),
         };
         copied.map_err(|error| refused("copying the data directory", node, error))
     }

@@ -34,7 +34,7 @@ pub enum RequestError {
         /// The reason, and how to fix it.
         why: String,
     },
-    #[error("broker {address} did not answer {what} within {within:?}")]
+    #[error("broker {address} did not respond to {what} within {within:?}")]
     Timeout {
         address: String,
         /// The name of the request.
@@ -42,15 +42,15 @@ pub enum RequestError {
         within: Duration,
     },
     /// The connection was closed or is out of sync.
-    #[error("the connection to broker {address} broke: {why}")]
+    #[error("the connection to broker {address} was lost: {why}")]
     Broken { address: String, why: String },
-    #[error("broker {address} broke the protocol: {why}")]
+    #[error("broker {address} violated the protocol: {why}")]
     Protocol { address: String, why: String },
     /// The response cannot be decoded, for example because it is truncated.
-    #[error("broker {address} gave an answer that cannot be read: {why}")]
+    #[error("broker {address} sent a response that cannot be decoded: {why}")]
     Malformed { address: String, why: String },
     /// The broker and this client share no version of the API.
-    #[error("broker {address} does not offer API {key} in a version up to {wanted}")]
+    #[error("broker {address} does not support API {key} in any version up to {wanted}")]
     Unsupported {
         address: String,
         key: i16,
@@ -58,7 +58,7 @@ pub enum RequestError {
         wanted: i16,
     },
     /// The response has an error code.
-    #[error("broker {address} answered {what} with {code}{}", explain(message))]
+    #[error("broker {address} responded to {what} with {code}{}", explain(message))]
     Refused {
         address: String,
         /// The name of the request.
@@ -147,7 +147,8 @@ impl Conn {
             address: address.to_owned(),
             why,
         };
-        let endpoint = endpoint(address).ok_or_else(|| unreachable("no HOST:PORT".to_owned()))?;
+        let endpoint = endpoint(address)
+            .ok_or_else(|| unreachable("the address is not HOST:PORT".to_owned()))?;
         let connected = net::connect(&endpoint, within).await;
         let stream = Box::new(connected.map_err(|e| unreachable(e.to_string()))?);
         let (stream, session, offered): (Box<dyn Stream>, _, _) = match connector {
@@ -316,7 +317,7 @@ impl Conn {
         header
             .encode(&mut frame, R::header_version(version))
             .and_then(|()| request.encode(&mut frame, version))
-            .map_err(|e| self.protocol(format!("our request cannot be encoded: {e}")))?;
+            .map_err(|e| self.protocol(format!("the request cannot be encoded: {e}")))?;
         let length = u32::try_from(frame.len() - 4).expect("our requests are small");
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Ok(frame)
@@ -345,7 +346,7 @@ impl Conn {
         }
         let length = length as usize;
         if length > FRAME_BYTES_MAX {
-            return Err(self.protocol(format!("an answer of {length} bytes")));
+            return Err(self.protocol(format!("a response of {length} bytes")));
         }
         let mut response = vec![0; length];
         self.stream.read_exact(&mut response).await.map_err(broke)?;
@@ -368,7 +369,9 @@ impl Conn {
             .map_err(|e| self.malformed(format!("header: {e}")))?;
         if header.correlation_id != correlation {
             let (got, want) = (header.correlation_id, correlation);
-            return Err(self.protocol(format!("answer {got} to question {want}")));
+            return Err(self.protocol(format!(
+                "correlation id {got} in the response to request {want}"
+            )));
         }
         let response = R::Response::decode(&mut bytes, version)
             .map_err(|e| self.malformed(format!("body: {e}")))?;
@@ -376,7 +379,7 @@ impl Conn {
             // Some brokers send a trailing byte, which must not keep them from being tested.
             let (left, address) = (bytes.remaining(), &self.address);
             tracing::debug!(
-                "broker {address}: {left} bytes behind an answer to API {}",
+                "broker {address}: {left} trailing bytes in a response to API {}",
                 R::KEY
             );
         }

@@ -23,15 +23,15 @@ const FETCH_VERSION_MAX: i16 = 7;
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
     /// Nothing was sent.
-    #[error("no broker names a coordinator")]
+    #[error("FindCoordinator returned no coordinator")]
     NoCoordinator,
     /// There was no response.
     #[error(transparent)]
     Request(#[from] RequestError),
     /// The response has an error code.
-    #[error("the coordinator answered {}", name_of(.0.code()))]
+    #[error("the coordinator returned {}", name_of(.0.code()))]
     Refused(ResponseError),
-    #[error("the coordinator's answer lacks {0}")]
+    #[error("the coordinator's response lacks {0}")]
     Lacks(&'static str),
 }
 

@@ -55,7 +55,7 @@ impl Conn {
         match response.topics.iter().flat_map(|it| &it.partitions).next() {
             Some(one) if one.error_code == 0 => Ok(one.low_watermark),
             Some(one) => Err(self.refused(what, one.error_code, None)),
-            None => Err(self.malformed(format!("nothing about partition {partition}"))),
+            None => Err(self.malformed(format!("the response lacks partition {partition}"))),
         }
     }
 

@@ -37,7 +37,7 @@ pub async fn alter_setting(
     match response.responses.into_iter().next() {
         Some(result) if result.error_code == 0 => Ok(()),
         Some(result) => Err(conn.refused(what, result.error_code, result.error_message)),
-        None => Err(conn.malformed(format!("nothing about topic {topic}"))),
+        None => Err(conn.malformed(format!("the response lacks topic {topic}"))),
     }
 }
 

@@ -47,8 +47,8 @@ impl Source {
         for (key, value) in &self.settings {
             if secrets::remember_setting(key, value) {
                 return Err(SettingError(format!(
-                    "{FLAG} {key}: a secret does not belong among flags, which are seen and stored; \
-                     write it into a file, and give --client-config-file FILE"
+                    "{FLAG} {key}: flags are visible and stored, so they must not hold secrets; \
+                     put it in a file, and use --client-config-file FILE"
                 )));
             }
             properties.set(FLAG, key, value);
@@ -111,7 +111,7 @@ impl Access {
             notice!("clients: {connector}");
         }
         if !self.unused.is_empty() {
-            notice!("clients: without effect here: {}", self.unused.join(", "));
+            notice!("clients: ignored settings: {}", self.unused.join(", "));
         }
     }
 
@@ -173,7 +173,7 @@ mod tests {
             (("acks", "0"), "--acks"),
             (("isolation.level", "read_uncommitted"), "verdict"),
             (("lingr.ms", "1"), "did you mean `linger.ms`"),
-            (("compression.type", "sesame"), "does not take"),
+            (("compression.type", "sesame"), "rejects this value"),
             (("sasl.password", "sesame"), "--client-config-file"),
             (("ssl.ca.location", "ca.pem"), "security.protocol"),
         ] {

@@ -33,13 +33,18 @@ async fn one(address: &str, connector: Option<&Connector>) -> Result<(), Request
         Err(denied @ RequestError::Denied { .. }) => return Err(denied),
         Err(RequestError::Broken { .. }) if connector.is_some_and(Connector::has_tls) => {
             let plain = Conn::open(address, WITHIN).await.ok();
-            plain.map(|_| "it does not speak TLS; see to the port and to security.protocol".to_owned())
+            plain.map(|_| "it does not speak TLS; check the port and security.protocol".to_owned())
         }
         Err(_) => None,
         Ok(mut conn) => match describe_cluster(&mut conn, None, WITHIN).await {
-            Err(RequestError::Broken { .. }) => mechanisms(open().await.ok()).await.map(|offered| {
-                format!("it wants a login by SASL ({offered}); set security.protocol to SASL_SSL or SASL_PLAINTEXT (--client-config-file)")
-            }),
+            Err(RequestError::Broken { .. }) => {
+                mechanisms(open().await.ok()).await.map(|offered| {
+                    format!(
+                        "it requires SASL authentication ({offered}); set security.protocol to \
+                         SASL_SSL or SASL_PLAINTEXT (--client-config-file)"
+                    )
+                })
+            }
             Ok(_) | Err(_) => None,
         },
     };

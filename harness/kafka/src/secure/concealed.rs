@@ -54,7 +54,8 @@ pub fn recover(settings: &mut [(String, String)]) -> Result<(), String> {
 pub fn wipe_command_line() {
     if let Err(error) = overwrite_arguments() {
         notice!(
-            "warning: a secret stays in the list of processes ({error}); harness.toml is a better place for it"
+            "warning: a secret remains visible in the process list ({error}); put it in \
+             harness.toml instead"
         );
     }
 }
@@ -87,7 +88,7 @@ fn overwrite_arguments() -> io::Result<()> {
             .open("/proc/self/mem")?
             .write_all_at(&line, start),
         _ => Err(io::Error::other(
-            "the kernel does not say where the arguments are",
+            "the kernel does not report the address of the arguments",
         )),
     }
 }

@@ -62,7 +62,7 @@ pub fn use_of(set: &Property) -> Result<Use, SettingError> {
             .create_native_config()
         {
             Ok(_) => Ok(Use::As(names[0], value.to_owned())),
-            Err(_) => Err(set.wrong("librdkafka does not take this value")),
+            Err(_) => Err(set.wrong("librdkafka rejects this value")),
         };
     }
     let why = if let Some((_, flag)) = FLAGS.iter().find(|(name, _)| *name == key) {
@@ -73,8 +73,9 @@ pub fn use_of(set: &Property) -> Result<Use, SettingError> {
     {
         format!("it cannot be set; did you mean `{near}`?")
     } else {
-        "unknown, or the verdict rests on it; docs/secured-clusters.md lists what can be set"
-            .to_owned()
+        "it is unknown, or the verdict depends on it; docs/secured-clusters.md lists what can be \
+         set"
+        .to_owned()
     };
     Ok(Use::None(why))
 }

@@ -102,7 +102,7 @@ impl Addresses {
                 let host = host.trim_start_matches('[').trim_end_matches(']');
                 Some((host.to_owned(), port.parse().ok()?))
             });
-            let wrong = || std::io::Error::other(format!("`{address}` is no HOST:PORT"));
+            let wrong = || std::io::Error::other(format!("`{address}` is not HOST:PORT"));
             let proxy = KafkaProxy::open(behind.ok_or_else(wrong)?, self.me.clone(), None)?;
             ours.push(proxy.address.to_string());
             self.first.lock().await.push(proxy);

@@ -148,7 +148,9 @@ impl ProxyContext {
         let opening = async {
             // Any client that gets through acts with the user's credentials.
             if connector.is_some() && !owner::is_this_user(from, here).await {
-                tracing::debug!("{here}: turned away {from}, which is gone or of another user");
+                tracing::debug!(
+                    "{here}: rejected {from}, which has disconnected or belongs to another user"
+                );
                 return None;
             }
             Upstream::open(&behind, connector).await
@@ -221,9 +223,9 @@ impl KafkaProxies {
         match self.proxies.get(&node) {
             Some((proxy, _)) => Ok(proxy.wire.obey(order)),
             None => Err(ClusterError::Refused {
-                what: "a fault of the wire".to_owned(),
+                what: "a request fault".to_owned(),
                 node,
-                why: "nothing stands between it and its clients".to_owned(),
+                why: "its clients use no proxy".to_owned(),
             }),
         }
     }

@@ -59,7 +59,9 @@ impl FromStr for FailOn {
             match (word, BAD.into_iter().find(meant)) {
                 (_, Some(verdict)) => list.verdicts.push(verdict),
                 ("any", None) => list.verdicts.extend(BAD),
-                ("none", None) => return Err("`none` stands alone".to_owned()),
+                ("none", None) => {
+                    return Err("`none` cannot be combined with other values".to_owned());
+                }
                 _ if glossary::anomaly(word).is_some() => list.anomalies.push(word.to_owned()),
                 _ => return Err(unknown(word)),
             }
@@ -74,9 +76,9 @@ fn unknown(word: &str) -> String {
     let mend = match nearest(word, verdicts.into_iter().chain(anomalies)) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!(
-            "give {}, any, none, or one of `harness list anomalies`",
+            "use {}, any, none, or a name from `harness list anomalies`",
             verdicts.join(", ")
         ),
     };
-    format!("`{word}` is neither a bad verdict nor an anomaly; {mend}")
+    format!("`{word}` is neither a failing verdict nor an anomaly; {mend}")
 }

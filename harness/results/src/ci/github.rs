@@ -71,7 +71,8 @@ fn append(path: &Path, summary: &str) -> io::Result<()> {
     let text = format!("\n{summary}");
     if file.metadata()?.len() + text.len() as u64 > SUMMARY {
         return Err(io::Error::other(
-            "a step may have 1 MiB; `harness index` in a step of its own sums all up",
+            "a step's summary is limited to 1 MiB; run `harness index` in a separate step to \
+             summarize all runs",
         ));
     }
     file.write_all(text.as_bytes())

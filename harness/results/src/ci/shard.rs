@@ -59,7 +59,7 @@ impl TryFrom<(u64, u64)> for Shard {
         }
         if !(1..=of).contains(&number) {
             return Err(format!(
-                "there is no shard {number}: they count from 1 to {of}"
+                "there is no shard {number}: they are numbered from 1 to {of}"
             ));
         }
         Ok(Self { number, of })
@@ -90,7 +90,7 @@ impl FromStr for ShardFlag {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || "give K/N (3/16), auto/N or auto".to_owned();
+        let wrong = || "expected K/N (such as 3/16), auto/N or auto".to_owned();
         let number = |text: &str| text.parse::<u64>().map_err(|_| wrong());
         match text.split_once('/') {
             None if text == "auto" => Ok(Self::Auto(None)),
@@ -112,7 +112,7 @@ impl ShardFlag {
             let text = variable(name).filter(|text| !text.is_empty());
             let parse = |text: String| {
                 text.parse::<u64>()
-                    .map_err(|_| format!("{name}={text} is no number"))
+                    .map_err(|_| format!("{name}={text} is not a number"))
             };
             text.map(parse).transpose()
         };
@@ -123,13 +123,13 @@ impl ShardFlag {
             let of = match (asked, total.map_or(Ok(None), number)?) {
                 (Some(asked), Some(said)) if asked != said => {
                     return Err(format!(
-                        "the build server has {said} jobs, not {asked}: give auto alone"
+                        "the build server has {said} jobs, not {asked}; use auto without a number"
                     ));
                 }
                 (Some(of), _) | (None, Some(of)) => of,
                 (None, None) => {
                     return Err(format!(
-                        "{name} does not say how many jobs there are: give auto/N"
+                        "{name} does not say how many jobs there are; use auto/N"
                     ));
                 }
             };
@@ -137,7 +137,7 @@ impl ShardFlag {
             return shard.map_err(|why| format!("{name}={index}: {why}"));
         }
         let names = ENGINES.map(|(name, ..)| name).join(", ");
-        Err(format!("none of {names} says which job this is: give K/N"))
+        Err(format!("none of {names} says which job this is; use K/N"))
     }
 }
 
@@ -185,13 +185,13 @@ mod tests {
     #[test]
     fn what_would_leave_seeds_out_is_refused() {
         for (flag, variables, why) in [
-            ("0/4", "", "count from 1 to 4"),
+            ("0/4", "", "numbered from 1 to 4"),
             ("1/0", "", "not 0"),
-            ("3", "", "give K/N"),
+            ("3", "", "K/N"),
             ("auto", "", "which job this is"),
-            ("auto", "JOB_COMPLETION_INDEX=1", "give auto/N"),
+            ("auto", "JOB_COMPLETION_INDEX=1", "use auto/N"),
             ("auto/4", "JOB_COMPLETION_INDEX=4", "no shard 5"),
-            ("auto/4", "JOB_COMPLETION_INDEX=x", "no number"),
+            ("auto/4", "JOB_COMPLETION_INDEX=x", "not a number"),
             ("auto/4", "CI_NODE_INDEX=1 CI_NODE_TOTAL=3", "3 jobs, not 4"),
         ] {
             let said = shard(flag, variables).expect_err(flag);

@@ -9,18 +9,18 @@ use crate::ci::FailOn;
 /// Flags of `harness index`.
 #[derive(Clone, Debug, Args)]
 pub struct IndexArgs {
-    /// A folder with runs in it or in folders below it, such as one for each shard.
+    /// A folder of runs. Subfolders, such as one for each shard, are searched too.
     #[arg(value_name = "DIR", default_value = "results")]
     pub dir: PathBuf,
-    /// End with the code of the worst run of these, as `run --fail-on` does; seeds that are missing
-    /// count as unknown [default: none].
+    /// Exit with the code of the worst run that has one of these results, as `run --fail-on` does.
+    /// Missing seeds count as unknown [default: none].
     #[arg(long, value_name = "LIST")]
     pub fail_on: Option<FailOn>,
-    /// A small file with the figures of nights whose runs are gone: they are shown, too, and those
-    /// of DIR are added to it.
+    /// A small file that keeps the figures of earlier nights after their runs are deleted. They are
+    /// shown too, and the figures of DIR are added to it.
     #[arg(long, value_name = "FILE")]
     pub trends: Option<PathBuf>,
-    /// One JSON object on standard output.
+    /// Print JSON on standard output.
     #[arg(long)]
     pub json: bool,
 }

@@ -31,7 +31,7 @@ fn layers() -> [(&'static str, Fill); 3] {
     };
     [
         ("valid", Fill::plain(Ink::Read, 0.45)),
-        ("proved nothing", hatched),
+        ("inconclusive", hatched),
         ("invalid or stalled", Fill::plain(Ink::Alarm, 1.0)),
     ]
 }

@@ -58,8 +58,10 @@ fn seeds(shards: &[&Progress], expected: Expected) -> Option<Digest> {
                 format!("{} --shard {first}", plan.command),
             ),
         };
-        let sentence =
-            format!("{who} did not finish: it was cut off, is not here, or is still going.");
+        let sentence = format!(
+            "{who} did not finish: it was cut short, is still running, or its results were not \
+             copied here."
+        );
         return Some(gap(&sentence, &command));
     }
     let lacking = plan.shard.all().filter(owes).map(|shard| {
@@ -79,7 +81,8 @@ fn seeds(shards: &[&Progress], expected: Expected) -> Option<Digest> {
         ),
     };
     let sentence = format!(
-        "No result for {} of {} seeds from {} on. Cut off, not here, or still going: {who}.",
+        "No result for {} of {} seeds starting at {}. Cut short, still running or not copied here: \
+         {who}.",
         count(lacking.iter().map(|(_, seeds)| seeds).sum()),
         count(plan.seeds),
         plan.first,

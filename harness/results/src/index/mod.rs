@@ -97,12 +97,12 @@ fn turn(dir: &Path) -> anyhow::Result<File> {
     let shown = dir.display();
     ensure!(
         dir.is_dir(),
-        "{shown} is no folder: give the one that --out named"
+        "{shown} is not a folder; use the one that was given to --out"
     );
     let is_run = Run::read(dir, &mut Setups::default()).is_some();
     ensure!(
         !is_run,
-        "{shown} is the folder of one run: give the folder that it is in"
+        "{shown} is the folder of one run; use its parent folder"
     );
     let folder = File::open(dir).with_context(|| format!("{shown} cannot be read"))?;
     // Some shared volumes lack locks. Files are still written atomically, at worst one run behind.
@@ -121,7 +121,7 @@ fn write(dir: &Path, all: &Overview<'_>) -> anyhow::Result<()> {
         let read = File::open(&path).and_then(|file| file.take(200).read_to_end(&mut head));
         if read.is_ok_and(|bytes| bytes > 0) && !String::from_utf8_lossy(&head).contains(MARK) {
             bail!(
-                "{} is not the harness's: move it, or keep runs in another folder",
+                "{} was not written by the harness; move it, or keep runs in another folder",
                 path.display()
             );
         }

@@ -86,10 +86,10 @@ fn tiles(all: &Overview<'_>) -> Vec<(&'static str, String, bool)> {
         .filter_map(|run| run.digest.figures.as_ref());
     vec![
         ("invalid or stalled", count(failed), failed > 0),
-        ("proved nothing", count(nothing), false),
+        ("inconclusive", count(nothing), false),
         ("valid", count(valid), false),
         (
-            "faults that bit",
+            "faults that took effect",
             count(figures.clone().map(|run| run.faults.len() as u64).sum()),
             false,
         ),
@@ -198,7 +198,7 @@ fn costs(point: &Point, kind: &str) -> [String; 4] {
             Some(Faults {
                 unrecovered: times @ 1..,
                 ..
-            }) => format!("gave up ({times})"),
+            }) => format!("not recovered ({times})"),
             _ => or_dash(faults.and_then(|faults| faults.worst_recovery_ms), millis),
         },
         or_dash(faults.map(|faults| faults.available_permille), percent),

@@ -89,7 +89,7 @@ fn failure(all: &Overview<'_>, group: &Group<'_>) -> String {
         "### {} {}\n\n{facts}\n{}\n\n{}",
         sign(group.verdict),
         prose(&group.heading()),
-        prose(&format!("For example {}. {}", run.label(), run.sentence)),
+        prose(&format!("For example, {}. {}", run.label(), run.sentence)),
         block("sh", &run.command),
     );
     let story = group.story();

@@ -138,7 +138,9 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<Point>> {
     };
     let points = text.lines().zip(1..).map(|(line, number)| {
         let point: Point = serde_json::from_str(line).with_context(|| {
-            format!("{shown}:{number} is no line of --trends; remove it, or name another file")
+            format!(
+                "{shown}:{number} is not a line of a --trends file; remove it, or use another file"
+            )
         })?;
         ensure!(
             point.schema == SCHEMA,

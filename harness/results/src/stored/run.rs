@@ -120,7 +120,7 @@ fn without_history(dir: &Path, name: &str, run: &Json) -> Digest {
     let verdict = parsed::<Verdict>(dir, "verdict.json");
     let mut digest = Digest::of(name, run, verdict.as_ref(), None);
     if verdict.is_none() && dir.join("verdict.json").exists() {
-        digest.sentence = "Its verdict.json cannot be understood.".to_owned();
+        digest.sentence = "Its verdict.json cannot be parsed.".to_owned();
         if let Some(VerdictFile { verdict }) = parsed(dir, "verdict.json") {
             (digest.verdict, digest.checked) = (verdict, true);
         }

@@ -58,6 +58,6 @@ impl RunFile {
         let shown = path.display();
         let text = std::fs::read_to_string(&path);
         let text = text.with_context(|| format!("{shown} cannot be read"))?;
-        serde_json::from_str(&text).with_context(|| format!("{shown} is no JSON of a run"))
+        serde_json::from_str(&text).with_context(|| format!("{shown} is not a valid run.json"))
     }
 }

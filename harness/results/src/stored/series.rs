@@ -106,7 +106,7 @@ pub(super) fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress>
     );
     ensure!(
         plan.seeds <= MOST_SEEDS,
-        "no series has {} seeds",
+        "a series cannot have {} seeds",
         plan.seeds
     );
     let mut progress = Progress {

@@ -17,8 +17,8 @@ pub const FAILOVER_LIMIT: Flag = Flag::number(
     "failover-limit",
     0,
     86_400,
-    "Seconds within which writes must be acknowledged again while a fault takes one broker away; \
-     0: not checked",
+    "Seconds within which writes must be acknowledged again while a fault takes down one broker; 0 \
+     turns the check off",
 );
 
 /// Watches the acknowledgements during such faults.
@@ -58,7 +58,7 @@ impl FailoverWatch {
                 self.outage = None;
             }
             StepKind::Effective if self.active.len() == 1 && self.is_tolerable(step) => {
-                let (kind, what) = (fault.action.kind(), fault.action.describe());
+                let (kind, what) = (fault.action.kind().title(), fault.action.describe());
                 let name = format!("fault {} ({kind}: {what})", fault.id);
                 self.outage = Some((name, Instant::now()));
             }

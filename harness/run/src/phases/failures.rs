@@ -43,7 +43,7 @@ impl Run<'_> {
             let (node, why) = (crash.node.0, &crash.why);
             let (how, list) = match crash.panicked {
                 true => ("failed an assertion", &mut self.summary.panics),
-                false => ("ended by itself", &mut self.summary.exits),
+                false => ("exited unexpectedly", &mut self.summary.exits),
             };
             list.push(format!("broker {node}: {why}"));
             let what = format!("broker {node} {how}: {why}");
@@ -88,15 +88,14 @@ impl Run<'_> {
             any = true;
             if self.crashes.iter().all(|crash| crash.node != node) {
                 let how = code.map_or(String::new(), |code| format!(" (exit code {code})"));
-                let what =
-                    format!("broker {node} ended by itself{how}, while no fault was at work");
-                self.emit(Event::BrokerFailed(&format!("{what}; it is started again")));
+                let what = format!("{node:#} exited unexpectedly{how}, while no fault was active");
+                self.emit(Event::BrokerFailed(&format!("{what}; restarting it")));
                 let recorder = &self.session.recorder;
                 recorder.observe_with(BROKER_EXIT, &what, json!({"broker": node.0}));
                 self.summary.exits.push(what);
             }
             if let Err(error) = cluster.start(node).await {
-                let what = format!("broker {node} cannot be started again: {error}");
+                let what = format!("{node:#} cannot be restarted: {error}");
                 self.emit(Event::BrokerFailed(&what));
             }
         }

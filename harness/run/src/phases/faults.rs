@@ -133,17 +133,18 @@ impl Run<'_> {
         let found_down = self.testbed.driven.iter().any(|it| it.found_down());
         let is_managed = !self.config.is_external();
         let an_exit_explains_it = match error {
-            NemesisError::NotHealed { id, fault, why } => {
-                let failed = faults.iter().find(|one| one.fault.id == *id);
-                if let Some(node) = failed.and_then(ExecutedFault::unavailable) {
-                    let node = node.0;
+            NemesisError::NotHealed { id, why, .. } => {
+                if let Some(failed) = faults.iter().find(|one| one.fault.id == *id)
+                    && let Some(node) = failed.unavailable()
+                {
+                    let (node, fault) = (node.0, failed.fault.action.kind().title());
                     let what = format!(
                         "broker {node} did not come back after fault {id} ({fault}): {why}"
                     );
                     // The nemesis has its own timeout. A broker is not blamed before the user's.
                     let limit = self.config.workload.recovery_limit;
                     return match self.testbed.ready(limit).await {
-                        Ok(()) => self.nemesis_failed(format!("{what}; it did come back later")),
+                        Ok(()) => self.nemesis_failed(format!("{what}; it came back later")),
                         Err(_) => self.broker_unavailable(Some(node), what).await,
                     };
                 }

@@ -22,7 +22,7 @@ use crate::testbed::NotReady;
 /// `--no-restart`.
 pub const NO_RESTART: Flag = Flag::switch(
     "no-restart",
-    "Leaves out the restart of all brokers at the end, and the second final read",
+    "Skip the restart of all brokers at the end, and the second final read",
 );
 
 /// A consumer that receives nothing new for this long gives up.
@@ -121,7 +121,7 @@ impl Run<'_> {
             (records, bytes) = (records + drained.records, bytes + drained.bytes);
             if !drained.short.is_empty() {
                 let short = Vec::from_iter(drained.short.keys());
-                let what = format!("{phase}: partitions {short:?} could not be read to their ends");
+                let what = format!("the final read did not reach the end of partitions {short:?}");
                 self.emit(Event::Irregular(&what));
                 if !self.is_interrupted()
                     && recovery::lacks_partitions(&clients, self.testbed).await

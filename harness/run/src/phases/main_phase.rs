@@ -102,7 +102,9 @@ impl Run<'_> {
                 && self.is_fruitless();
             if refused || began.elapsed() >= FIRST_ACKS_WITHIN {
                 let begun = begun();
-                let what = format!("only {begun} of {all} producers had an acknowledgement so far");
+                let what = format!(
+                    "only {begun} of {all} producers have received an acknowledgement so far"
+                );
                 self.emit(Event::Irregular(&what));
                 break;
             }
@@ -154,7 +156,8 @@ impl Run<'_> {
             nemesis.check_failover(&self.session.recorder, invoked, acknowledged);
             if is_due && outstanding && silent_since.elapsed() >= spec.recovery_limit {
                 let seconds = spec.recovery_limit.as_secs();
-                let what = format!("nothing was acknowledged for {seconds} s; the main phase ends");
+                let what =
+                    format!("nothing was acknowledged for {seconds} s; ending the main phase");
                 return self.emit(Event::Irregular(&what));
             }
             let latest = spec.time + OVERTIME + if healed { Duration::ZERO } else { healing };

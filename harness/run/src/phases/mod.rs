@@ -153,7 +153,9 @@ impl Run<'_> {
         background.await?;
         // What clients could not see while they were locked out says nothing about the cluster.
         for why in access.take_refusals() {
-            self.testbed_failed(format!("clients were locked out during the run: {why}"));
+            self.testbed_failed(format!(
+                "clients could not authenticate during the run: {why}"
+            ));
         }
         match result? {
             Some(topics) => self.audit(&topics).await,

@@ -147,7 +147,7 @@ impl<'a> Comparison<'a> {
         });
         let result = result.map_err(|why| match self.is_over() {
             true if self.shutdown.is_requested() => "the run was interrupted".to_owned(),
-            true => "the time for it, four times --recovery-limit, was over".to_owned(),
+            true => "the time limit (four times --recovery-limit) was reached".to_owned(),
             false => why,
         });
         (self.read, result)

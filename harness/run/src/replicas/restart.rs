@@ -73,7 +73,9 @@ impl Comparison<'_> {
             let moved = |all: &Partitions| all.values().all(|view| view.leader != Some(leader));
             let down = Vec::from_iter(stopped.iter().map(|(broker, _)| broker));
             let moved = self.await_leaders(MOVED_WITHIN, moved).await;
-            partitions = moved.ok_or(format!("no leader followed with brokers {down:?} down"))?;
+            partitions = moved.ok_or(format!(
+                "no new leader was elected with brokers {down:?} down"
+            ))?;
             self.read_leaders(&partitions).await;
         }
     }

@@ -46,7 +46,9 @@ impl Activity for GroupProgress {
         let (began, limit) = (Instant::now(), context.spec.recovery_limit);
         while stage == Stage::Recovered && polls() == self.polls_before {
             if began.elapsed() >= limit || context.is_interrupted() {
-                let what = format!("{limit:?} after the last fault the group reads nothing");
+                let what = format!(
+                    "the consumer group still reads nothing {limit:?} after the last fault"
+                );
                 return Ok(Some(what));
             }
             sleep(TICK).await;

@@ -50,8 +50,8 @@ async fn watch(clients: Clients, within: Duration) {
                 None => *slot = Some((seen, Instant::now())),
                 Some((_, began)) if began.elapsed() > within => {
                     let what = format!(
-                        "partition {partition}: offset {seen} was acknowledged, and for {within:?} \
-                         no consumer had it, though nothing was wrong"
+                        "partition {partition}: offset {seen} was acknowledged, but no consumer \
+                         received it for {within:?}, although no fault was active"
                     );
                     clients
                         .settings

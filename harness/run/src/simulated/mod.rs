@@ -105,7 +105,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     summary.setup = Some(crate::setup::setup(config, schedule, &settings, None));
     summary.settings = settings;
     let parsed = checker::history::read::read_from(&lines[..], "history");
-    let parsed = parsed.context("our own history is bad")?;
+    let parsed = parsed.context("the harness recorded an invalid history")?;
     Ok(Outcome {
         verdict: checker::check(&parsed, &checker::Options::default())?,
         folder: None,

@@ -51,7 +51,7 @@ pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
         })?;
         if is_decided_by_the_simulation(setting.name) {
             return Err(wrong(
-                "--runtime sim sets it itself; leave it out".to_owned(),
+                "--runtime sim controls this setting; leave it out".to_owned(),
             ));
         }
         (setting.set)(&mut brokers, value).map_err(wrong)?;

@@ -45,7 +45,7 @@ impl ClientAccess {
                 ..Self::default()
             });
         }
-        let dir = PrivateDir::new().context("no private directory can be made in $TMPDIR")?;
+        let dir = PrivateDir::new().context("cannot create a private directory in $TMPDIR")?;
         let unwritable = || format!("{} cannot be written", dir.path().display());
         let keys = Keys::new()?;
         if let Some(target) = target {

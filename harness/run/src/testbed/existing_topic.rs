@@ -90,7 +90,10 @@ impl Testbed {
             match (0..topic.partitions).find(|partition| !ends.contains_key(partition)) {
                 None => return Ok((0..topic.partitions).map(|one| ends[&one]).collect()),
                 Some(partition) if Instant::now() >= deadline => {
-                    bail!("no broker reports the end of {}-{partition}", topic.name)
+                    bail!(
+                        "ListOffsets returned no high watermark for {}-{partition}",
+                        topic.name
+                    )
                 }
                 Some(_) => sleep(self.pause()).await,
             }

@@ -46,7 +46,7 @@ const AGAIN: Duration = Duration::from_millis(100);
 pub enum NotReady {
     #[error(transparent)]
     Denied(#[from] RequestError),
-    #[error("the cluster did not come up: {what}; the brokers' logs are in the run's folder")]
+    #[error("the cluster did not start: {what}; the brokers' logs are in the run's folder")]
     Late {
         /// The first broker that did not respond.
         silent: Option<u32>,
@@ -231,7 +231,7 @@ impl Testbed {
         abandoned.retain(|claim| !spared.is_some_and(|it| it.starts_with(claim.stem())));
         for claim in abandoned {
             match claim.remove(&self.brokers).await {
-                Ok(what) => notice!("left by a killed run, removed: {what}"),
+                Ok(what) => notice!("removed what a killed run left behind: {what}"),
                 Err(left) => notice!("{left:#}"),
             }
         }
@@ -277,8 +277,8 @@ impl Testbed {
                 .await?;
             if !known.is_subset(&ids) || Instant::now() > deadline {
                 bail!(
-                    "the driver names brokers {ids:?}, and the cluster has {known:?}; ids in a \
-                     driver are those of Kafka's protocol"
+                    "the driver lists brokers {ids:?}, but the cluster has {known:?}; a driver \
+                     must use the brokers' Kafka ids"
                 );
             }
             tokio::time::sleep(self.pause()).await;
@@ -290,7 +290,7 @@ impl Testbed {
             let named = ours.iter().find(|(at, _)| *at == broker.address);
             if let Some((at, id)) = named.filter(|(_, id)| *id != broker.id) {
                 let is = broker.id;
-                bail!("the driver says that broker {id} is at {at}, where broker {is} is");
+                bail!("the driver says that broker {id} is at {at}, but that is broker {is}");
             }
         }
         // Clients connect to the advertised addresses, so the certificates must match those too.
@@ -403,7 +403,7 @@ impl Testbed {
                     format!("broker {id} did not respond at {at} within {seconds} s")
                 }
                 (None, Some((id, view))) if known(view) == all => {
-                    format!("broker {id} knew no controller within {seconds} s")
+                    format!("broker {id} reported no controller within {seconds} s")
                 }
                 (None, Some((id, view))) => format!(
                     "broker {id} listed only brokers {:?} of {all:?} for {seconds} s",

@@ -140,7 +140,7 @@ impl Testbed {
             }
             if Instant::now() > deadline {
                 let newest = newest(&views);
-                bail!("topic {name} has no leader for each partition: {newest:?}");
+                bail!("not every partition of topic {name} has a leader: {newest:?}");
             }
             tokio::time::sleep(self.pause()).await;
         }

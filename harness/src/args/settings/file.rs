@@ -44,12 +44,12 @@ pub fn run_layer(clap: &Command, text: Text<'_>) -> Result<Layer, SourceError> {
         return Ok(layer);
     };
     let DeValue::Table(table) = run.get_ref() else {
-        return Err(text.error_at(run.span(), "[run] is a table of settings"));
+        return Err(text.error_at(run.span(), "[run] must be a table of settings"));
     };
     for (key, value) in table {
         let name: &str = key.get_ref();
         if ["nemesis", "overlap", "schedule"].contains(&name) {
-            let what = format!("`{name}` has no place in a schedule: the faults are in it");
+            let what = format!("`{name}` is not allowed in a schedule, which lists its own faults");
             return Err(text.error_at(key.span(), what));
         }
         add(&mut layer, clap, text, RUN, (key, value))?;
@@ -112,7 +112,7 @@ fn values(
 ) -> Result<Vec<String>, SourceError> {
     let long = arg.get_long().unwrap_or_default();
     let refused = |value: &Spanned<DeValue<'_>>, wanted: &str| {
-        let what = format!("`{long}` takes {wanted}, this is {}", sort(value));
+        let what = format!("`{long}` takes {wanted}, but this is {}", sort(value));
         Err(text.error_at(value.span(), what))
     };
     if is_switch(arg) {
@@ -127,7 +127,7 @@ fn values(
             for value in list.iter() {
                 match word(value) {
                     Some(word) => words.push(word),
-                    None => return refused(value, "words or numbers"),
+                    None => return refused(value, "strings or numbers"),
                 }
             }
             Ok(if is_list(arg) {

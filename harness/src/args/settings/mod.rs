@@ -238,8 +238,8 @@ pub fn resolve(
     all
 }
 
-/// Returns the flags given on the command line, in `--help` order. Secrets are masked, because the
-/// result is stored and printed.
+/// Returns the flags given on the command line, in the order of their declaration. Secrets are
+/// masked, because the result is stored and printed.
 #[must_use]
 pub fn given(clap: &Command, command: &str, matches: &ArgMatches) -> Vec<Given> {
     let given = flags(clap, command).filter(|arg| is_given(matches, arg));
@@ -338,7 +338,8 @@ pub fn refusal_of_secret(error: &clap::Error) -> Option<String> {
         .split_once(secrets::HIDDEN)
         .filter(|_| error.use_stderr())?;
     Some(format!(
-        "{before}{}'; a setting is KEY=VALUE on one line, and secrets of clients belong into --client-config-file FILE",
+        "{before}{}'; a setting is KEY=VALUE on one line, and client secrets belong in \
+         --client-config-file FILE",
         secrets::HIDDEN
     ))
 }

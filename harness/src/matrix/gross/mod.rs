@@ -55,7 +55,7 @@ pub(super) fn parse_name(text: &str) -> Result<String, String> {
         _ if names().any(|name| name == text) => Ok(text.to_owned()),
         Some(near) => Err(format!("unknown gross failure; did you mean `{near}`?")),
         None => Err(format!(
-            "unknown gross failure; there are {}",
+            "unknown gross failure; expected one of {}",
             Vec::from_iter(names()).join(", ")
         )),
     }
@@ -78,7 +78,7 @@ pub(super) fn run_all(cases: &[&'static Case], seed: u64, out: &Path) -> anyhow:
         to_stderr!("{:18} {mark}{}", row.name, row.sentence);
         anyhow::Ok(row)
     });
-    let tokio = tokio.context("no asynchronous runtime")?;
+    let tokio = tokio.context("cannot start the async runtime")?;
     tokio.block_on(rows.buffered(AT_ONCE).try_collect())
 }
 
@@ -88,9 +88,10 @@ async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow:
     let dir = out.join("cluster");
     if dir.exists() {
         std::fs::remove_dir_all(&dir)
-            .with_context(|| format!("{} is in the way", dir.display()))?;
+            .with_context(|| format!("{} already exists", dir.display()))?;
     }
-    std::fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
+    std::fs::create_dir_all(&dir)
+        .with_context(|| format!("{} cannot be created", dir.display()))?;
     let listeners = free_addresses(case.brokers)?;
     let proxy =
         |defect| KafkaProxy::failing(listeners[0][0], Gross::new(defect, dir.join("trigger")));
@@ -153,7 +154,7 @@ fn driver_file(
     listeners: &[[SocketAddr; 4]],
     proxy: Option<SocketAddr>,
 ) -> anyhow::Result<String> {
-    let program = std::env::current_exe().context("this program has no path")?;
+    let program = std::env::current_exe().context("cannot find the harness's own executable")?;
     let program = quoted(
         program
             .to_str()

@@ -183,7 +183,7 @@ fn an_unreachable_end_offset_leaves_the_drain_short() {
     assert_eq!(
         end["error"],
         serde_json::json!({"code": "_SHORT",
-            "message": "partition 1 was read up to offset 1 of 2: nothing more came"})
+            "message": "partition 1 was read up to offset 1 of 2: no more records arrived"})
     );
 }
 

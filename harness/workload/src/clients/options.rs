@@ -13,12 +13,12 @@ use harness_base::history::Recorder;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OffsetReset {
-    /// It ends.
+    /// The consumer fails.
     #[default]
     Error,
-    /// It goes on at the log's start.
+    /// It continues at the log start offset.
     Earliest,
-    /// It goes on at the log's end.
+    /// It continues at the high watermark.
     Latest,
 }
 

@@ -37,7 +37,7 @@ pub(crate) const FOREIGN: &str = ", without this run's identity";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    #[error("librdkafka cannot be configured as a reader: {0}")]
+    #[error("cannot configure a librdkafka consumer: {0}")]
     Config(#[from] KafkaError),
     #[error("librdkafka cannot read {topic}-{partition} from offset {offset}")]
     Start {

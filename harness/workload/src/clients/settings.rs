@@ -53,7 +53,7 @@ impl FromStr for Acks {
             "0" => Ok(Acks::Zero),
             "1" => Ok(Acks::One),
             "all" | "-1" => Ok(Acks::All),
-            other => Err(format!("`{other}` is none of 0, 1, all")),
+            other => Err(format!("expected 0, 1 or all, not `{other}`")),
         }
     }
 }
@@ -167,8 +167,10 @@ impl ClientSettings {
     /// each other only then.
     pub fn try_out(&self, transactions: bool) -> Result<(), String> {
         let refused = |client: &str, error: KafkaError| match error {
-            KafkaError::ClientCreation(why) => format!("librdkafka refuses a {client}: {why}"),
-            other => format!("librdkafka refuses a {client}: {other}"),
+            KafkaError::ClientCreation(why) => {
+                format!("librdkafka cannot create a {client}: {why}")
+            }
+            other => format!("librdkafka cannot create a {client}: {other}"),
         };
         let mut producer = match transactions {
             true => self.transactional("trial"),

@@ -44,7 +44,7 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
     let over = || Instant::now() >= deadline || enough();
     let refused = |error| {
         format!(
-            "the group {} takes no offsets: {error}; has the cluster a coordinator?",
+            "group {} cannot commit offsets: {error}; does the cluster have a group coordinator?",
             group_of(clients.stem())
         )
     };

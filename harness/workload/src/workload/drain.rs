@@ -328,7 +328,7 @@ fn shortfall(partition: i32, position: &Position) -> String {
     };
     let why = match &position.problem {
         Some(problem) => format!("{} ({})", problem.message, problem.code),
-        None => "nothing more came".to_owned(),
+        None => "no more records arrived".to_owned(),
     };
     format!("partition {partition} was read up to offset {at} of {to}: {why}")
 }

@@ -32,7 +32,7 @@ pub fn spawn(
                 });
                 if let Err(error) = begun {
                     // Dropping the occupant has closed the slot, so the nemesis finds no target.
-                    tracing::error!("{client} has no thread: {error}");
+                    tracing::error!("cannot start a thread for {client}: {error}");
                 }
             }
         });

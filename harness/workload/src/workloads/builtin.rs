@@ -13,8 +13,8 @@ use crate::workload::{committed, topics};
 /// `--change-topics`.
 pub const CHANGE_TOPICS: Flag = Flag::switch(
     "change-topics",
-    "Further topics are made, changed and deleted during the faults; every broker must know that \
-     afterwards, and after its restart",
+    "Create, alter and delete extra topics during the faults. Every broker must report those \
+     changes afterwards, and after its restart",
 );
 
 /// The activities of a workload.

@@ -26,8 +26,8 @@ use crate::workload::Clients;
 /// `--delete-records`.
 pub const DELETE_RECORDS: Flag = Flag::switch(
     "delete-records",
-    "Deletes records of every second partition during the faults, at times up to the high \
-     watermark; no other record may go",
+    "Send DeleteRecords for every second partition during the faults, sometimes up to the high \
+     watermark. No other record may disappear",
 );
 
 const PAUSE: Duration = Duration::from_millis(300);

@@ -19,7 +19,7 @@ pub const TOPIC: Flag = Flag::text(
     "topic",
     "NAME",
     check_name,
-    "Uses this existing topic of an external cluster instead of creating one. The run's records \
+    "Use this existing topic of an external cluster instead of creating one. The run's records \
      stay in it (docs/managed-clusters.md)",
 );
 

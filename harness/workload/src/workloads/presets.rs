@@ -5,39 +5,38 @@ use super::Definition;
 
 pub const BATCH: Definition = Definition {
     name: "batch",
-    help: "Producers and consumers at a rate, in batches, for a while",
-    about: "producers and consumers at a rate, in batches of 5,000, with a trickle of small ones",
+    help: "Producers send batches at a steady rate while consumers read them",
+    about: "batches of 5,000 messages at a steady rate, with small batches in between",
     defaults: &[],
     activity: None,
 };
 
 pub const LARGE_BATCH: Definition = Definition {
     name: "large-batch",
-    help: "One batch of 5,000 messages into a fresh topic, read at once: the test that found the \
-           bug this project began with",
-    about: "one batch of 5,000 into a fresh topic, read at once",
+    help: "One batch of 5,000 messages into a new topic, read back immediately",
+    about: "one batch of 5,000 messages into a new topic, read back immediately",
     ..BATCH
 };
 
 pub const HOT_PARTITION: Definition = Definition {
     name: "hot-partition",
     help: "Most messages go to one partition",
-    about: "nine of ten messages of large batches go to one partition",
+    about: "90 % of the messages in large batches go to one partition",
     defaults: &[("hot", "0.9")],
     ..BATCH
 };
 
 pub const SLOW_CONSUMERS: Definition = Definition {
     name: "slow-consumers",
-    help: "Half of the consumers read slowly, and far behind the end",
-    about: "half of the consumers pause after each poll, and read far behind the end",
+    help: "Half of the consumers read slowly, and lag far behind the high watermark",
+    about: "half of the consumers pause after each poll, and lag far behind the high watermark",
     defaults: &[("consumers", "4"), ("slow-consumers", "2")],
     ..BATCH
 };
 
 pub const LARGE_MESSAGES: Definition = Definition {
     name: "large-messages",
-    help: "Few messages of up to 900 kB",
+    help: "A few messages of up to 900 kB",
     about: "payloads of 100 kB to 900 kB, in batches of 10",
     defaults: &[
         ("size", "100000..900000"),
@@ -51,7 +50,7 @@ pub const LARGE_MESSAGES: Definition = Definition {
 pub const MANY_PARTITIONS: Definition = Definition {
     name: "many-partitions",
     help: "Two hundred partitions",
-    about: "200 partitions, of which most batches meet all",
+    about: "200 partitions; most batches write to all of them",
     defaults: &[("partitions", "200")],
     ..BATCH
 };
@@ -66,17 +65,17 @@ pub const GROUP: Definition = Definition {
 
 pub const TRANSACTIONS: Definition = Definition {
     name: "transactions",
-    help: "Batches are transactions (of a broker that has them)",
-    about: "batches are transactions, of which one in ten is aborted on purpose; needs --target \
-            kafka, or somebody else's cluster",
+    help: "Each batch is a transaction (needs a broker with transactions)",
+    about: "each batch is a transaction, and one in ten is aborted on purpose; needs --target \
+            kafka or an external cluster",
     defaults: &[("transactions", "true"), ("batch", "500")],
     ..BATCH
 };
 
 pub const CLOSED_LOOP: Definition = Definition {
     name: "closed-loop",
-    help: "Each producer sends its next batch when the last one is acknowledged, as fast as it can",
-    about: "the next batch follows the last one's acknowledgements: as fast as it goes",
+    help: "Each producer sends its next batch as soon as the last one is acknowledged",
+    about: "each producer sends its next batch as soon as the last one is acknowledged",
     defaults: &[("rate", "0"), ("batch", "500")],
     ..BATCH
 };

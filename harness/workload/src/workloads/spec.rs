@@ -29,17 +29,17 @@ pub const NEW_PRODUCER_EVERY: Flag = Flag::number(
     "new-producer-every",
     0,
     1_000_000,
-    "Replaces each producer after N batches by a new one, whose sequence numbers start at 0; \
-     0: only after a failure",
+    "Replace each producer after N batches with a new one, whose sequence numbers start at 0. With \
+     0, only after a failure",
 );
 
 /// How consumers get their partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SubVia {
-    /// Each consumer has its share.
+    /// Each consumer is assigned fixed partitions.
     Assign,
-    /// The group decides.
+    /// The consumers subscribe as a consumer group.
     Subscribe,
 }
 

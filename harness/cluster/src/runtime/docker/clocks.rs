@@ -189,7 +189,7 @@ fn unix_ms() -> i64 {
 
 /// The error for a failed clock fault.
 pub fn refused(node: NodeId, why: String) -> ClusterError {
-    crate::runtime::refused("a fault of its clock", node, why)
+    crate::runtime::refused("a clock fault", node, why)
 }
 
 /// Checks that a container of `image` has libfaketime.
@@ -204,8 +204,8 @@ pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(
     {
         Ok(_) => Ok(()),
         Err(error) if engine::is_missing(&error) => Err(format!(
-            "the image {image} has no libfaketime, looked for at {path}: for Apache Kafka's, run \
-             targets/kafka/build-image.sh --force; into another, install Debian's package \
+            "the image {image} has no libfaketime at {path}; for Apache Kafka, run \
+             targets/kafka/build-image.sh --force; in other images, install Debian's package \
              libfaketime"
         )),
         Err(error) => Err(engine::message(&error)),
@@ -225,7 +225,7 @@ pub async fn examine() -> Result<String, String> {
     };
     let created = docker.create_container(None, body).await;
     let created = created.map_err(|error| match engine::is_missing(&error) {
-        true => format!("there is no image {image}; targets/kafka/build-image.sh makes it"),
+        true => format!("there is no image {image}; targets/kafka/build-image.sh builds it"),
         false => engine::message(&error),
     })?;
     let found = possible(&docker, &created.id, image).await;

@@ -177,8 +177,8 @@ impl Containers {
         Err(refused(
             "mounting a fault-injecting disk",
             node,
-            "the engine does not see what is mounted after its start: share mounts (sudo \
-             mount --make-rshared /) and restart it, or give --runtime namespaces",
+            "the engine does not see mounts that were made after it started; run `sudo mount \
+             --make-rshared /` and restart it, or use --runtime namespaces",
         ))
     }
 

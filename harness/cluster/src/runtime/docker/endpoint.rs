@@ -31,7 +31,8 @@ fn candidates(variable: &dyn Fn(&str) -> Option<String>) -> Result<Vec<String>, 
         name => host_of(config.as_ref()?, name),
     };
     if let Some(name) = variable("DOCKER_CONTEXT") {
-        let unknown = format!("DOCKER_CONTEXT={name} is no context; `docker context ls` has them");
+        let unknown =
+            format!("DOCKER_CONTEXT={name} is not a known context; `docker context ls` lists them");
         return Ok(vec![of_context(&name).ok_or(unknown)?]);
     }
     let settings = config
@@ -81,8 +82,8 @@ fn first_open(hosts: &[String]) -> Result<String, String> {
     let podman = "Podman: systemctl --user start podman.socket";
     Err(match forbidden {
         Some(host) => format!(
-            "this user may not use the engine at {host} (sudo usermod -aG docker $USER, then log \
-             in again), and has none of their own ({podman})"
+            "this user has no access to the engine at {host} (sudo usermod -aG docker $USER, then \
+             log in again), and runs no rootless engine ({podman})"
         ),
         None => format!(
             "there is no engine at {}; install and start one (Debian: sudo apt install docker.io; \
@@ -133,7 +134,7 @@ mod tests {
             usual[..1]
         );
         let unknown = with("rootless", ("DOCKER_CONTEXT", "gone")).unwrap_err();
-        assert!(unknown.contains("gone is no context"), "{unknown}");
+        assert!(unknown.contains("gone is not a known context"), "{unknown}");
     }
 
     #[test]

@@ -40,26 +40,26 @@ impl Engine {
         let help = |error: Error| {
             let advice = match host.starts_with("unix://") {
                 true => "is the engine running?",
-                false => "only unix:// is spoken here: run the harness on the engine's machine",
+                false => "only unix:// is supported; run the harness on the engine's machine",
             };
-            format!("no engine answers at {host}: {error}; {advice}")
+            format!("no engine responds at {host}: {error}; {advice}")
         };
         let docker = Docker::connect_with_host(&host).map_err(help)?;
         let Ok(version) = timeout(TIMEOUT, docker.version()).await else {
             let seconds = TIMEOUT.as_secs();
             return Err(format!(
-                "the engine at {host} does not answer within {seconds} s"
+                "the engine at {host} did not respond within {seconds} s"
             ));
         };
         let version = version.map_err(help)?;
         let mut parts = version.components.iter().flatten();
         let is_podman = parts.any(|part| part.name.starts_with("Podman"));
         let name = if is_podman { "Podman" } else { "Docker" };
-        let number = version.version.as_deref().unwrap_or("of no version");
+        let number = version.version.as_deref().unwrap_or("(unknown version)");
         Ok(Self {
             docker,
             is_podman,
-            description: format!("{name} {number} answers at {host}"),
+            description: format!("{name} {number} responds at {host}"),
         })
     }
 }

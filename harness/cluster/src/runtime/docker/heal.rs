@@ -41,7 +41,7 @@ pub async fn heal(dead: &[Found], kept: bool, healed: &mut Healed) -> Result<(),
         ));
         match alive(&left.labels, dead) {
             None if mark.exists() && !kept => {
-                let why = "it was to be kept (`harness heal` removes it)";
+                let why = "it was started with --keep (`harness heal` removes it)";
                 healed.alive.push(format!("run {run}: {why}"));
             }
             Some(why) => healed.alive.push(format!("run {run}: {why}")),
@@ -82,7 +82,8 @@ fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
             "it was started on host {name:?}, whose journals cannot be seen from here"
         ));
     }
-    journal::alive(path).then(|| "its harness is running, or is another user's".to_owned())
+    journal::alive(path)
+        .then(|| "its harness is still running, or belongs to another user".to_owned())
 }
 
 /// Everything with our label, by run.
@@ -99,7 +100,7 @@ async fn list(
         left.labels = labels;
         names(left).push(name);
     };
-    let listing = |what: &str| engine::failed(format!("listing our {what}"));
+    let listing = |what: &str| engine::failed(format!("listing the harness's {what}"));
     let options = ListContainersOptionsBuilder::default()
         .all(true)
         .filters(&filters)

@@ -211,7 +211,7 @@ impl Containers {
         if layout.spec.clocks {
             let location = data::make(&layout.spec.dir)?;
             let clocks = Clocks::new(&location, layout.brokers().into_iter());
-            self.clocks = Some(clocks.map_err(RuntimeError::at("making clocks"))?);
+            self.clocks = Some(clocks.map_err(RuntimeError::at("setting up clocks"))?);
         }
         // None is cancelled, or the engine could create its container after the cleanup.
         let created = join_all(all.into_iter().map(|node| self.create(node))).await;
@@ -307,7 +307,7 @@ impl Cluster for Containers {
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         self.known(node)?;
-        let what = format!("`{}` of the agent", command.name());
+        let what = format!("the agent's `{}`", command.name());
         let printed = self
             .exec(node, command)
             .await
@@ -422,7 +422,7 @@ impl Cluster for Containers {
         self.known(node)?;
         let set = match &self.clocks {
             Some(clocks) => clocks.set(node, skew).map_err(|error| error.to_string()),
-            None => Err("this run began without clocks that can be made wrong".to_owned()),
+            None => Err("this run was started without support for clock faults".to_owned()),
         };
         set.map_err(|why| clocks::refused(node, why))
     }
@@ -436,7 +436,7 @@ impl Cluster for Containers {
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
         self.known(node)?;
         let state = engine::state(&self.docker, &self.broker(node)).await;
-        let state = state.map_err(engine::on(node, "asking for the broker's state"))?;
+        let state = state.map_err(engine::on(node, "reading the broker's state"))?;
         Ok(match state.status {
             Some(ContainerStateStatusEnum::RUNNING) if lock(&self.signalled).contains(&node) => {
                 NodeState::Paused

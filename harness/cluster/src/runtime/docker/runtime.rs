@@ -62,7 +62,7 @@ impl Runtime for Containers {
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
         let what = "copying the data directory";
         if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
-            return Err(refused(what, node, "its broker runs"));
+            return Err(refused(what, node, "the broker is running"));
         }
         let io = |error: std::io::Error| refused(what, node, error);
         if let Some(volume) = self.volume_here(node).await {
@@ -110,7 +110,7 @@ impl Runtime for Containers {
         if (!self.disks.0.is_empty() || self.clocks.is_some()) && !self.is_detached() {
             return Err(RuntimeError::failed(
                 "keeping the cluster",
-                "its disks or clocks, to which faults are done, end with the harness",
+                "the disks and clocks that faults act on stop working when the harness exits",
             ));
         }
         let mark = heal::kept_mark(&self.layout.spec.journal);

@@ -48,7 +48,7 @@ impl Driven {
 
     async fn send(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, ClusterError> {
         let response = self.driver.agent(node, command).await;
-        response.map_err(|why| refused(format!("`{}` of the agent", command.name()), node, why))
+        response.map_err(|why| refused(format!("the agent's `{}`", command.name()), node, why))
     }
 
     async fn probe_itself(

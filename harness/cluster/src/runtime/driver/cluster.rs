@@ -231,7 +231,7 @@ impl Runtime for Driven {
         Err(refused(
             "copying the data directory",
             node,
-            "the data of an external cluster is out of reach",
+            "the harness has no access to an external cluster's data",
         ))
     }
 

@@ -241,17 +241,17 @@ fn nodes_of(text: &str) -> Result<Vec<NodeEntry>, String> {
             let (id, address) = (id.parse().ok()?, at.trim().to_owned());
             is_address(&address).then_some(NodeEntry { id, address })
         });
-        let node = node.ok_or(format!("`addresses` said `{line}`, not `ID HOST:PORT`"))?;
+        let node = node.ok_or(format!("`addresses` printed `{line}`, not `ID HOST:PORT`"))?;
         if nodes
             .iter()
             .any(|n| n.id == node.id || n.address == node.address)
         {
-            return Err(format!("`addresses` names a broker twice: `{line}`"));
+            return Err(format!("`addresses` printed a broker twice: `{line}`"));
         }
         nodes.push(node);
     }
     if nodes.is_empty() {
-        return Err("`addresses` named no broker".to_owned());
+        return Err("`addresses` printed no broker".to_owned());
     }
     nodes.sort_by_key(|node| node.id);
     Ok(nodes)

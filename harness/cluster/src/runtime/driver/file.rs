@@ -287,12 +287,12 @@ fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result
         if let Some(command) = command
             && !undone
         {
-            let why = format!("`{name}` needs `{undo}`: what is done must be undone");
+            let why = format!("`{name}` needs `{undo}`, so that the fault can be healed");
             return Err(locator.error(command.span(), why));
         }
     }
     if let (Some(cut), None) = (&of.cut, &of.reaches) {
-        let why = "`cut` needs `reaches`: a fault counts when it is measured";
+        let why = "`cut` needs `reaches`, to verify that the fault took effect";
         return Err(locator.error(cut.span(), why.to_owned()));
     }
     Ok(())
@@ -356,7 +356,7 @@ fn variables(
         if begins && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
             return Ok((name, value.into_inner()));
         }
-        let why = format!("`{name}` is no name that a shell can read; use letters, digits and _");
+        let why = format!("`{name}` is not a valid shell variable name; use letters, digits and _");
         Err(locator.error(value.span(), why))
     });
     checked.collect()
@@ -370,7 +370,7 @@ fn seconds(locator: &Locator<'_>, given: Option<Spanned<f64>>) -> Result<Duratio
     if (0.1..=600.0).contains(&seconds) {
         return Ok(Duration::from_secs_f64(seconds));
     }
-    let why = format!("`timeout-seconds` is from 0.1 to 600, not {seconds}");
+    let why = format!("`timeout-seconds` must be from 0.1 to 600, not {seconds}");
     Err(locator.error(span, why))
 }
 
@@ -380,10 +380,10 @@ fn nodes(locator: &Locator<'_>, entries: Vec<Entry>) -> Result<Vec<NodeEntry>, F
         let (id_span, address_span) = (id.span(), address.span());
         let (id, address) = (id.into_inner(), address.into_inner());
         if i32::try_from(id).is_err() {
-            return Err(locator.error(id_span, format!("{id} is no broker id")));
+            return Err(locator.error(id_span, format!("{id} is not a valid broker id")));
         }
         if nodes.iter().any(|node| node.id == id) {
-            let why = format!("a second node with id {id}; each broker has its own");
+            let why = format!("a second node with id {id}; each broker needs its own");
             return Err(locator.error(id_span, why));
         }
         if !is_address(&address) {
@@ -391,7 +391,7 @@ fn nodes(locator: &Locator<'_>, entries: Vec<Entry>) -> Result<Vec<NodeEntry>, F
             return Err(locator.error(address_span, why));
         }
         if nodes.iter().any(|node| node.address == address) {
-            let why = format!("a second node at {address}; each broker has its own address");
+            let why = format!("a second node at {address}; each broker needs its own address");
             return Err(locator.error(address_span, why));
         }
         nodes.push(NodeEntry { id, address });
@@ -419,7 +419,10 @@ fn with_suggestion(message: &str) -> String {
     let known: Vec<&str> = words.collect();
     match nearest(unknown, known.iter().copied()) {
         Some(near) => format!("unknown key `{unknown}`; did you mean `{near}`?"),
-        None => format!("unknown key `{unknown}`; there are {}", known.join(", ")),
+        None => format!(
+            "unknown key `{unknown}`; expected one of {}",
+            known.join(", ")
+        ),
     }
 }
 

@@ -61,7 +61,9 @@ fn a_key_that_does_not_exist_is_reported_with_the_one_that_was_meant() {
         "driver.toml:13:1: unknown key `adress`; did you mean `address`?"
     );
     let strange = wrong("logs = ", "volcano = ");
-    assert!(strange.starts_with("driver.toml:9:1: unknown key `volcano`; there are start, stop"));
+    assert!(
+        strange.starts_with("driver.toml:9:1: unknown key `volcano`; expected one of start, stop")
+    );
 }
 
 #[test]
@@ -123,7 +125,7 @@ fn a_cut_comes_with_its_healing_and_its_measurement() {
     for (more, expected) in [
         ("", ":3:7: `cut` needs `heal`"),
         ("heal = 'd'", ":3:7: `cut` needs `reaches`"),
-        (&whole.replace('_', "-"), ":8:7: `A-B` is no name"),
+        (&whole.replace('_', "-"), ":8:7: `A-B` is not a valid"),
     ] {
         let why = read(more).expect_err(expected).to_string();
         assert!(why.contains(expected), "{why}");

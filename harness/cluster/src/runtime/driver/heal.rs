@@ -98,13 +98,13 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
         } else {
             "broker"
         };
-        healed.removed.push(format!("a fault of {what} {}", node.0));
+        healed.removed.push(format!("a fault on {what} {}", node.0));
     }
     cluster.end(&started).await?;
     for node in started {
         healed
             .removed
-            .push(format!("broker {}, which was started for it", node.0));
+            .push(format!("broker {}, which that run had started", node.0));
     }
     Ok(())
 }

@@ -195,12 +195,12 @@ pub trait Driver: Send + Sync {
 
     /// Performs an operation on a service. Idempotent.
     async fn act_on_service(&self, node: NodeId, _verb: Verb) -> Result<(), String> {
-        Err(format!("there is no service {node}"))
+        Err(format!("{node:#} is not a service"))
     }
 
     /// Measures the state of a service's process.
     async fn service_state(&self, node: NodeId) -> Result<NodeState, String> {
-        Err(format!("there is no service {node}"))
+        Err(format!("{node:#} is not a service"))
     }
 
     /// See [`Cluster::disk`]. `cluster` is the cluster that this driver controls.

@@ -203,7 +203,7 @@ impl Driven {
                 ),
             ));
         }
-        notice!("brokers {} are down and are started", listed(&down));
+        notice!("brokers {} are down; starting them", listed(&down));
         let lease = Lease {
             fault: STARTED,
             kind: STARTED_KIND.to_owned(),
@@ -367,7 +367,10 @@ impl Driven {
         match self.until(node, Verb::Stop, SHUTDOWN_TIMEOUT, gone).await {
             Err(_) if self.driver.has(Verb::Kill) => {
                 let (id, seconds) = (node.0, SHUTDOWN_TIMEOUT.as_secs());
-                notice!("warning: broker {id} did not shut down within {seconds} s, and is killed");
+                notice!(
+                    "warning: broker {id} did not shut down gracefully within {seconds} s; killing \
+                     it"
+                );
                 self.kill(node).await
             }
             stopped => stopped,
@@ -425,7 +428,7 @@ impl Driven {
                 Err(why) => Err(why),
             };
             if let Err(why) = stored {
-                failures.push(format!("the log of {} cannot be had: {why}", broker.node));
+                failures.push(format!("cannot fetch the log of {}: {why}", broker.node));
             }
         }
         failures

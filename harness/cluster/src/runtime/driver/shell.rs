@@ -126,15 +126,15 @@ impl Shell {
         exit: impl Future<Output = std::io::Result<T>>,
     ) -> Result<T, String> {
         if let Ok(ended) = timeout(self.limit, exit).await {
-            return ended.map_err(|error| format!("it cannot be waited for: {error}"));
+            return ended.map_err(|error| format!("waiting for it failed: {error}"));
         }
         if let Some(group) = group.and_then(|id| i32::try_from(id).ok()) {
             // It may have just exited.
             let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
         }
         Err(format!(
-            "it did not end within {} s and was killed; what is to go on belongs into the \
-             background (`&`), what needs longer wants a larger `timeout-seconds`",
+            "it did not finish within {} s and was killed; run long-lived processes in the \
+             background (`&`), or raise `timeout-seconds`",
             self.limit.as_secs_f64()
         ))
     }
@@ -149,7 +149,7 @@ fn spawned(process: &mut Command) -> Result<Child, String> {
 fn failure(status: ExitStatus, text: &str) -> String {
     let text = secrets::hidden(text.trim());
     match text.is_empty() {
-        true => format!("it ended with {status} and said nothing"),
+        true => format!("it ended with {status} and printed nothing"),
         false => format!("it ended with {status}: {text}"),
     }
 }

@@ -54,8 +54,7 @@ impl Loopback {
             }
             AgentCommand::Impair(impair) => (&impair.tag, self.impair(impair)?),
             AgentCommand::Silence(_) => {
-                let why = "the power of a machine is lost with its disk: --runtime docker or \
-                           namespaces";
+                let why = "power loss needs disk faults: use --runtime docker or namespaces";
                 return Err(why.to_owned());
             }
             AgentCommand::Reset(ports) => {
@@ -122,8 +121,8 @@ impl Loopback {
     fn impair(&self, impair: &Impair) -> Result<Order, String> {
         let manner = impair.manner;
         if manner.loss_percent > 0 || manner.reorder_percent > 0 {
-            let why = "a stream of bytes loses and reorders nothing: loss and reorder need packets \
-                       (--runtime docker or namespaces)";
+            let why = "`loss` and `reorder` act on packets, so they need --runtime docker or \
+                       namespaces";
             return Err(why.to_owned());
         }
         Ok(Order::Impair {
@@ -135,7 +134,7 @@ impl Loopback {
 
     fn node_at(&self, ip: Ipv4Addr) -> Result<NodeId, String> {
         let node = self.nodes.iter().find(|node| node.ip == ip);
-        Ok(node.ok_or(format!("nobody has the address {ip}"))?.id)
+        Ok(node.ok_or(format!("no node has the address {ip}"))?.id)
     }
 
     /// Maps addresses to link ends.

@@ -88,7 +88,7 @@ pub fn end_all(ledger: &Path) -> io::Result<Vec<String>> {
         let deadline = Instant::now() + KILL_TIMEOUT;
         while process.exists() {
             if Instant::now() > deadline {
-                let why = format!("process {} does not end", process.pid);
+                let why = format!("process {} does not exit", process.pid);
                 return Err(io::Error::other(why));
             }
             std::thread::sleep(PAUSE);

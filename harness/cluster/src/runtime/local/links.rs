@@ -213,8 +213,8 @@ fn counters(order: &Order) -> BTreeMap<u64, (String, u64, u64)> {
         } => {
             let ports = match (only.as_slice(), spare.as_slice()) {
                 ([], []) => String::new(),
-                ([], spare) => format!(", but of ports {spare:?}"),
-                (only, _) => format!(", only of ports {only:?}"),
+                ([], spare) => format!(", except on ports {spare:?}"),
+                (only, _) => format!(", only on ports {only:?}"),
             };
             let what = |from: &End| (format!("hold what {from} sends{ports}"), 0, 0);
             (0..).zip(from.iter().map(what)).collect()

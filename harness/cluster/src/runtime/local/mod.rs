@@ -47,18 +47,18 @@ use crate::artifacts::Artifacts;
 pub(super) const RUNTIME: Definition = Definition {
     auto: true,
     probe: Some(|_| {
-        let why = "plain processes behind links of this process, less faithful than packets";
+        let why = "plain processes behind TCP proxies, so network faults are approximate";
         Box::pin(async move { allowed().map(|()| why.into()) })
     }),
     doctor: Some(("--runtime local", || {
-        Box::pin(async { allowed().map(|()| "works, less faithfully than packets".into()) })
+        Box::pin(async { allowed().map(|()| "works, but network faults are approximate".into()) })
     })),
     up: |layout, artifacts| Box::pin(start(layout, artifacts)),
     heal: |journal, healed| Box::pin(async move { end_processes(&journal.path, healed) }),
     ..Definition::new(
         "local",
-        "Plain processes on the loopback behind links of this process: no privilege at all, and \
-         less like a network (`harness list nemeses` says how much)",
+        "Plain processes on the loopback interface, behind TCP proxies. Needs no privileges, but \
+         network faults are approximate (`harness list nemeses --details`)",
         Platform::Local,
     )
 };
@@ -97,18 +97,18 @@ pub fn allowed() -> Result<(), String> {
     let address = (Ipv4Addr::new(127, *NETWORKS.start(), 0, 1), 0);
     std::net::TcpListener::bind(address).map_err(|error| {
         format!(
-            "its loopback is not all of 127.0.0.0/8 ({error}), as it is on Linux; on other systems \
-             the addresses would have to be set up by hand"
+            "the loopback interface does not cover all of 127.0.0.0/8 ({error}), as it does on \
+             Linux; on other systems the addresses must be set up by hand"
         )
     })?;
     caller::check_support()
-        .map_err(|error| format!("/proc does not tell whose a connection is ({error})"))
+        .map_err(|error| format!("/proc does not show which process owns a connection ({error})"))
 }
 
 /// Kills the processes that a dead run left, and lists them in `healed`.
 pub fn end_processes(journal: &Path, healed: &mut Healed) -> Result<(), RuntimeError> {
     let ledger = ledger::beside(journal);
-    let ending = format!("ending the processes of {}", ledger.display());
+    let ending = format!("stopping the processes of {}", ledger.display());
     let ended = ledger::end_all(&ledger).map_err(RuntimeError::at(ending))?;
     healed.removed.extend(ended);
     Ok(())
@@ -171,9 +171,9 @@ async fn network(nodes: u32) -> Result<(u8, Listeners), RuntimeError> {
     }
     let why = last.map(|error| error.to_string()).unwrap_or_default();
     Err(RuntimeError::failed(
-        "finding a network on the loopback that nobody uses",
+        "finding an unused loopback network",
         format!(
-            "{why}; somebody who listens on ports {} to {} of every address is in the way",
+            "{why}; another program may be listening on ports {} to {} of all addresses",
             Ports::REFERENCE.client,
             Ports::REFERENCE.admin
         ),
@@ -202,7 +202,8 @@ impl Network for Loopback {
     const KIND: RuntimeKind = RuntimeKind::Local;
     const CLIENTS: Ipv4Addr = Ipv4Addr::LOCALHOST;
     const SUPPORTS_DISK_FAULTS: bool = false;
-    const NOT_KEPT: &'static str = "its links end with the harness; Docker could";
+    const NOT_KEPT: &'static str = "its TCP proxies stop when the harness exits; use --runtime \
+        docker";
 
     async fn open(&mut self, _: &[Node]) -> Result<(), RuntimeError> {
         for (node, kind, listener) in self.listeners.drain(..) {
@@ -250,7 +251,7 @@ impl Network for Loopback {
     fn started(&self, node: NodeId, pid: u32) -> Result<(), ClusterError> {
         self.callers.register(node, pid);
         let noted = ledger::note(&ledger::beside(&self.journal), pid);
-        noted.map_err(|error| refused("writing the broker's process down", node, error))
+        noted.map_err(|error| refused("recording the broker's process id", node, error))
     }
 
     async fn agent(&self, id: NodeId, command: &AgentCommand) -> Result<AgentReply, ClusterError> {

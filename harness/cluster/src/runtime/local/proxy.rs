@@ -119,7 +119,7 @@ impl LinkProxy {
         tokio::select! {
             biased;
             opened = dial => opened,
-            () = disconnected(caller) => Err("the caller hung up"),
+            () = disconnected(caller) => Err("the client closed the connection"),
         }
     }
 }

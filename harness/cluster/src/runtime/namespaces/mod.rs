@@ -72,7 +72,7 @@ pub fn inside() -> bool {
 
 /// Why the process outside selected namespaces.
 pub fn why() -> String {
-    std::env::var(WHY).unwrap_or_else(|_| "inside namespaces already".to_owned())
+    std::env::var(WHY).unwrap_or_else(|_| "already inside namespaces".to_owned())
 }
 
 /// Re-executes this program inside new namespaces.
@@ -129,7 +129,7 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
     if !inside() {
         return Err(RuntimeError::failed(
             "starting brokers in network namespaces",
-            "this process has not entered namespaces of its own",
+            "this process has not entered its own namespaces",
         ));
     }
     let program = match layout.target {
@@ -149,24 +149,26 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
 impl Bridge {
     async fn pod(&self, node: &Node) -> Result<Pod, RuntimeError> {
         let id = node.id;
-        let failed = |what: &str| RuntimeError::at::<io::Error>(format!("{what} for {id}"));
+        let failed = |what: &str| RuntimeError::at::<io::Error>(format!("{what} for {id:#}"));
         let mut command = self.agent.command_alone();
         command.args(["hold", "--new-network"]);
-        let starting = failed("starting a holder");
+        let starting = failed("starting the namespace's holder process");
         let (sidecar, ready) = self
             .spawner
             .spawn_and_read_line(command, None)
             .await
             .map_err(starting)?;
         if !ready.contains("\"ok\":true") {
-            return Err(failed("starting a holder")(io::Error::other(ready)));
+            return Err(failed("starting the namespace's holder process")(
+                io::Error::other(ready),
+            ));
         }
         let namespace = fs::File::open(format!("/proc/{}/ns/net", sidecar.pid()));
         let namespace: OwnedFd = namespace.map_err(failed("opening the namespace"))?.into();
 
         Links::open()
             .and_then(|mut links| links.add_veth(&veth(id), BRIDGE, "eth0", namespace.as_fd()))
-            .map_err(failed("making a veth pair"))?;
+            .map_err(failed("creating a veth pair"))?;
         let pod = Pod {
             namespace: Arc::new(namespace),
             sidecar,
@@ -188,7 +190,7 @@ impl Bridge {
         arguments: &[String],
         what: &str,
     ) -> Result<AgentReply, ClusterError> {
-        let failed = |why: String| refused(format!("`{what}` of the agent"), node, why);
+        let failed = |why: String| refused(format!("the agent's `{what}`"), node, why);
         let mut command = self.agent.command_alone();
         command.args(arguments);
         let started = self
@@ -204,7 +206,8 @@ impl Network for Bridge {
     const KIND: RuntimeKind = RuntimeKind::Namespaces;
     const CLIENTS: Ipv4Addr = Ipv4Addr::from_bits(NETWORK.to_bits() + 1);
     const SUPPORTS_DISK_FAULTS: bool = true;
-    const NOT_KEPT: &'static str = "namespaces end with the harness; Docker could";
+    const NOT_KEPT: &'static str = "namespaces are removed when the harness exits; use --runtime \
+        docker";
 
     async fn open(&mut self, nodes: &[Node]) -> Result<(), RuntimeError> {
         let bridge = Links::open().and_then(|mut links| match links.add_bridge(BRIDGE) {
@@ -213,7 +216,9 @@ impl Network for Bridge {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             other => other,
         });
-        bridge.map_err(RuntimeError::at("making a bridge in our network namespace"))?;
+        bridge.map_err(RuntimeError::at(
+            "creating a bridge in the harness's network namespace",
+        ))?;
         for node in nodes {
             let pod = self.pod(node).await?;
             self.pods.insert(node.id, pod);
@@ -224,7 +229,9 @@ impl Network for Bridge {
     async fn close(&self) -> Result<(), RuntimeError> {
         for (node, pod) in &self.pods {
             let sent = harness_base::signals::send(&pod.sidecar, Signal::SIGKILL);
-            sent.map_err(RuntimeError::at(format!("stopping the holder of {node}")))?;
+            sent.map_err(RuntimeError::at(format!(
+                "stopping the holder process of {node:#}"
+            )))?;
             pod.sidecar.wait().await;
             // The namespace lives until `self` is dropped, and the next cluster needs the name.
             let removed = Links::open().and_then(|mut links| links.remove(&veth(*node)));

@@ -35,7 +35,7 @@ pub fn allowed() -> Result<(), String> {
         .and_then(|code| kernel::MODULES.get(code as usize - 1));
     Err(match missing {
         Some(module) => format!("the kernel lacks {module}; load it: sudo modprobe {module}"),
-        None => format!("a trial of namespaces ended with {status}; {}", remedy()),
+        None => format!("a test of namespaces ended with {status}; {}", remedy()),
     })
 }
 

@@ -7,26 +7,26 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Ambush {
-    /// No broker hears another's records, and leaders restart one after the other before their
-    /// sessions end: three logs part from each other in as many epochs (KIP-101, KIP-279).
+    /// Replication is cut, and leaders restart in turn before their sessions expire, so three logs
+    /// diverge over three leader epochs (KIP-101, KIP-279).
     Blips,
-    /// A replica is about to join the ISR; its leader hears nothing of that any more, the joiner
-    /// gets nothing any more, and the leader dies.
+    /// A replica is about to join the ISR. Its leader does not learn the outcome, the replica stops
+    /// receiving records, and the leader is killed.
     Joiner,
-    /// Who was fenced joins again under a new leader that does not know how much is committed, and
-    /// that dies as soon as it has let it in.
+    /// A fenced replica rejoins the ISR under a new leader that does not yet know the high
+    /// watermark, and that is killed right afterwards.
     FencedJoiner,
-    /// A replica is about to join the ISR, loses power and its tail, and is back before the
-    /// controller hears of the join (KIP-903).
+    /// A replica is about to join the ISR, loses power and the tail of its log, and is back before
+    /// the controller learns of the join (KIP-903).
     RebornJoiner,
-    /// The last of the ISR loses power, and with it what it never synced (KIP-966).
+    /// The last replica in the ISR loses power, and its unsynced writes (KIP-966).
     LastStanding,
-    /// Brokers die between the steps of a commit of the metadata.
+    /// Brokers are killed between the steps of a metadata commit.
     Commits,
-    /// A leader whose disk is slow loses power, and parts of its un-synced writes are there.
+    /// A leader with a slow disk loses power, and its unsynced writes survive only in part.
     Torn,
-    /// A leader stands still for less than its session, again and again: what was sent to it
-    /// meanwhile comes all at once.
+    /// A leader is paused repeatedly, each time for less than its session timeout, so requests
+    /// reach it in bursts.
     Stutter,
 }
 

@@ -300,18 +300,18 @@ impl Machine {
     }
 }
 
-const STOPPED: &str = "it was told to stop";
+const STOPPED: &str = "it was asked to shut down";
 
 /// The broker's `main`.
 async fn serve(config: BrokerConfig, ground: Environment, stop: oneshot::Receiver<()>) -> String {
     let node = match Node::start_here(config, ground).await {
         Ok(node) => node,
-        Err(error) => return format!("it does not start: {error}"),
+        Err(error) => return format!("it failed to start: {error}"),
     };
     tokio::select! {
         biased;
         Ok(()) = stop => {}
-        error = node.failed() => return format!("it cannot go on: {error}"),
+        error = node.failed() => return format!("it hit a fatal error: {error}"),
     }
     node.stop().await;
     STOPPED.to_owned()

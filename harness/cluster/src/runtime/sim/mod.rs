@@ -36,7 +36,7 @@ pub use machine::{Crash, Ended};
 
 pub(super) const RUNTIME: Definition = Definition::new(
     "sim",
-    "Whole brokers in this process, in simulated time, exactly repeatable; see --seeds",
+    "Complete brokers inside this process, in simulated time and exactly repeatable; see --seeds",
     Platform::Sim,
 );
 

@@ -7,23 +7,24 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Oddity {
-    /// The end that ListOffsets tells is one that was passed before: by some time, or by a batch.
+    /// ListOffsets returns an earlier high watermark, which lags by some time or by a batch.
     LaggingEnds,
-    /// The beginning that ListOffsets tells is too high now and then; everything can still be read.
+    /// ListOffsets sometimes returns a log start offset that is too high; all records can still be
+    /// fetched.
     MovingStart,
-    /// A batch that is sent again is acknowledged as a duplicate, and its offset is not told.
+    /// A retried batch is acknowledged as a duplicate, without its offset.
     DuplicateWithoutOffset,
-    /// Some answers come late, now and then after the client has given up.
+    /// Some responses are late, sometimes until after the client has timed out.
     Late,
-    /// Some answers end too early, and their connection with them.
+    /// Some responses are truncated, and their connection is closed.
     Cut,
-    /// Some answers come twice.
+    /// Some responses are sent twice.
     Twice,
-    /// Every other answer about who leads is as old as a minute.
+    /// Every second Metadata response is up to a minute old.
     OldMetadata,
-    /// Offsets have gaps, as transactions and compaction leave them.
+    /// Offsets have gaps, like those that transactions and compaction leave.
     Gaps,
-    /// Some requests are done and answered with an error that does not say so.
+    /// Some requests take effect, but get an error response that does not say so.
     OtherCodes,
 }
 

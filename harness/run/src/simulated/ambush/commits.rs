@@ -40,7 +40,7 @@ impl Ambusher {
             .await;
         if struck {
             let node = hit.load(Ordering::Relaxed);
-            self.record(&format!("n{node} ended by {how:?} at {moment}"));
+            self.record(&format!("broker {node} is stopped ({how:?}) at {moment}"));
             self.pause(50, 2_500).await;
         }
         self.cluster.start_all();

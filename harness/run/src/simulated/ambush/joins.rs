@@ -27,7 +27,10 @@ impl Ambusher {
         let others = self.all_but(&[joiner]);
         self.cut(joiner, &others, REPLICATION);
         self.pause(LEAVES_AFTER.0, LEAVES_AFTER.1).await;
-        self.record(&format!("{joiner} may join partition {}", scene.partition));
+        self.record(&format!(
+            "{joiner:#} may join the ISR of partition {}",
+            scene.partition
+        ));
         for node in others {
             self.heal_node(node);
         }
@@ -68,7 +71,7 @@ impl Ambusher {
             return;
         }
         self.pause(150, 1_200).await;
-        self.record(&format!("{leader} is killed"));
+        self.record(&format!("{leader:#} is killed"));
         self.crash(leader, Crash::Kill);
         self.pause(20, 300).await;
         for node in self.all_but(&[]) {
@@ -95,7 +98,7 @@ impl Ambusher {
         self.pause(900, 1_300).await;
         self.cut(joiner, &[leader, next], REPLICATION);
         self.pause(20, 200).await;
-        self.record(&format!("{leader} is killed, {next} is to lead"));
+        self.record(&format!("{leader:#} is killed, {next:#} is to lead"));
         self.crash(leader, Crash::Kill);
         // Two of three nodes can elect a leader. The joiner still receives no records.
         for node in self.all_but(&[]) {
@@ -130,7 +133,9 @@ impl Ambusher {
         if joined {
             // The controller commits the expansion, and nothing more arrives.
             sleep(Duration::from_millis(self.rng.random_range(15..=150))).await;
-            self.record(&format!("{next} is killed, {joiner} has joined"));
+            self.record(&format!(
+                "{next:#} is killed, {joiner:#} has joined the ISR"
+            ));
             self.crash(next, Crash::Kill);
             self.pause(300, 900).await;
             self.start(leader);
@@ -176,7 +181,7 @@ impl Ambusher {
         self.heal_node(joiner);
         self.cut(joiner, &others, REPLICATION);
         self.pause(150, 700).await;
-        self.record(&format!("{leader} is killed"));
+        self.record(&format!("{leader:#} is killed"));
         self.crash(leader, Crash::Kill);
         self.pause(50, 200).await;
         for node in self.all_but(&[]) {

@@ -186,7 +186,7 @@ impl OwnMember {
     /// Leaves the group, best effort.
     pub async fn leave(&mut self) {
         if let Err(error) = self.coordinator.leave(&self.membership).await {
-            tracing::debug!("a member leaves unheard: {error}");
+            tracing::debug!("LeaveGroup failed: {error}");
         }
     }
 }

@@ -170,8 +170,7 @@ impl OwnProducer {
                 .is_some_and(|it| it.id == *broker)
             {
                 let what = format!(
-                    "partition {partition}: a batch that is next in order, or was stored before, \
-                     is refused for its sequence number"
+                    "partition {partition}: the broker rejected a valid producer sequence number"
                 );
                 self.settings
                     .manners

@@ -29,7 +29,10 @@ pub fn serve() -> Exit {
         let command: Command = match serde_json::from_str(&line) {
             Ok(command) => command,
             Err(error) => {
-                notice!("error: `harness client` is started by the harness, to be told: {error}");
+                notice!(
+                    "error: `harness client` is internal, and expects commands from the harness: \
+                     {error}"
+                );
                 return Exit::Usage;
             }
         };
@@ -129,5 +132,7 @@ fn produce(producer: &mut BatchProducer, command: Command) -> Response {
 }
 
 fn unsupported(command: &Command) -> Response {
-    Response::Refused(format!("not a thing that this client does: {command:?}"))
+    Response::Refused(format!(
+        "this client does not support the command {command:?}"
+    ))
 }

@@ -81,12 +81,12 @@ impl SubprocessClient {
     fn begin(slot: &Arc<ClientSlot>, command: &Command) -> Result<Self, String> {
         let started = slot.start_process();
         let (work, commands, output) =
-            started.map_err(|error| format!("a client has no process: {error}"))?;
+            started.map_err(|error| format!("cannot start a client's process: {error}"))?;
         let (sender, responses) = channel();
         let listening = std::thread::Builder::new().name("client-answers".to_owned());
         let of = work.clone();
         let listening = listening.spawn(move || listen(output, &sender, &of));
-        listening.map_err(|error| format!("nobody listens to a client: {error}"))?;
+        listening.map_err(|error| format!("cannot read from a client's process: {error}"))?;
         let mut client = Self {
             slot: slot.clone(),
             work,
@@ -164,7 +164,9 @@ impl SubprocessClient {
         match self.call(command, &|| false) {
             Some(Response::Done) => Ok(()),
             Some(Response::Refused(why)) => Err(why),
-            Some(other) => Err(format!("a client answered something else: {other:?}")),
+            Some(other) => Err(format!(
+                "unexpected response from a client's process: {other:?}"
+            )),
             None => Err(KILLED.to_owned()),
         }
     }

@@ -255,7 +255,7 @@ impl Clientele for ClientSlots {
             return Ok(false);
         };
         let stopped = pause_in_flight(&slot, after_ms).await;
-        let refused = |error: io::Error| format!("{client} cannot be stopped: {error}");
+        let refused = |error: io::Error| format!("{client} cannot be paused: {error}");
         let Some((work, operation)) = stopped.map_err(refused)? else {
             return Ok(false);
         };
@@ -282,7 +282,7 @@ impl Clientele for ClientSlots {
             return Ok(());
         };
         let released = signals::send(&hit.work.process, Signal::SIGCONT);
-        released.map_err(|error| format!("{} cannot be let go: {error}", hit.client))
+        released.map_err(|error| format!("{} cannot be resumed: {error}", hit.client))
     }
 
     async fn struck(&self, tag: &str) -> Option<Struck> {

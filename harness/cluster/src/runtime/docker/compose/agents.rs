@@ -91,7 +91,7 @@ impl Agents {
 
     fn node(&self, id: NodeId) -> Result<&Node, String> {
         let found = self.nodes.iter().find(|node| node.id == id);
-        found.ok_or(format!("{id} has no network of its own"))
+        found.ok_or(format!("{id:#} has no network of its own"))
     }
 
     /// Runs a command on a node.

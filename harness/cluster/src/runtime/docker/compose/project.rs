@@ -94,7 +94,7 @@ impl Project {
         let member = self.members.iter().find(|it| it.id == node.0);
         let service = || Some(&self.containers[self.index(node)?].name);
         let name = member.map(|it| &it.container).or_else(service);
-        Ok(name.ok_or(format!("there is no container of {node}"))?)
+        Ok(name.ok_or(format!("there is no container for {node:#}"))?)
     }
 
     pub fn index(&self, node: NodeId) -> Option<usize> {
@@ -277,14 +277,14 @@ impl Project {
                 ));
             }
             _ if needs_replication.contains(&kind) && !roles.knows_replication => {
-                "the replication port cannot be told from the brokers' other ports: it does not \
-                 speak Kafka's protocol in plaintext, or no replicated topic shows which is used"
+                "the replication port cannot be identified: it does not speak Kafka's protocol in \
+                 plaintext, or there is no replicated topic to show which port is used"
             }
             FaultKind::PortPartition if ports.iter().any(|it| it.replication == it.client) => {
                 "clients and replication share one port"
             }
             FaultKind::PortPartition if ports.iter().any(|it| it.controller == 0) => {
-                "the controller port cannot be told from the brokers' other ports"
+                "the controller port cannot be identified"
             }
             _ => return None,
         };
@@ -295,7 +295,7 @@ impl Project {
     pub fn role(&self, index: usize) -> String {
         let (container, ports) = (&self.containers[index], self.ports(index));
         if let (false, Some(why)) = (self.is_broker(container), self.why_spared(index)) {
-            return format!("no fault hits it, because {why}");
+            return format!("no fault targets it, because {why}");
         }
         let broker = |it: &Member| format!("broker {} at {}", it.id, it.address);
         let brokers = Vec::from_iter(self.brokers_in(container).map(broker)).join(", ");
@@ -306,8 +306,8 @@ impl Project {
         match (ports, &self.roles) {
             (Some(ports), _) if brokers.is_empty() => {
                 let drawn = match self.is_supporting(container) {
-                    true => "drawn faults hit it",
-                    false => "no broker is connected to it, so only a schedule file can aim at it",
+                    true => "generated faults target it",
+                    false => "no broker is connected to it, so only a schedule file can target it",
                 };
                 format!(
                     "service {}, port {}; {drawn}",
@@ -333,10 +333,13 @@ impl Project {
             (!names.is_empty()).then(|| names.join(", "))
         };
         let spared = named(|brokers| brokers == 0).map(|names| {
-            format!("The restart for the second pass spares containers without a broker: {names}.")
+            format!(
+                "The restart before the second final read skips containers without a broker: \
+                 {names}."
+            )
         });
         let shared = named(|brokers| brokers > 1)
-            .map(|names| format!("A fault hits all the brokers that share a container: {names}."));
+            .map(|names| format!("A fault affects all brokers that share a container: {names}."));
         spared.into_iter().chain(shared).collect()
     }
 }

@@ -154,7 +154,10 @@ impl RemoteShell {
     }
 
     fn too_slow(&self) -> String {
-        format!("`timeout-seconds`, {}, passed", self.limit.as_secs_f64())
+        format!(
+            "it did not finish within `timeout-seconds` ({})",
+            self.limit.as_secs_f64()
+        )
     }
 }
 

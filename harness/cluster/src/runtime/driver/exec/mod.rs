@@ -99,7 +99,10 @@ impl Exec {
                 Ok(agent) => {
                     let why = agent.session.ended().await;
                     let id = node.id;
-                    notice!("the agent of broker {id} ended with its faults, and restarts: {why}");
+                    notice!(
+                        "the agent on broker {id} exited, which ended its faults; restarting it: \
+                         {why}"
+                    );
                     current.send_modify(|it| *it = Err(why));
                 }
                 Err(_) => sleep(RETRY_BACKOFF).await,
@@ -169,7 +172,7 @@ impl Agents {
         for (node, agent) in nodes.iter().zip(agents) {
             let (id, removed, network) = (node.id, agent.greeting.removed, agent.network);
             if removed > 0 {
-                notice!("left by a killed agent, removed: the rules on broker {id} ({removed})");
+                notice!("removed the rules that a killed agent left on broker {id} ({removed})");
             }
             let (sender, current) = watch::channel(Ok(Arc::new(agent)));
             let supervised = Supervised {
