@@ -16,6 +16,7 @@ pub mod matrix;
 pub mod run;
 pub mod schedule_file;
 mod search;
+mod terminal;
 
 #[doc(hidden)]
 #[deprecated = "moved to the crate that the path names"]

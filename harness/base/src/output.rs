@@ -23,7 +23,8 @@ macro_rules! to_stdout {
     ($($text:tt)*) => {{
         use std::io::Write as _;
         let line = $crate::output::for_the_log(format!($($text)*));
-        $crate::output::check_stdout(writeln!(std::io::stdout(), "{line}"));
+        let write = || writeln!(std::io::stdout(), "{line}");
+        $crate::output::check_stdout($crate::output::above_status(write));
     }};
 }
 
@@ -54,8 +55,35 @@ fn write_printable(text: &str) {
         .is_some_and(|to| text.lines().all(|line| to.send(line.to_owned()).is_ok()));
     if !taken {
         // There is nowhere to report a failure.
-        let _ = writeln!(std::io::stderr(), "{text}");
+        let _ = above_status(|| writeln!(std::io::stderr(), "{text}"));
     }
+}
+
+/// The line at the bottom of the terminal that is redrawn in place. Empty if there is none.
+static STATUS: Mutex<String> = Mutex::new(String::new());
+/// Moves to the first column, and erases the line.
+const ERASE_LINE: &str = "\r\x1b[K";
+
+/// Replaces the status line on standard error, which must be a terminal that is wider than the
+/// line. An empty line removes it.
+pub fn set_status(line: &str) {
+    let mut status = STATUS.lock().unwrap_or_else(PoisonError::into_inner);
+    *status = visible(line).replace('\n', " ");
+    let _ = std::io::stderr().write_all(format!("{ERASE_LINE}{status}").as_bytes());
+}
+
+/// Takes the status line away while `write` prints whole lines, so that no copy of it stays.
+#[doc(hidden)]
+pub fn above_status<T>(write: impl FnOnce() -> T) -> T {
+    let status = STATUS.lock().unwrap_or_else(PoisonError::into_inner);
+    if status.is_empty() {
+        drop(status);
+        return write();
+    }
+    let _ = std::io::stderr().write_all(ERASE_LINE.as_bytes());
+    let result = write();
+    let _ = std::io::stderr().write_all(status.as_bytes());
+    result
 }
 
 #[must_use]
@@ -68,7 +96,10 @@ pub fn on_github() -> bool {
 #[must_use]
 pub fn for_the_log(text: String) -> String {
     // JSON has escaped what matters, and must keep its meaning.
-    if text.starts_with(['{', '[']) && !text.contains('\u{1b}') {
+    let is_json = ["{", "[{", "[\""]
+        .iter()
+        .any(|start| text.starts_with(start));
+    if is_json && !text.contains('\u{1b}') {
         return without_runner_commands(&text);
     }
     without_runner_commands(&visible(&text.replace("\r\n", "\n")))
@@ -149,6 +180,7 @@ mod tests {
             for_the_log("a::b\r\n ::error::c\r::d\u{1b}[2J".to_owned()),
             "a::b\n>  ::error::c␍::d␛[2J"
         );
+        assert_eq!(for_the_log("[  1.0 s] a\rb".to_owned()), "[  1.0 s] a␍b");
         let json = for_the_log("\"a ##[error]\"".to_owned());
         assert!(!json.contains("##["));
         assert_eq!(

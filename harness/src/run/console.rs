@@ -1,9 +1,11 @@
 //! Shows the events of a run on the terminal.
 
+use std::io::IsTerminal as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use checker::Verdict;
+use checker::report::text::plural;
 use harness_base::folder::Folder;
 use harness_base::threads::block_on;
 use harness_run::{Event, Observer, Shutdown};
@@ -11,8 +13,8 @@ use nemesis::Schedule;
 use tokio::sync::watch;
 
 use super::progress::Progress;
-use super::store;
-use crate::args::RunArgs;
+use super::{store, wording};
+use crate::args::{RunArgs, RuntimeName};
 
 /// Prints only alarms and interrupts, for runs of many seeds.
 pub fn brief() -> Observer {
@@ -20,18 +22,22 @@ pub fn brief() -> Observer {
 }
 
 fn print_brief(event: Event<'_>) {
+    brief_line(event).inspect(|line| to_stderr!("{line}"));
+}
+
+fn brief_line(event: Event<'_>) -> Option<&str> {
     match event {
-        Event::Notice(text) => to_stderr!("{text}"),
-        Event::Interrupted(Shutdown::Graceful) => to_stderr!(
-            "interrupted: healing, draining what can be drained, checking, cleaning up (once \
-             more: clean up at once)"
+        Event::Notice(text) => Some(text),
+        Event::Interrupted(Shutdown::Graceful) => Some(
+            "interrupted: healing faults, then a final read, the check and clean-up (interrupt \
+             again to clean up at once)",
         ),
-        Event::Interrupted(_) => to_stderr!("interrupted again: cleaning up at once"),
-        _ => {}
+        Event::Interrupted(_) => Some("interrupted again: cleaning up at once"),
+        _ => None,
     }
 }
 
-/// Shows every event of one real run.
+/// Shows one real run: a lasting line for each phase, fault and alarm, above the progress bar.
 pub struct Console {
     args: RunArgs,
     schedule: Schedule,
@@ -50,7 +56,7 @@ impl Console {
         Arc::new(Self {
             args: args.clone(),
             schedule: schedule.clone(),
-            board: Progress::new(args.messages(), schedule),
+            board: Progress::new(args.messages(), args.time, schedule),
             state: Mutex::default(),
         })
     }
@@ -73,28 +79,57 @@ impl Console {
                 self.state().folder = Some(folder.clone());
                 self.store_schedule(None);
                 self.start_drawing(runtime);
+                self.board.say(&match self.args.runtime() {
+                    RuntimeName::External => "connecting to the external cluster".to_owned(),
+                    _ => {
+                        let brokers = plural(self.args.brokers.into(), "broker", "brokers");
+                        format!("starting {brokers}")
+                    }
+                });
             }
-            Event::Phase(name) => self.board.phase(name),
+            Event::Phase(name) => {
+                if self.board.phase(name) {
+                    self.board.say(&self.phase_line(name));
+                }
+            }
             Event::Clients(clients, high_watermarks) => self.board.watch(clients, high_watermarks),
-            Event::Fault(step) => self.board.fault(step),
+            Event::Fault(step) => {
+                self.board.fault(step);
+                wording::fault_line(step).inspect(|line| self.board.say(line));
+            }
             Event::FaultsEnded(executed) => self.store_schedule(Some(executed)),
             Event::LargeBatch(result) => {
-                to_stderr!("{result}");
+                if self.args.json || self.args.tui || !std::io::stdout().is_terminal() {
+                    self.board.say(&result.to_string());
+                }
                 if !self.args.json {
                     to_stdout!("{result}");
                 }
             }
-            Event::FailFast(violation) => to_stderr!(
-                "--fail-fast: stopped by {violation}; healing, draining, checking, cleaning up"
-            ),
-            Event::BrokerFailed(text) | Event::Irregular(text) => to_stderr!("{text}"),
-            Event::NotRecovered(missing) => to_stderr!("not recovered: {missing}"),
+            Event::FailFast(violation) => self.board.say(&format!(
+                "--fail-fast: stopping at {violation}; healing faults, then a final read and the \
+                 check"
+            )),
+            Event::BrokerFailed(text) | Event::Irregular(text) => self.board.say(text),
+            Event::NotRecovered(missing) => self.board.say(&format!("not recovered: {missing}")),
             Event::Checking(failures) => {
                 self.finish();
-                failures.iter().for_each(|it| to_stderr!("test bed: {it}"));
+                for failure in failures {
+                    self.board.say(&format!("test bed: {failure}"));
+                }
+                self.board.say("checking the history and cleaning up");
             }
-            other => print_brief(other),
+            other => _ = brief_line(other).inspect(|line| self.board.say(line)),
         }
+    }
+
+    fn phase_line(&self, name: &str) -> String {
+        let phase = wording::phase(name);
+        if name != wording::MAIN {
+            return phase.line.to_owned();
+        }
+        let faults = plural(self.schedule.faults.len() as u64, "fault", "faults");
+        format!("{}, with {faults} scheduled", phase.line)
     }
 
     /// Removes the progress display before the final output. Returns the run's folder, if any.

@@ -4,7 +4,7 @@
 //! * `command`: from flags to an exit code; `driven`: what a driver adds to the flags
 //! * `availability`: which faults a cluster can have
 //! * `seeds`: the runner for many seeds; `series`: `--seeds`
-//! * `console`, `progress`, `tui`: events on the terminal
+//! * `console`, `progress`, `tui`: events on the terminal; `wording`: their lines
 //! * `store`, `repeat`: a run's folder; `publish`: the index, GitHub and `--fail-on`
 
 pub(crate) mod availability;
@@ -24,6 +24,7 @@ pub(crate) mod seeds;
 mod series;
 pub(crate) mod store;
 mod tui;
+mod wording;
 
 pub use crate::args::{schedule_of, schedule_spec};
 pub use command::main;

@@ -25,7 +25,8 @@ use harness_base::output;
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 /// Maximum lines of standard error that are buffered until the terminal is restored.
 const KEPT_MAX: usize = 10_000;
-const ALARM: &str = "ALARM ";
+/// What follows the time in the line of an alarm.
+const ALARM: &str = " s] ALARM ";
 
 /// The last known state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,8 +63,8 @@ pub struct View {
     /// Time since the run began.
     pub seconds: f64,
     pub phase: String,
-    /// Acknowledged messages, and the target number.
-    pub acknowledged: (u64, u64),
+    /// The share of the run that is over.
+    pub done: f64,
     pub counts: Vec<(&'static str, u64)>,
     pub partitions: Vec<PartitionLine>,
     pub faults: Vec<FaultLine>,
@@ -180,18 +181,14 @@ fn ink(colour: Color) -> Style {
 fn draw_head(frame: &mut Frame<'_>, area: Rect, view: &View) {
     let title = format!(" {} ", view.title);
     let time = format!(" {:.1} s  {} ", view.seconds, view.phase);
-    let (done, wanted) = view.acknowledged;
-    let mut label = format!("acknowledged {done} of {wanted}");
-    for (name, count) in &view.counts {
-        label += &format!(", {name} {count}");
-    }
-    let ratio = done as f64 / wanted.max(1) as f64;
+    let counts = view.counts.iter();
+    let label = Vec::from_iter(counts.map(|(name, count)| format!("{name} {count}"))).join(", ");
     let gauge = Gauge::default()
         .block(block(title).title_bottom(Line::from(time).right_aligned()))
         .gauge_style(ink(Color::Blue))
         .use_unicode(true)
         .label(label)
-        .ratio(ratio.clamp(0.0, 1.0));
+        .ratio(view.done.clamp(0.0, 1.0));
     frame.render_widget(gauge, area);
 }
 
@@ -203,7 +200,7 @@ fn draw_partitions(frame: &mut Frame<'_>, area: Rect, view: &View) {
         shown.truncate(room);
         let all = view.partitions.len();
         format!(
-            " {} of {all} partitions, the most unseen first ",
+            " {} of {all} partitions, most unseen messages first ",
             shown.len()
         )
     } else {
@@ -219,7 +216,9 @@ fn draw_partitions(frame: &mut Frame<'_>, area: Rect, view: &View) {
         };
         Row::new([
             Cell::new(line.partition.to_string()),
-            Cell::new(or_dash(line.leader.map(|leader| format!("n{leader}")))),
+            Cell::new(or_dash(
+                line.leader.map(|leader| format!("broker {leader}")),
+            )),
             Cell::new(or_dash(line.epoch.map(|epoch| epoch.to_string()))),
             Cell::new(line.acknowledged.to_string()),
             Cell::new(or_dash(
@@ -229,11 +228,11 @@ fn draw_partitions(frame: &mut Frame<'_>, area: Rect, view: &View) {
             Cell::new(unseen.to_string()).style(style),
         ])
     });
-    let widths = [4, 6, 6, 13, 14, 12, 10].map(Constraint::Length);
+    let widths = [9, 10, 12, 12, 14, 9, 6].map(Constraint::Length);
     let names = [
-        "P",
+        "partition",
         "leader",
-        "epoch",
+        "leader epoch",
         "acknowledged",
         "high watermark",
         "read",
@@ -246,7 +245,7 @@ fn draw_partitions(frame: &mut Frame<'_>, area: Rect, view: &View) {
 
 fn draw_faults(frame: &mut Frame<'_>, area: Rect, view: &View) {
     let (over, all) = view.over;
-    let title = format!(" faults: {over} of {all} over ");
+    let title = format!(" faults: {over} of {all} done ");
     let mut lines: Vec<Line<'_>> = view
         .faults
         .iter()
@@ -270,7 +269,7 @@ fn draw_faults(frame: &mut Frame<'_>, area: Rect, view: &View) {
 /// Draws alarms first, then the newest other output.
 fn draw_said(frame: &mut Frame<'_>, area: Rect, view: &View) {
     let room = usize::from(area.height.saturating_sub(2));
-    let is_alarm = |line: &&String| line.starts_with(ALARM);
+    let is_alarm = |line: &&String| line.contains(ALARM);
     let alarms: Vec<&String> = view.lines.iter().filter(is_alarm).collect();
     let others: Vec<&String> = view.lines.iter().filter(|line| !is_alarm(line)).collect();
     let shown = alarms.len().min(room.saturating_sub(1).max(1));
@@ -313,17 +312,17 @@ mod tests {
             title: "seed 42, docker".to_owned(),
             seconds: 12.34,
             phase: "main".to_owned(),
-            acknowledged: (45_210, 100_000),
-            counts: vec![("polled", 45_100), ("unseen", 110)],
+            done: 0.3,
+            counts: vec![("acknowledged", 45_210), ("unseen", 110)],
             partitions: (0..partitions).map(line).collect(),
             faults: vec![FaultLine {
                 now: true,
-                words: "partition of n1".to_owned(),
+                words: "fault 3 (network partition) on broker 1".to_owned(),
             }],
             over: (2, 5),
             lines: vec![
                 "runtime docker".to_owned(),
-                "ALARM lost-write: x".to_owned(),
+                "[ 11.0 s] ALARM lost-write: x".to_owned(),
             ],
         }
     }
@@ -334,11 +333,11 @@ mod tests {
         for part in [
             "seed 42, docker",
             "12.3 s  main",
-            "acknowledged 45210 of 100000, polled 45100, unseen 110",
+            "acknowledged 45210, unseen 110",
             "high watermark",
-            "n3     2      7505          7500           7500         5",
-            "faults: 2 of 5 over",
-            "now   partition of n1",
+            "broker 3   2            7505         7500           7500      5",
+            "faults: 2 of 5 done",
+            "now   fault 3 (network partition) on broker 1",
             "1 ALARM",
             "ALARM lost-write: x",
             "runtime docker",
@@ -351,7 +350,7 @@ mod tests {
     fn of_many_partitions_those_are_shown_that_consumers_are_behind_in() {
         let picture = drawn(&view(500), 80, 24);
         assert!(
-            picture.contains("of 500 partitions, the most unseen first"),
+            picture.contains("of 500 partitions, most unseen messages first"),
             "{picture}"
         );
         assert!(picture.contains("499"), "{picture}");

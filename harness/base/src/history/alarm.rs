@@ -58,7 +58,10 @@ impl OnlineChecker {
                     .filter(|alarm| !alarm.allowed)
                     .for_each(|alarm| self.report(alarm)),
                 Err(error) => {
-                    notice!("no more alarms in this run, the verdict is not touched: {error}");
+                    notice!(
+                        "live alarms are off for the rest of this run, but the verdict is \
+                         unaffected: {error}"
+                    );
                     self.ended = true;
                 }
             }
@@ -69,13 +72,15 @@ impl OnlineChecker {
     fn report(&mut self, alarm: &Alarm) {
         let Alarm { key, value, op, .. } = alarm;
         let name = alarm.kind.name();
-        let sentence = format!("{name}: message {value} of {key}, by operation {op}");
+        // A key is `TOPIC-PARTITION`, and the topic's name is random.
+        let partition = key.rsplit('-').next().unwrap_or(key);
+        let sentence = format!("{name}: message {value} in partition {partition} (operation {op})");
         if self.printed.insert((name, key.clone())) {
             match self.printed.len() {
                 ..=PRINTED_MAX => notice!("ALARM {sentence}"),
                 _ if !self.quiet => {
                     self.quiet = true;
-                    notice!("ALARM further ones are told by the verdict");
+                    notice!("further alarms are not printed; the verdict lists all anomalies");
                 }
                 _ => {}
             }
@@ -90,7 +95,7 @@ impl OnlineChecker {
 
     fn end(&self) {
         if let Some(unchecked) = self.session.unchecked() {
-            notice!("alarms (not the verdict) could not cover everything: {unchecked}");
+            notice!("live alarms did not cover everything, but the verdict does: {unchecked}");
         }
     }
 }
@@ -127,7 +132,10 @@ impl CheckerThread {
         let Some(sender) = &self.lines else { return };
         let backlog = self.waiting.fetch_add(lines.len(), Ordering::Relaxed);
         if backlog > BACKLOG_BYTES_MAX || sender.send(lines.to_vec()).is_err() {
-            notice!("no more alarms in this run, the verdict is not touched: they cannot keep up");
+            notice!(
+                "live alarms fell behind and are off for the rest of this run; the verdict is \
+                 unaffected"
+            );
             self.lines = None;
         }
     }
@@ -179,7 +187,7 @@ mod tests {
         checker.look_at(bad);
         let violation = checker.violation().expect("nobody sent 2");
         assert!(
-            violation.starts_with("unwritten-read: message 2 of x"),
+            violation.starts_with("unwritten-read: message 2 in partition x"),
             "{violation}"
         );
     }

@@ -110,6 +110,7 @@ async fn built(docker: &Docker, recipe: &Recipe) -> Result<String, RuntimeError>
     if docker.inspect_image(&name).await.is_ok() {
         return Ok(name);
     }
+    notice!("building the container image {name}; later runs of this build will reuse it");
     let archive = archive(recipe).map_err(RuntimeError::at("packing an image"))?;
     let labels = HashMap::from([(LABEL, REPOSITORY)]);
     let options = BuildImageOptionsBuilder::default()
