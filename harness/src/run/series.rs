@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use checker::report::digest::Digest;
+use checker::report::text::plural;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_cluster::artifacts::{Artifacts, Executable};
@@ -30,7 +31,7 @@ pub fn run(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
     let record = (args.seeds > 1).then(|| Series::begin(args, first, shard));
     let (mut record, mut tally) = (record.transpose()?, Tally::new());
     let simulated_broker = if args.runtime() == RuntimeName::Sim {
-        let harness = Executable::this().context("the harness does not find its own program")?;
+        let harness = Executable::this().context("cannot find the harness's own executable")?;
         let broker = Artifacts::of_itself(&harness, None);
         to_stderr!("broker: {broker}");
         Some(broker.describe())
@@ -93,6 +94,8 @@ struct Tally {
     seeds: BTreeMap<u8, Vec<u64>>,
     /// Valid simulations with enough activity to count towards the confidence bound.
     counted: u64,
+    /// Vacuous simulations. They do not fail a series, so `seeds` has them as valid.
+    vacuous: u64,
     /// Simulated seeds that failed, in order.
     failed: Vec<u64>,
     simulated: Duration,
@@ -106,6 +109,7 @@ impl Tally {
             began: Instant::now(),
             seeds: BTreeMap::new(),
             counted: 0,
+            vacuous: 0,
             failed: Vec::new(),
             simulated: Duration::ZERO,
             stored: Vec::new(),
@@ -128,6 +132,7 @@ impl Tally {
         self.add(if failed { finished.exit } else { Exit::Valid }, seed);
         self.failed.extend(failed.then_some(seed));
         self.counted += u64::from(finished.exit == Exit::Valid && substantial);
+        self.vacuous += u64::from(finished.exit == Exit::Vacuous);
         self.simulated += outcome.summary.elapsed;
 
         let mut file = store::run_file(args, seed, &finished.start, outcome);
@@ -174,8 +179,8 @@ impl Tally {
         to_stdout!("replay: {}", stored.replay);
         if !IS_DETERMINISTIC {
             to_stdout!(
-                "  (this build repeats the faults of a seed, but not the order of tasks: \
-                 RUSTFLAGS=\"--cfg tokio_unstable\" makes one that does)"
+                "  (this build repeats a seed's faults, but not the order of its tasks; for that, \
+                 build with RUSTFLAGS=\"--cfg tokio_unstable\")"
             );
         }
         to_stdout!("report: {report}");
@@ -201,35 +206,50 @@ impl Tally {
         })
     }
 
+    /// The summary of a simulated series.
     fn sentence(&self) -> String {
-        let (runs, counted) = (self.runs(), self.counted);
         let simulated = self.simulated.as_secs_f64();
         let took = self.began.elapsed().as_secs_f64();
-        let rate = simulated / took.max(1e-9);
-        let failed = match self.failed.as_slice() {
-            [] => "none failed".to_owned(),
-            some => format!("failed: {some:?}"),
-        };
-        let bound = |(failed, trials)| format!("; {}", bound::sentence("a seed", failed, trials));
-        format!(
-            "{runs} seeds, {counted} counted, {failed}; {simulated:.0} simulated seconds in \
-             {took:.1} s ({rate:.0} a second){}",
-            self.trials().map(bound).unwrap_or_default()
-        )
+        let verdicts = self.by_verdict();
+        let mut text = format!("{verdicts}; simulated {simulated:.0} s in {took:.1} s");
+        if let Some((failed, trials)) = self.trials().filter(|it| bound::is_informative(it.0, it.1))
+        {
+            text += &format!("; {}", bound::sentence("a run", failed, trials));
+        }
+        // A short series gets no bound anyway, so what it lacks for one does not matter.
+        let slight = self.valid().saturating_sub(self.counted);
+        if slight > 0 && self.runs() as u64 >= bound::RUNS_MIN {
+            text += &format!(
+                "; {} did too little to count towards a confidence bound, which takes 1,000 \
+                 acknowledged messages, a leader election and 30 s per run",
+                plural(slight, "valid run", "valid runs")
+            );
+        }
+        text
     }
 
-    /// How many runs had each verdict, with the seeds of those that were not valid.
+    fn valid(&self) -> u64 {
+        self.seeds.get(&Exit::Valid.code()).map_or(0, Vec::len) as u64 - self.vacuous
+    }
+
+    /// How many runs had each verdict, with the seeds of those that failed the series.
     fn by_verdict(&self) -> String {
-        let each = Exit::ALL.iter().filter_map(|exit| {
+        let passed = [(self.valid(), "valid"), (self.vacuous, "vacuous")].into_iter();
+        let passed = passed.filter(|(runs, _)| *runs > 0);
+        let passed = passed.map(|(runs, word)| format!("{runs} {word}"));
+        let others = Exit::ALL.iter().filter(|exit| **exit != Exit::Valid);
+        let others = others.filter_map(|exit| {
             let seeds = self.seeds.get(&exit.code())?;
             let word = exit.meaning().split(':').next()?;
+            let noun = if seeds.len() == 1 { "seed" } else { "seeds" };
             let listed = Vec::from_iter(seeds.iter().map(u64::to_string)).join(", ");
-            Some(match exit {
-                Exit::Valid => format!("{} {word}", seeds.len()),
-                _ => format!("{} {word} (seeds {listed})", seeds.len()),
-            })
+            Some(format!("{} {word} ({noun} {listed})", seeds.len()))
         });
-        format!("{} runs: {}", self.runs(), Vec::from_iter(each).join(", "))
+        let runs = plural(self.runs() as u64, "run", "runs");
+        format!(
+            "{runs}: {}",
+            Vec::from_iter(passed.chain(others)).join(", ")
+        )
     }
 
     /// The worst exit code: errors of the harness first, then in the order of verdicts.
@@ -254,6 +274,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_simulated_series_gives_its_verdicts_and_only_a_bound_that_says_something() {
+        let of = |runs, vacuous, counted| {
+            let mut tally = Tally::new();
+            (1..=runs).for_each(|seed| tally.add(Exit::Valid, seed));
+            (tally.vacuous, tally.counted) = (vacuous, counted);
+            tally.sentence()
+        };
+        let few = of(3, 1, 2);
+        assert!(few.starts_with("3 runs: 2 valid, 1 vacuous; "), "{few}");
+        assert!(!few.contains("confidence"), "{few}");
+        assert!(of(10, 0, 10).ends_with("below 26 %"));
+        let slight = of(12, 0, 0);
+        assert!(slight.contains("12 valid runs did too little"), "{slight}");
+    }
+
+    #[test]
     fn a_series_names_the_runs_that_were_not_valid_and_exits_as_the_worst() {
         let of = |exits: &[Exit]| {
             let mut tally = Tally::new();
@@ -263,7 +299,7 @@ mod tests {
         let (text, worst) = of(&[Exit::Valid, Exit::Vacuous, Exit::Invalid, Exit::Invalid]);
         assert_eq!(
             text,
-            "4 runs: 1 valid, 2 invalid (seeds 3, 4), 1 vacuous (seeds 2)"
+            "4 runs: 1 valid, 2 invalid (seeds 3, 4), 1 vacuous (seed 2)"
         );
         assert_eq!(worst, Exit::Invalid);
         assert_eq!(of(&[Exit::Valid]).1, Exit::Valid);

@@ -90,9 +90,10 @@ impl<'a> Setup<'a> {
 
     /// The bound on the failure probability, as a table cell.
     pub fn bound(&self) -> String {
-        match self.power.clean + self.power.failed {
-            0 => "no run counts".to_owned(),
-            runs => format!("{} %", bound::limit(self.power.failed, runs)),
+        let runs = self.power.clean + self.power.failed;
+        match self.power.has_bound() {
+            true => format!("{} %", bound::limit(self.power.failed, runs)),
+            false => "too few clean runs".to_owned(),
         }
     }
 }
@@ -173,7 +174,7 @@ impl<'a> Overview<'a> {
         let (first, last) = (with.first()?, with.last()?);
         (all.len() > 1).then(|| match with.len() {
             1 if all.last() == Some(first) => format!("New on {first}."),
-            1 => format!("Seen on {first} alone."),
+            1 => format!("Seen only on {first}."),
             nights => format!(
                 "Seen in {nights} of {} nights, from {first} to {last}.",
                 all.len()

@@ -1,4 +1,4 @@
-//! Flags of `harness power`.
+//! Flags of `harness confidence`.
 
 use std::path::PathBuf;
 
@@ -7,14 +7,14 @@ use clap::Args;
 /// Which runs.
 #[derive(Clone, Debug, Args)]
 pub struct PowerArgs {
-    /// Folders of runs, or runs' own folders.
+    /// Folders of runs, or the folders of single runs.
     #[arg(value_name = "DIR", default_value = "results")]
     pub dirs: Vec<PathBuf>,
-    /// Take runs of different builds of harness and broker for one sort. What they support is then
-    /// about all these builds together.
+    /// Count runs from different builds of the harness and the broker as one setup. The bound then
+    /// applies to those builds together.
     #[arg(long)]
     pub across_builds: bool,
-    /// One JSON list on standard output.
+    /// Print JSON on standard output.
     #[arg(long)]
     pub json: bool,
 }

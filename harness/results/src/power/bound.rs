@@ -4,6 +4,15 @@
 
 pub const CONFIDENCE: f64 = 0.95;
 
+/// With fewer clean runs the bound is above 26 %, which says nothing.
+pub const RUNS_MIN: u64 = 10;
+
+/// Whether the bound is worth printing: there are enough clean runs, or as many that all failed.
+#[must_use]
+pub fn is_informative(failed: u64, runs: u64) -> bool {
+    runs >= RUNS_MIN && (failed == runs || runs - failed >= RUNS_MIN)
+}
+
 /// The largest failure probability at which `failed` or fewer failures in `runs` still have a
 /// probability of 1 - [`CONFIDENCE`]. It is 1 if there are no runs.
 #[must_use]
@@ -38,7 +47,7 @@ pub fn lower(failed: u64, runs: u64) -> f64 {
 pub fn sentence(who: &str, failed: u64, runs: u64) -> String {
     let bound = limit(failed, runs);
     let confidence = CONFIDENCE * 100.0;
-    format!("with {confidence:.0} % confidence {who} fails with a probability {bound} %")
+    format!("with {confidence:.0} % confidence, {who} fails with a probability {bound} %")
 }
 
 /// The bound of [`sentence`] alone, in percent: `below 0.30` or `above 74`.
@@ -120,9 +129,19 @@ mod tests {
     fn where_every_run_failed_it_is_said_how_often_at_least() {
         assert!((lower(10, 10) - 0.05_f64.powf(0.1)).abs() < 1e-9);
         let told = |failed| sentence("it", failed, 10);
-        let expected = "with 95 % confidence it fails with a probability";
+        let expected = "with 95 % confidence, it fails with a probability";
         assert_eq!(told(10), format!("{expected} above 74 %"));
         assert_eq!(told(1), format!("{expected} below 40 %"));
+    }
+
+    #[test]
+    fn a_bound_needs_ten_clean_runs_or_ten_that_all_failed() {
+        for (failed, runs) in [(0, 0), (0, 1), (0, 9), (1, 1), (9, 10)] {
+            assert!(!is_informative(failed, runs), "{failed}/{runs}");
+        }
+        for (failed, runs) in [(0, 10), (1, 11), (10, 10)] {
+            assert!(is_informative(failed, runs), "{failed}/{runs}");
+        }
     }
 
     #[test]

@@ -19,6 +19,9 @@ use harness_base::exit::Exit;
 
 pub use args::PowerArgs;
 
+/// A key of `left-out` in `power.json`.
+const REPEATED: &str = "of a seed that was counted";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
     /// Nothing was wrong, and the run would have detected it.
@@ -61,10 +64,7 @@ impl Tally {
                     seed.insert(clean);
                 }
                 std::collections::btree_map::Entry::Occupied(mut seed) => {
-                    *tally
-                        .left_out
-                        .entry("of a seed that was counted")
-                        .or_default() += 1;
+                    *tally.left_out.entry(REPEATED).or_default() += 1;
                     *seed.get_mut() &= clean;
                 }
             }
@@ -80,22 +80,32 @@ impl Tally {
         bound::upper(self.failed, self.clean + self.failed)
     }
 
+    /// Whether enough runs count for the bound to be printed.
+    #[must_use]
+    pub fn has_bound(&self) -> bool {
+        bound::is_informative(self.failed, self.clean + self.failed)
+    }
+
     #[must_use]
     pub fn sentence(&self) -> String {
         let counted = self.clean + self.failed;
         let mut text = match (counted, self.failed) {
-            (0, _) => "no run of this sort proves anything yet".to_owned(),
-            (1, 0) => "the only run of this sort was clean".to_owned(),
-            (n, 0) => format!("all {n} runs of this sort (each with a seed of its own) were clean"),
-            (n, k) => format!("{k} of {n} runs of this sort (each with a seed of its own) failed"),
+            (0, _) => "no run of this setup counts yet".to_owned(),
+            (1, 0) => "the only run of this setup was clean".to_owned(),
+            (1, _) => "the only run of this setup failed".to_owned(),
+            (n, 0) => format!("all {n} runs of this setup were clean"),
+            (n, k) => format!("{k} of {n} runs of this setup failed"),
         };
-        if counted > 0 {
+        if self.has_bound() {
             text += ": ";
             text += &bound::sentence("such a run", self.failed, counted);
         }
         if !self.left_out.is_empty() {
             let left_out = self.left_out.iter();
-            let left_out: Vec<String> = left_out.map(|(why, n)| format!("{n} {why}")).collect();
+            let left_out = Vec::from_iter(left_out.map(|(why, n)| match *why {
+                REPEATED => format!("{n} with a repeated seed"),
+                why => format!("{n} {why}"),
+            }));
             text += &format!("; not counted: {}", left_out.join(", "));
         }
         text
@@ -164,7 +174,7 @@ pub fn main(args: &PowerArgs) -> Exit {
     let mut setups: Vec<(Json, Vec<Run>)> = Vec::new();
     for dir in &args.dirs {
         if !dir.is_dir() {
-            to_stderr!("error: {} is no folder", dir.display());
+            to_stderr!("error: {} is not a folder", dir.display());
             return Exit::BadInput;
         }
         // A run's own folder, or a folder of runs.
@@ -199,8 +209,16 @@ pub fn main(args: &PowerArgs) -> Exit {
         to_stdout!("{}", json!(list));
         return Exit::Valid;
     }
+    let mut lacks_bound = false;
     for (name, _, tally) in tallies {
         to_stdout!("{name}\n  {}", tally.sentence());
+        lacks_bound |= !tally.has_bound();
+    }
+    if lacks_bound {
+        let least = bound::RUNS_MIN;
+        to_stdout!(
+            "A confidence bound needs {least} clean runs of one setup: use --seeds {least}."
+        );
     }
     if setups.is_empty() {
         to_stdout!("no runs");
@@ -222,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_of_one_sort_count_once_a_seed_and_only_if_they_prove_something() {
+    fn runs_of_one_setup_count_once_a_seed_and_only_if_they_prove_something() {
         let out = tempfile::tempdir().expect("temp dir");
         let out = out.path();
         for seed in 1..=9 {
@@ -253,10 +271,9 @@ mod tests {
         run(out.path(), "c", 2, "kill", "valid");
         let tally = Tally::of(&runs_of(out.path()));
         assert_eq!((tally.clean, tally.failed), (1, 1));
-        assert!(
-            tally.sentence().contains("1 of 2 runs"),
-            "{}",
-            tally.sentence()
+        assert_eq!(
+            tally.sentence(),
+            "1 of 2 runs of this setup failed; not counted: 1 with a repeated seed"
         );
     }
 }
