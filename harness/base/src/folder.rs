@@ -29,7 +29,8 @@ impl Folder {
             let path = parent.join(format!("{stamp}-{seed}{suffix}"));
             match std::fs::create_dir(&path) {
                 Ok(()) => {
-                    std::fs::create_dir(path.join("brokers"))?;
+                    let made = std::fs::create_dir(path.join("brokers"));
+                    made.inspect_err(|_| _ = std::fs::remove_dir(&path))?;
                     return Ok(Self { path, parent });
                 }
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}

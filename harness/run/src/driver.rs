@@ -47,6 +47,10 @@ impl OpenDriver {
                 Arc::new(FileDriver::read(path).map_err(|why| (Exit::BadInput, why.to_string()))?)
             }
             (None, Some(path)) => {
+                if let Err(error) = path.metadata() {
+                    let why = format!("--compose {}: {error}", path.display());
+                    return Err((Exit::Usage, why));
+                }
                 if lock {
                     locks.project(path).map_err(in_use)?;
                 }

@@ -43,5 +43,6 @@ pub use schedule::{schedule_of, schedule_spec};
 pub use sim_args::SimArgs;
 pub use target_args::TargetArgs;
 pub(crate) use target_args::parse_setting;
+pub(crate) use validate::check_bootstrap;
 pub(crate) use values::{BUGS, parse_seconds};
 pub use values::{Choice, NemesisList};

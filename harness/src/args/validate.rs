@@ -13,13 +13,29 @@ use super::{NemesisList, RunArgs};
 use harness_cluster::runtime::disks;
 use harness_run::MIN_ISR;
 
+/// Rejects a list without any `HOST:PORT`. Clients skip the unusable addresses of other lists.
+pub(crate) fn check_bootstrap(addresses: &str) -> Result<(), String> {
+    let is_usable = |address: &str| {
+        let parts = address.trim().rsplit_once(':');
+        parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+    };
+    match addresses.split(',').any(is_usable) {
+        true => Ok(()),
+        false => Err(format!(
+            "--bootstrap {addresses}: expected HOST:PORT, such as localhost:9092"
+        )),
+    }
+}
+
 impl RunArgs {
     /// `--broker-binary` applies only where the reference broker runs as a process.
     fn validate_broker_binary(&self) -> Result<(), String> {
         let other = match self.runtime() {
             _ if self.target.target == Target::Kafka => self.target_flag(),
             RuntimeName::External => "an external cluster".to_owned(),
-            RuntimeName::Sim => "--runtime sim, which has the broker within the harness".to_owned(),
+            RuntimeName::Sim => {
+                "--runtime sim, which runs the broker inside the harness".to_owned()
+            }
             _ => return Ok(()),
         };
         match self.broker_binary {
@@ -30,13 +46,16 @@ impl RunArgs {
 
     fn validate_clients(&self) -> Result<(), String> {
         if self.groupless && (self.has_group() || self.change_topics) {
-            return Err("--broker-binary is of a build without consumer groups and changes of topics: leave \
-                 away --members, --sub-via subscribe and --change-topics, or name a newer one".to_owned());
+            return Err(
+                "this --broker-binary supports neither consumer groups nor topic changes; omit \
+                 --members, --sub-via subscribe and --change-topics, or use a newer build"
+                    .to_owned(),
+            );
         }
         if self.sub_via == SubVia::Subscribe && self.members() > 0 {
             return Err(
-                "--members are beside consumers of --sub-via assign; with subscribe, --consumers \
-                 says how many the group has"
+                "--members needs --sub-via assign; with subscribe, --consumers sets the size of \
+                 the group"
                     .to_owned(),
             );
         }
@@ -45,8 +64,8 @@ impl RunArgs {
         }
         if self.transactions && self.is_our_broker() {
             return Err(
-                "--transactions needs a broker with transactions, which ours has not yet: \
-                 --target kafka, or --bootstrap HOST:PORT,.."
+                "--transactions needs a broker with transactions, and the reference broker has \
+                 none; use --target kafka or an external cluster"
                     .to_owned(),
             );
         }
@@ -57,7 +76,7 @@ impl RunArgs {
             );
         }
         if self.has_group() && self.workload == Workload::LargeBatch {
-            return Err("--workload large-batch reads by assignment only".to_owned());
+            return Err("--workload large-batch does not support consumer groups".to_owned());
         }
         let wanted = self.nemesis().0;
         let of_places = wanted.iter().find(|kind| kind.needs_client_ids());
@@ -68,9 +87,7 @@ impl RunArgs {
         }
         if self.slow_consumers > self.consumers {
             let (slow, all) = (self.slow_consumers, self.consumers);
-            return Err(format!(
-                "--slow-consumers {slow} are more than there are: --consumers {all}"
-            ));
+            return Err(format!("--slow-consumers {slow} exceeds --consumers {all}"));
         }
         Ok(())
     }
@@ -91,8 +108,8 @@ impl RunArgs {
         let offered = offered.join(" or ");
         Err(match platform {
             Platform::External => format!(
-                "--nemesis {kind} needs a cluster of our own (--runtime {offered}): somebody \
-                 else's network and disks are out of reach"
+                "--nemesis {kind} needs a cluster that the harness starts (--runtime {offered}), \
+                 not an external cluster"
             ),
             _ => format!("--nemesis {kind} needs --runtime {offered}"),
         })
@@ -102,8 +119,11 @@ impl RunArgs {
         if self.runtime() != RuntimeName::External {
             return Ok(());
         }
+        self.bootstrap.as_deref().map_or(Ok(()), check_bootstrap)?;
         if !self.odd().is_empty() {
-            return Err("--odd needs a cluster of our own, not somebody else's".to_owned());
+            return Err(
+                "--odd needs a cluster that the harness starts, not an external cluster".to_owned(),
+            );
         }
         if self.bootstrap.is_none() && !self.is_driven() {
             return Err(
@@ -121,7 +141,10 @@ impl RunArgs {
             ));
         }
         if self.seeded_bug.is_some() {
-            return Err("--seeded-bug needs a cluster of our own, not somebody else's".to_owned());
+            return Err(
+                "--seeded-bug needs a cluster that the harness starts, not an external cluster"
+                    .to_owned(),
+            );
         }
         Ok(())
     }
@@ -152,7 +175,7 @@ impl RunArgs {
                 return Err(format!("{} needs --runtime sim", sim.flags().trim()));
             }
             let once = match () {
-                () if self.faults.is_some() => Some("--schedule, which says what is done"),
+                () if self.faults.is_some() => Some("--schedule, which fixes the faults"),
                 () if self.keep => Some("--keep, which leaves a cluster behind"),
                 () if self.tui => Some("--tui, which shows one run"),
                 () => None,
@@ -161,15 +184,17 @@ impl RunArgs {
                 return Err(format!("--seeds is for several runs, and excludes {once}"));
             }
         } else if self.tui {
-            return Err("--tui shows a run as it goes; --runtime sim has no such time".to_owned());
+            return Err(
+                "--tui shows a run in real time, so it does not work with --runtime sim".to_owned(),
+            );
         } else if self.workload == Workload::LargeBatch {
             return Err("--runtime sim has no --workload large-batch".to_owned());
         } else if self.durability() == DurabilityName::Replicated
             && self.nemesis().0.contains(&FaultKind::Blackout)
         {
             return Err(
-                "--nemesis blackout with --durability replicated loses data, as it must: what is \
-                 held by replication alone does not survive the loss of all replicas"
+                "--nemesis blackout with --durability replicated is expected to lose data: writes \
+                 that were never synced do not survive a power loss on all replicas"
                     .to_owned(),
             );
         }
@@ -179,7 +204,9 @@ impl RunArgs {
         self.validate_clients()?;
         if self.keep && self.runtime().kind().is_some_and(|kind| !kind.can_keep()) {
             return Err(
-                "--keep needs Docker: namespaces, and local links, end with the harness".to_owned(),
+                "--keep needs Docker: in the other runtimes, the cluster stops when the harness \
+                 exits"
+                    .to_owned(),
             );
         }
         if self
@@ -195,7 +222,8 @@ impl RunArgs {
         if !is_external && i64::from(factor) > i64::from(self.brokers) {
             let brokers = self.brokers;
             return Err(format!(
-                "--replication-factor {factor} needs as many brokers; there are {brokers}"
+                "--replication-factor {factor} needs at least as many brokers, but there are \
+                 {brokers}"
             ));
         }
         let min = self.min_insync_replicas();

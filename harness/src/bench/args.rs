@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::args::{
-    ClientArgs, DurabilityName, RunArgs, RuntimeName, Setting, Target, TargetArgs, parse_seconds,
-    parse_setting, read_broker_config,
+    ClientArgs, DurabilityName, RunArgs, RuntimeName, Setting, Target, TargetArgs, check_bootstrap,
+    parse_seconds, parse_setting, read_broker_config,
 };
 
 /// What is measured, and where.
@@ -16,11 +16,11 @@ pub struct BenchArgs {
     /// Where the cluster runs.
     #[arg(long, value_enum, default_value_t = RuntimeName::Auto)]
     pub runtime: RuntimeName,
-    /// Somebody else's cluster: `HOST:PORT,..`. Nobody is killed there.
+    /// Measure the external cluster at these addresses. None of its brokers is killed.
     #[arg(long, value_name = "HOST:PORT,..", conflicts_with = "runtime")]
     pub bootstrap: Option<String>,
-    /// Whose brokers are measured; with both (`broker,kafka`), one after the other, in the same
-    /// runtime, and compared in one table.
+    /// The brokers to measure. With both (`broker,kafka`), they run one after the other in the same
+    /// runtime, and are compared in one table.
     #[arg(
         long = "target",
         value_enum,
@@ -28,23 +28,23 @@ pub struct BenchArgs {
         default_value = "broker"
     )]
     pub targets: Vec<Target>,
-    /// Image in which Apache Kafka runs [default: harness-kafka:4.3.1].
+    /// The image of Apache Kafka [default: harness-kafka:4.3.1].
     #[arg(long, value_name = "NAME")]
     pub image: Option<String>,
-    /// A setting of every broker, may be repeated; with one --target only.
+    /// A setting for every broker. May be repeated, and needs a single --target.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub broker_config: Vec<Setting>,
     /// How the clients get in.
     #[command(flatten)]
     pub clients: ClientArgs,
-    /// Say what would be measured, and made on the cluster, and do nothing.
+    /// Print what would be measured and how long it would take, but run nothing.
     #[arg(long)]
     pub dry_run: bool,
-    /// Brokers of the cluster.
+    /// Number of brokers.
     #[arg(long, default_value_t = 3, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=9))]
     pub brokers: u32,
-    /// Durability of our own brokers: each has a cluster of its own.
+    /// The durability modes to measure, each on its own cluster.
     #[arg(
         long,
         value_enum,
@@ -71,26 +71,27 @@ pub struct BenchArgs {
     #[arg(long, value_delimiter = ',', default_value = "1,4,16,64", value_name = "N,..",
         value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub producers: Vec<u32>,
-    /// Numbers of members of a group that rebalances.
+    /// Sizes of the consumer group whose rebalances are measured.
     #[arg(long, value_delimiter = ',', default_value = "1,10,100", value_name = "N,..",
           value_parser = clap::value_parser!(u32).range(1..=500))]
     pub members: Vec<u32>,
-    /// Fixed loads in messages a second, whatever the cluster can do: the latencies to compare.
+    /// Fixed loads in messages per second, at which latencies can be compared between clusters.
     #[arg(long, value_delimiter = ',', default_value = "25000,50000", value_name = "N,..",
         value_parser = clap::value_parser!(u32).range(1..))]
     pub rates: Vec<u32>,
-    /// Only cases whose name contains one of these words (`base`, `half`, `bytes`, `partitions`,
-    /// `producers`, `a second`, `rebalance`, `commits`, ...), and the base case where one is
-    /// measured against it.
+    /// Run only the cases whose name contains one of these words (`base`, `half`, `bytes`,
+    /// `partitions`, `producers`, `a second`, `rebalance`, `commits`, ...), and the base case if
+    /// one of them needs it.
     #[arg(long, value_delimiter = ',', value_name = "WORD,..")]
     pub only: Vec<String>,
-    /// Leaders that are killed, and as many leaders that are the controller.
+    /// How many leaders to kill, to measure failover. As many again are killed that are also the
+    /// controller.
     #[arg(long, default_value_t = 3, value_name = "N")]
     pub deaths: u32,
-    /// Folder of the results; they go to `bench/` in it.
+    /// The folder for results, which go to its `bench/`.
     #[arg(long, default_value = "results", value_name = "DIR")]
     pub out: PathBuf,
-    /// One JSON object for each cluster on standard output.
+    /// Print one JSON object for each cluster on standard output.
     #[arg(long)]
     pub json: bool,
 }
@@ -114,10 +115,22 @@ impl BenchArgs {
         self.clients.read(is_external)
     }
 
+    /// Rejects flags that name no cluster, or that conflict.
+    pub(super) fn check(&self) -> Result<(), String> {
+        match &self.bootstrap {
+            Some(addresses) => check_bootstrap(addresses),
+            None => self.as_run_args().map(drop).map_err(|why| why.to_string()),
+        }
+    }
+
     fn validate(&self) -> Result<(), String> {
         let kafka = self.targets.contains(&Target::Kafka);
         if self.targets.len() > 1 && !self.broker_config.is_empty() {
-            return Err("--broker-config needs one --target: settings have other names".to_owned());
+            return Err(
+                "--broker-config needs a single --target, because the brokers name their settings \
+                 differently"
+                    .to_owned(),
+            );
         }
         if self.image.is_some() && !kafka {
             return Err("--image needs --target kafka".to_owned());

@@ -50,7 +50,7 @@ impl BenchCluster {
         let clients = args.clients.resolve();
         let out = args.out.join("bench");
         let folder = Folder::create(&out, 0)
-            .with_context(|| format!("no folder can be made in {}", out.display()))?;
+            .with_context(|| format!("cannot create a folder in {}", out.display()))?;
         let (testbed, journal, named, spec) = match (own, &args.bootstrap) {
             (Some(own), _) => {
                 let owner = Owner {
@@ -60,7 +60,7 @@ impl BenchCluster {
                     pid: std::process::id(),
                 };
                 let journal = Journal::open(&journal_dir(&args.out), &owner)
-                    .context("the journal cannot be written")?;
+                    .context("the fault journal cannot be written")?;
                 let durability = durability.unwrap_or(DurabilityName::Fsync);
                 let word = durability.name();
                 let brand = if target == Target::Kafka {
@@ -178,7 +178,7 @@ impl BenchCluster {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                anyhow::bail!("topic {topic} is not whole: {newest:?}");
+                anyhow::bail!("topic {topic} lacks a leader or a full ISR: {newest:?}");
             }
             tokio::time::sleep(AGAIN).await;
         }
@@ -209,7 +209,7 @@ impl BenchCluster {
         self.testbed.down().await?;
         if let Some(journal) = &self.journal {
             // The cluster is gone, so the journal has nothing left to undo.
-            std::fs::remove_file(journal.path()).context("the journal cannot be removed")?;
+            std::fs::remove_file(journal.path()).context("the fault journal cannot be removed")?;
         }
         Ok(())
     }

@@ -25,6 +25,8 @@ const PERIOD: Duration = Duration::from_millis(2);
 const BEFORE: Duration = Duration::from_secs(2);
 /// The outage that is reported if the cluster does not recover.
 const AFTER: Duration = Duration::from_secs(20);
+/// The least time that one measurement takes.
+pub const TAKES: Duration = Duration::from_secs(BEFORE.as_secs() + AFTER.as_secs() / 2);
 const AGAIN: Duration = Duration::from_millis(50);
 
 /// The result of killing one leader.
@@ -45,9 +47,9 @@ pub async fn all(bed: &BenchCluster, deaths: u32) -> anyhow::Result<Vec<Failover
         for _ in 0..deaths {
             let failover = one(bed, controller_too).await?;
             to_stderr!(
-                "death of a leader{}: {:.0} ms",
+                "failover after killing a leader{}: {:.0} ms",
                 if controller_too {
-                    " and controller"
+                    " that is also the controller"
                 } else {
                     ""
                 },
@@ -64,7 +66,7 @@ async fn one(bed: &BenchCluster, controller_too: bool) -> anyhow::Result<Failove
         .testbed
         .runtime
         .clone()
-        .context("only our own are killed")?;
+        .context("brokers of an external cluster are never killed")?;
     let topic = bed.topic(PARTITIONS).await?;
     let roles = MetadataRoles::new(bed.testbed.brokers.clone(), Arc::from(topic.as_str()));
     let (partition, node) = chosen(&roles, controller_too).await?;

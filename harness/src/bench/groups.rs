@@ -66,7 +66,7 @@ pub async fn run(bed: &BenchCluster, case: GroupCase, seconds: Duration) -> anyh
             .concat(),
     };
     times.sort_unstable();
-    anyhow::ensure!(!times.is_empty(), "none came to its end within --seconds");
+    anyhow::ensure!(!times.is_empty(), "none finished within --seconds");
     let percentile = |percent: usize| times[times.len() * percent / 100].as_secs_f64() * 1e3;
     Ok(Timed {
         name: case.name(),
@@ -136,6 +136,6 @@ async fn rebalance(members: &mut [(Coordinator, Membership)]) -> anyhow::Result<
         }
     });
     let joined = timeout(DONE_WITHIN, try_join_all(joining)).await;
-    joined.context("the members do not come into one generation")??;
+    joined.context("the members did not join the same generation")??;
     Ok(())
 }

@@ -282,7 +282,7 @@ fn produce(
     let first = BaseRecord::<(), [u8], usize>::with_opaque_to(topic, now).payload(&payload);
     let sent = producer.send(first).map_err(|(error, _)| error);
     sent.and_then(|()| producer.flush(READY_WITHIN))
-        .context("a producer's first message is not acknowledged")?;
+        .context("a producer's first message was not acknowledged")?;
     // Wait for all producers, or the early ones would keep the others from connecting.
     meter.connected.fetch_add(1, Ordering::Relaxed);
     meter.window.wait();

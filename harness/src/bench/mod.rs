@@ -17,6 +17,7 @@ mod table;
 mod usage;
 
 use anyhow::Context as _;
+use checker::report::text::plural;
 
 use crate::args::{DurabilityName, Target};
 use cluster::BenchCluster;
@@ -31,9 +32,17 @@ pub use results::Results;
 #[must_use]
 pub fn main(args: &BenchArgs) -> Exit {
     let mut args = args.clone();
-    if let Err(why) = args.read_secrets() {
-        to_stderr!("error: {why}");
-        return Exit::Usage;
+    let checked = args.read_secrets().and_then(|()| args.check());
+    let cases = match checked.and_then(|()| plan::cases(&args)) {
+        Ok(cases) => cases,
+        Err(why) => {
+            to_stderr!("error: {why}");
+            return Exit::Usage;
+        }
+    };
+    if args.dry_run {
+        describe(&args, &cases);
+        return Exit::Valid;
     }
     match prepared(&args) {
         Ok(()) => Exit::Valid,
@@ -45,12 +54,6 @@ pub fn main(args: &BenchArgs) -> Exit {
 }
 
 fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
-    // Validate before starting a cluster.
-    let cases = plan::cases(args).map_err(anyhow::Error::msg)?;
-    if args.dry_run {
-        describe(args, &cases);
-        return Ok(());
-    }
     // Must precede the async runtime: only a single-threaded process can enter namespaces.
     let own = match &args.bootstrap {
         Some(_) => None,
@@ -66,7 +69,7 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
         to_stderr!("broker: {}", own.artifacts);
         if own.artifacts.seeded_bugs {
             to_stderr!(
-                "`cargo build --release -p broker` makes the one that is shipped, which is taken then"
+                "to measure the shipped broker instead, run `cargo build --release -p broker` first"
             );
         }
     }
@@ -75,7 +78,7 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
         .worker_threads(2)
         .enable_all()
         .build()
-        .context("no asynchronous runtime")?;
+        .context("cannot start the async runtime")?;
     let done = tokio.block_on(async {
         let kinds: Vec<Option<DurabilityName>> = match &own {
             Some(_) => args.durability.iter().copied().map(Some).collect(),
@@ -97,20 +100,51 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
 }
 
 fn describe(args: &BenchArgs, cases: &[Case]) {
-    let loads = cases
-        .iter()
-        .map(|case| format!("{} (a topic of {} partitions)", case.name, case.partitions));
-    let groups = plan::of_groups(args).into_iter().map(|case| case.name());
-    let all: Vec<String> = loads.chain(groups).collect();
-    match args.json {
-        true => to_stdout!("{}", serde_json::json!({"cases": all})),
-        false => to_stdout!("{}", all.join("\n")),
+    let loads = cases.iter().map(|case| {
+        let noun = if case.partitions == 1 {
+            "partition"
+        } else {
+            "partitions"
+        };
+        format!("{} (a topic of {} {noun})", case.title(), case.partitions)
+    });
+    let groups = plan::of_groups(args);
+    let all = Vec::from_iter(loads.chain(groups.iter().map(|case| case.name())));
+    let (clusters, kills) = match &args.bootstrap {
+        Some(bootstrap) => (vec![format!("the cluster at {bootstrap}")], 0),
+        None => {
+            let clusters = args.durability.iter().flat_map(|durability| {
+                let name =
+                    |it: &Target| format!("{} with durability {}", it.name(), durability.name());
+                args.targets.iter().map(name)
+            });
+            (clusters.collect(), 2 * u64::from(args.deaths))
+        }
+    };
+    let each = cases.len() as f64 * (plan::WARM_UP + args.seconds).as_secs_f64()
+        + groups.len() as f64 * args.seconds.as_secs_f64()
+        + kills as f64 * failover::TAKES.as_secs_f64();
+    let seconds = (each * clusters.len() as f64).ceil() as u64;
+    if args.json {
+        let object = serde_json::json!({
+            "cases": all, "leader-kills": kills, "clusters": clusters, "seconds": seconds,
+        });
+        to_stdout!("{object}");
+    } else {
+        to_stdout!("{}", all.join("\n"));
+        if kills > 0 {
+            to_stdout!("{kills} leader kills, half of them of the controller");
+        }
+        to_stdout!("All of this runs on: {}.", clusters.join("; "));
+        let minutes = plural(seconds.div_ceil(60), "minute", "minutes");
+        to_stdout!("It takes about {minutes}, plus the time to start clusters and create topics.");
     }
     args.clients.access.report();
     if let Some(bootstrap) = &args.bootstrap {
         to_stderr!(
-            "On the cluster at {bootstrap} each case is measured for {:?}, most at full speed, on topics and groups {}*. \
-             They are removed at the end, as are those that killed runs in {} left there; no others are touched.",
+            "On the cluster at {bootstrap}, each case runs for {:?}, mostly at full speed, on \
+             topics and groups named {}*. They are removed at the end, along with any that killed \
+             runs in {} left there. No others are touched.",
             args.seconds,
             claim::pattern(&args.clients.prefix),
             args.out.display()

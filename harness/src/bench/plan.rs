@@ -46,6 +46,14 @@ impl Case {
         self.name == BASE
     }
 
+    /// The name as it is printed. Stored results and `--only` keep the plural after a 1.
+    pub fn title(&self) -> &str {
+        let singular = self.name.strip_suffix('s');
+        singular
+            .filter(|it| it.starts_with("1 "))
+            .unwrap_or(&self.name)
+    }
+
     pub fn acks(&self) -> Acks {
         self.acks.parse().expect("made from a parsed one")
     }
@@ -100,7 +108,7 @@ pub fn cases(args: &BenchArgs) -> Result<Vec<Case>, String> {
         .find(|word| !names.iter().any(|name| name.contains(*word)))
     {
         return Err(format!(
-            "--only {word}: no case is called so; there are {}",
+            "--only {word} matches no case; the cases are {}",
             names.join(", ")
         ));
     }

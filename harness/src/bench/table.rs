@@ -16,7 +16,7 @@ fn base(replication_factor: i16) -> String {
 pub fn line(measured: &Measured) -> String {
     format!(
         "{:28} {:>9.0} msg/s {:>7.1} MB/s   p50 {:>7.1} ms  p99 {:>7.1} ms{}{}",
-        measured.case.name,
+        measured.case.title(),
         measured.messages_per_second,
         measured.megabytes_per_second,
         measured.p50_ms,
@@ -33,7 +33,7 @@ pub fn line(measured: &Measured) -> String {
 
 pub fn group_line(timed: &Timed) -> String {
     format!(
-        "{:28} {:>9.0} a second   p50 {:>7.1} ms  p99 {:>7.1} ms",
+        "{:28} {:>9.0} per second   p50 {:>7.1} ms  p99 {:>7.1} ms",
         timed.name, timed.per_second, timed.p50_ms, timed.p99_ms
     )
 }
@@ -56,7 +56,9 @@ fn groups(all: &[Results]) -> String {
     if rows.is_empty() {
         return rows;
     }
-    format!("\n| groups | cluster | a second | p50 ms | p99 ms |\n|---|---|---:|---:|---:|\n{rows}")
+    format!(
+        "\n| groups | cluster | per second | p50 ms | p99 ms |\n|---|---|---:|---:|---:|\n{rows}"
+    )
 }
 
 pub fn markdown(results: &Results) -> String {
@@ -66,7 +68,7 @@ pub fn markdown(results: &Results) -> String {
         page.push('\n');
     };
     add(&format!(
-        "# Bench of {}, {}\n",
+        "# Benchmark of {}, {}\n",
         results.cluster, results.started
     ));
     add(&format!("{}\n", base(results.replication_factor)));
@@ -75,7 +77,7 @@ pub fn markdown(results: &Results) -> String {
         .as_ref()
         .is_some_and(|broker| broker["seeded-bugs"] == true)
     {
-        add("This is not the broker that is shipped: it has switches of seeded bugs.\n");
+        add("This is not the shipped broker: it was built with seeded bugs.\n");
     }
     add(
         "| case | msg/s | MB/s | p50 ms | p99 ms | p99.9 ms | read/s | brokers CPU s/MB | client \
@@ -86,7 +88,7 @@ pub fn markdown(results: &Results) -> String {
         add(&row(one));
     }
     if !results.failovers.is_empty() {
-        add("\n| death of | node | writes waited ms | came back |\n|---|---:|---:|---|");
+        add("\n| killed | broker | write outage, ms | recovered |\n|---|---:|---:|---|");
         for one in &results.failovers {
             let who = match one.controller_too {
                 true => "leader and controller",
@@ -112,16 +114,16 @@ pub fn compared(all: &[Results]) -> String {
     let names: Vec<&str> = all.iter().map(|one| one.cluster.as_str()).collect();
     let base = all.first().map(|first| base(first.replication_factor));
     let mut page = format!(
-        "# Bench: {}\n\n{}\n\n",
+        "# Benchmark: {}\n\n{}\n\n",
         names.join("; "),
         base.unwrap_or_default()
     );
     page.push_str(
-        "Latencies at full speed are mostly the wait in the client's own queue: those of `half \
-         the load` are the ones to compare. Each cluster has half of its own speed there.\n\n",
+        "At full speed, latency is mostly time in the client's own queue, so compare the latencies \
+         of `half the load`. In that case each cluster runs at half of its own top speed.\n\n",
     );
     for one in all {
-        let _ = writeln!(page, "* {}: begun {}", one.cluster, one.started);
+        let _ = writeln!(page, "* {}: started {}", one.cluster, one.started);
     }
     page.push_str(&side_by_side(all));
     page.push_str(&groups(all));
@@ -142,7 +144,7 @@ fn side_by_side(all: &[Results]) -> String {
     let cases = all.first().map_or(&[][..], |results| &results.cases);
     for case in cases {
         let name = &case.case.name;
-        let _ = write!(page, "| {name} |");
+        let _ = write!(page, "| {} |", case.case.title());
         for results in all {
             let found = results.cases.iter().find(|one| one.case.name == *name);
             let _ = match found {
@@ -156,7 +158,7 @@ fn side_by_side(all: &[Results]) -> String {
         page.push('\n');
     }
     for (who, controller_too) in [("leader", false), ("leader and controller", true)] {
-        let _ = write!(page, "| death of {who}: writes waited, ms |");
+        let _ = write!(page, "| {who} killed: write outage, ms |");
         for results in all {
             let waits = results.failovers.iter();
             let waits: Vec<String> = waits
@@ -179,7 +181,7 @@ fn row(one: &Measured) -> String {
     let _ = write!(
         row,
         "| {} | {:.0} | {:.1} | {:.1} | {:.1} | {:.1} | {} | {} | {:.4} | {} | {} |",
-        case.name,
+        case.title(),
         one.messages_per_second,
         one.megabytes_per_second,
         one.p50_ms,

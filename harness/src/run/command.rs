@@ -48,13 +48,15 @@ fn try_carry_out(mut args: RunArgs) -> Result<Exit, (Exit, String)> {
     let base = args.seed.unwrap_or_else(seed::fresh);
     let first = shard.seeds(base, args.seeds).next();
     if first.is_none() && args.seeds == 1 {
-        to_stderr!("shard {shard} has no share of one seed");
+        to_stderr!("shard {shard} has no seed to run");
         return Ok(Exit::Valid);
     }
     let seed = first.unwrap_or(base);
     let driver = match driven::open(&mut args) {
         Err((Exit::Infrastructure, why)) if args.dry_run.is_none() => {
-            return Ok(testbed_failed(&args, seed, None, &why));
+            let folder = || assigned_folder().or_else(|| Folder::create(&args.out, seed).ok());
+            let folder = driven::keep_container_logs(&args, folder);
+            return Ok(testbed_failed(&args, seed, folder, &why));
         }
         opened => opened?,
     };
@@ -96,7 +98,7 @@ fn run_one(
         && !namespaces::inside()
         && let Err(why) = disks::possible_on(args.platform())
     {
-        to_stderr!("faults of disks are left out: {why}");
+        to_stderr!("disk faults are left out: {why}");
     }
     let start = store::Start::now();
     let outcome = harness_run::run(config, schedule, Arc::new(move |event| console.show(event)))?;
@@ -113,8 +115,8 @@ fn run_one(
     } else {
         print_not_checked(verdict);
         to_stdout!("{}", verdict.sentence);
-        if let Some(confidence) = stored.confidence {
-            to_stdout!("power: {}", confidence.sentence());
+        if let Some(confidence) = stored.confidence.filter(|it| it.has_bound()) {
+            to_stdout!("confidence: {}", confidence.sentence());
         }
         to_stdout!("replay: {}\nreport: {report}", stored.replay);
     }
@@ -130,21 +132,24 @@ pub(crate) fn shard_of(args: &RunArgs) -> Result<Shard, String> {
         return Ok(Shard::WHOLE);
     };
     if args.seed.is_none() {
-        return Err(
-            "--shard needs --seed, the same in every shard: each would draw its own".to_owned(),
-        );
+        return Err("--shard needs --seed, with the same value in every shard".to_owned());
     }
     flag.resolve(|name| std::env::var(name).ok())
         .map_err(|why| format!("--shard: {why}"))
 }
 
+/// The folder that a parent harness has created for this run.
+fn assigned_folder() -> Option<Folder> {
+    Folder::open(std::env::var_os(seeds::FOLDER)?.as_ref()).ok()
+}
+
 /// Reports and stores a failure of the test bed that left nothing to check.
 fn testbed_failed(args: &RunArgs, seed: u64, folder: Option<Folder>, why: &str) -> Exit {
     to_stderr!("error: {why}");
-    let assigned = || Folder::open(std::env::var_os(seeds::FOLDER)?.as_ref()).ok();
-    let stored = store::failure(args, seed, folder.or_else(assigned).as_ref(), why);
+    let own = folder.or_else(assigned_folder);
+    let stored = own.and_then(|own| store::failure(args, seed, Some(&own), why).ok());
     // The run's own history may be what is broken.
-    let stored = stored.or_else(|_| store::failure(args, seed, None, why));
+    let stored = stored.map_or_else(|| store::failure_in_new_folder(args, seed, why), Ok);
     if args.json {
         let sentence = match &stored {
             Ok(outcome) => outcome.verdict.sentence.clone(),

@@ -1,8 +1,13 @@
 //! Opens `--driver` or `--compose` before the schedule is drawn, because it decides how many
 //! brokers there are and which faults are possible.
 
+use checker::report::text::clip;
 use harness_base::exit::Exit;
+use harness_base::folder::Folder;
+use harness_base::threads::block_on;
+use harness_cluster::runtime::docker::ComposeDriver;
 use harness_run::{Config, OpenDriver};
+use harness_security::secrets;
 use nemesis::{Action, FaultKind, Listener, Schedule};
 
 use crate::args::RunArgs;
@@ -50,6 +55,38 @@ pub fn open_with(args: &mut RunArgs, lock: bool) -> Result<Option<OpenDriver>, (
     Ok(Some(open))
 }
 
+/// Stores and quotes the logs of a Compose project in which no cluster was found. Returns the run's
+/// folder, which is only asked for if there are logs.
+pub fn keep_container_logs(
+    args: &RunArgs,
+    folder: impl FnOnce() -> Option<Folder>,
+) -> Option<Folder> {
+    let logs = block_on(ComposeDriver::logs(args.compose.as_ref()?)).ok()?;
+    let logs = logs.ok().filter(|logs| !logs.is_empty())?;
+    let folder = folder()?;
+    for (container, log) in logs {
+        to_stderr!("{}", keep_log(&folder, &container, &log));
+    }
+    Some(folder)
+}
+
+/// Stores a container's log, and quotes both ends: a wrong setting is usually reported first.
+fn keep_log(folder: &Folder, container: &str, log: &[u8]) -> String {
+    const AT_EACH_END: usize = 3;
+    let log = secrets::hidden(&String::from_utf8_lossy(log));
+    let file = format!("brokers/{container}.log");
+    let place = match std::fs::write(folder.file(&file), &log) {
+        Ok(()) => folder.shown(&file),
+        Err(error) => format!("not stored: {error}"),
+    };
+    let mut lines = Vec::from_iter(log.lines().filter(|line| !line.trim().is_empty()));
+    if lines.len() > 2 * AT_EACH_END {
+        lines.splice(AT_EACH_END..lines.len() - AT_EACH_END, ["..."]);
+    }
+    let quoted = lines.iter().map(|line| format!("\n  {}", clip(line, 300)));
+    format!("log of {container} ({place}):{}", String::from_iter(quoted))
+}
+
 /// Why a driver's cluster cannot have a fault, and what would enable it.
 pub fn why_not(open: &OpenDriver, kind: FaultKind) -> Option<String> {
     // The harness runs the clients and the Kafka proxy, so their faults need no driver support.
@@ -82,4 +119,21 @@ fn needs_more_than_a_firewall(args: &RunArgs) -> bool {
         matches!(&fault.action, Action::Partition { clients, spares, .. }
             if *clients || spares.contains(&Listener::Replication))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_of_a_container_is_stored_and_its_first_line_is_quoted() {
+        let out = tempfile::tempdir().expect("temp dir");
+        let folder = Folder::create(out.path(), 1).expect("created");
+        let log = format!("voter 4 is unknown\n{}", "no quorum\n".repeat(500));
+        let quoted = keep_log(&folder, "kafka-1", log.as_bytes());
+        assert_eq!(quoted.lines().nth(1), Some("  voter 4 is unknown"));
+        assert_eq!(quoted.lines().count(), 8, "{quoted}");
+        let stored = std::fs::read_to_string(folder.file("brokers/kafka-1.log"));
+        assert_eq!(stored.expect("it is stored"), log);
+    }
 }

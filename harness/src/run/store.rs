@@ -146,3 +146,19 @@ pub fn failure(
     outcome(args, faults.as_ref(), &failed, &mut file)?;
     Ok(failed)
 }
+
+/// [`failure`] in a folder of its own. If that cannot be written, as on a full disk, the folder is
+/// removed again, and `latest` points to the same run as before.
+pub fn failure_in_new_folder(args: &RunArgs, seed: u64, why: &str) -> anyhow::Result<Outcome> {
+    let latest = args.out.join("latest");
+    let previous = Folder::open(&latest);
+    let folder = Folder::create(&args.out, seed)?;
+    failure(args, seed, Some(&folder), why).inspect_err(|_| {
+        // The caller reports the first error, and these would only repeat it.
+        let _ = std::fs::remove_dir_all(folder.path());
+        let _ = match &previous {
+            Ok(previous) => previous.make_latest(),
+            Err(_) => std::fs::remove_file(&latest),
+        };
+    })
+}

@@ -31,11 +31,7 @@ fn assert_names_its_broker(output: &Output, out: &Path) {
     let choice = broker["choice"].as_str().expect("how it was chosen");
     let switches = broker["seeded-bugs"].as_bool().expect("yes or no");
     let with = if switches { "with" } else { "without" };
-    assert_exit(
-        output,
-        0,
-        &format!("{choice}, {with} switches of seeded bugs"),
-    );
+    assert_exit(output, 0, &format!("{choice}, built {with} seeded bugs"));
     let report = stored_text(out, "report.html");
     assert!(report.contains(choice), "no `{choice}` in the report");
     for row in [">broker.seeded-bugs<", ">config.brokers<"] {
@@ -62,8 +58,8 @@ fn a_bench_says_when_it_has_not_measured_the_broker_that_is_shipped() {
          --seconds 1 --deaths 0",
         out.path(),
     );
-    assert_exit(&output, 0, "switches of seeded bugs");
-    let warned = String::from_utf8_lossy(&output.stdout).contains("not the broker that is shipped");
+    assert_exit(&output, 0, " seeded bugs");
+    let warned = String::from_utf8_lossy(&output.stdout).contains("not the shipped broker");
     let results = stored(&out.path().join("bench"), "bench.json");
     assert_eq!(results["broker"]["seeded-bugs"], warned);
 }
@@ -94,11 +90,11 @@ fn a_partition_is_survived_and_everything_is_left_behind_but_the_cluster() {
     }
     assert_names_its_broker(&output, out.path());
     let printed = String::from_utf8_lossy(&output.stdout);
-    let last: Vec<&str> = printed.lines().rev().take(4).collect();
+    let last: Vec<&str> = printed.lines().rev().take(3).collect();
     assert!(last[0].starts_with("report: "), "{last:?}");
     assert!(last[1].contains("--seed 1"), "{last:?}");
-    assert!(last[2].starts_with("power: "), "{last:?}");
-    assert!(last[3].starts_with("Valid"), "{last:?}");
+    // One run gives no confidence bound.
+    assert!(last[2].starts_with("Valid"), "{last:?}");
     // Ignore what concurrent tests leave.
     let folder = std::fs::canonicalize(out.path().join("latest")).expect("a link");
     let name = folder
@@ -201,7 +197,7 @@ fn a_broker_that_exits_unexpectedly_is_reported_and_no_such_run_is_valid() {
     let verdict = stored(out.path(), "verdict.json");
     let sentence = verdict["sentence"].as_str().expect("a sentence");
     assert!(
-        sentence.starts_with("Stalled: broker n2 ended by itself"),
+        sentence.starts_with("Stalled: broker 2 exited unexpectedly"),
         "{sentence}"
     );
     assert!(sentence.contains("acknowledged messages"), "{sentence}");

@@ -21,8 +21,8 @@ pub struct Group<'a> {
     pub common: Vec<String>,
 }
 
-/// The most severe anomaly, the unmet coverage requirements, or else the verdict's sentence with
-/// its numbers masked. `None` for a valid run.
+/// The most severe anomaly, the unmet coverage requirements, an interrupt, or else the verdict's
+/// sentence with its numbers masked. `None` for a valid run.
 pub fn symptom(run: &Digest) -> Option<String> {
     Some(match (run.verdict, run.findings.first()) {
         (Conclusion::Valid, _) => return None,
@@ -30,6 +30,7 @@ pub fn symptom(run: &Digest) -> Option<String> {
         (Conclusion::Vacuous, _) if !run.unmet.is_empty() => {
             format!("Not met: {}", run.unmet.join(", "))
         }
+        (Conclusion::Unknown, _) if run.interrupted => "Interrupted".to_owned(),
         _ => {
             let words = run.sentence.split_whitespace();
             let words = words.map(|word| {
@@ -115,9 +116,9 @@ fn shared_settings(runs: &[&Run], everybody: &[(&Json, usize)]) -> Option<String
     let fewest = shared.first()?.0;
     let rarest = shared.into_iter().take_while(|(with, _)| *with == fewest);
     let what = match fewest - runs.len() {
-        0 => "Settings that no other run has".to_owned(),
+        0 => "Settings unique to these runs".to_owned(),
         others => format!(
-            "Settings in common, also with {}",
+            "Shared settings, also in {}",
             plural(others as u64, "other run", "other runs")
         ),
     };
@@ -128,7 +129,7 @@ fn faults(runs: &[&Run]) -> Option<String> {
     let worst = runs.iter().filter_map(|run| run.digest.findings.first());
     let kinds = worst.flat_map(|finding| &finding.during);
     listed(
-        "Faults at the first witness",
+        "Faults during the first occurrence",
         by_frequency(kinds, runs.len()),
     )
 }
@@ -138,7 +139,7 @@ fn companions(runs: &[&Run]) -> Option<String> {
         .iter()
         .flat_map(|run| run.digest.findings.iter().skip(1));
     listed(
-        "Found with it",
+        "Also found",
         by_frequency(others.map(|finding| &finding.name), runs.len()),
     )
 }

@@ -66,13 +66,32 @@ fn failures_are_grouped_by_symptom_with_what_sets_them_apart() {
     assert_eq!(
         lost.common,
         [
-            "Settings in common, also with 1 other run: acks 1.",
-            "Faults at the first witness: kill."
+            "Shared settings, also in 1 other run: acks 1.",
+            "Faults during the first occurrence: kill."
         ]
     );
     assert_eq!(all.seen(lost).as_deref(), Some("New on 2026-01-02."));
     assert_eq!(stalled.heading(), "Broker N did it: 2 runs");
     assert!(stalled.common.is_empty());
+}
+
+#[test]
+fn interrupted_runs_have_a_heading_without_masked_numbers() {
+    let mut runs = [1, 2].map(|seed| run(1, seed, "all", Conclusion::Unknown));
+    runs.iter_mut()
+        .for_each(|run| run.digest.interrupted = true);
+    assert_eq!(overview(&runs).failures[0].heading(), "Interrupted: 2 runs");
+}
+
+#[test]
+fn a_few_runs_get_no_bound() {
+    let runs = Vec::from_iter((1..=9).map(|seed| run(1, seed, "all", Valid)));
+    let setup = &overview(&runs).setups[0];
+    assert_eq!(setup.bound(), "too few clean runs");
+    assert_eq!(
+        setup.power.sentence(),
+        "all 9 runs of this setup were clean"
+    );
 }
 
 #[test]
@@ -90,7 +109,7 @@ fn the_bound_is_of_the_newest_build_and_of_runs_that_did_enough() {
 }
 
 #[test]
-fn a_sort_is_the_same_when_it_was_stored_and_read() {
+fn a_setup_is_the_same_when_it_was_stored_and_read() {
     for seconds in 1..100 {
         let sort = Setup::new(json!({"settings": {"rate": 3_750.0 / f64::from(seconds)}}));
         let read = Setup::new(sort.json.to_string().parse().expect("JSON"));
@@ -148,7 +167,7 @@ fn fail_on_looks_at_every_run_and_not_at_the_worst_alone() {
         ("staled", "`stalled`?"),
         ("0", "neither"),
         ("", "neither"),
-        ("none,1", "alone"),
+        ("none,1", "cannot be combined"),
     ] {
         assert!(
             list.parse::<FailOn>().expect_err(list).contains(why),

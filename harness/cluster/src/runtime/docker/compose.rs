@@ -47,6 +47,8 @@ use crate::runtime::driver::file::{NodeEntry, Verb};
 use crate::runtime::driver::{Driver, DriverRun, NodeNetwork};
 use crate::runtime::{disks, lock, refused};
 
+/// How much is fetched of the log of a container, which may have run for months.
+const LOG_LINES: &str = "20000";
 const NO_AGENT: &str = "the driver was opened without an agent";
 
 /// A Compose project.
@@ -140,6 +142,20 @@ impl ComposeDriver {
         Ok(driver)
     }
 
+    /// The name and log of each container of a Compose file, also of those that have exited.
+    pub async fn logs(file: &Path) -> Result<Vec<(String, Vec<u8>)>, String> {
+        let path = file.canonicalize().map_err(|error| error.to_string())?;
+        let (docker, mut logs) = (engine::connect().await?, Vec::new());
+        for container in containers::list(&docker, &[FILES], true).await? {
+            if containers::is_of(&container, &path)
+                && let Ok(log) = containers::log(&docker, &container.name, LOG_LINES).await
+            {
+                logs.push((container.name, log));
+            }
+        }
+        Ok(logs)
+    }
+
     /// Whether a fault acts on a copy of the project.
     pub fn needs_copy(kind: FaultKind) -> bool {
         kind.is_of_disks() || kind == FaultKind::NewDisk
@@ -230,7 +246,7 @@ impl ComposeDriver {
             refused(
                 "a disk fault",
                 node,
-                "only the brokers of a copy have disks",
+                "disk faults work only on the brokers in a copy of the project",
             )
         })
     }
@@ -271,8 +287,8 @@ fn not_running(file: &Path, engine: &Engine) -> String {
     };
     let (file, description) = (file.display(), &engine.description);
     format!(
-        "no container of {file} is running; `{compose} -f {file} up -d` first, or name another \
-         engine in DOCKER_HOST ({description})"
+        "no container of {file} is running; run `{compose} -f {file} up -d` first, or select \
+         another engine with DOCKER_HOST ({description})"
     )
 }
 

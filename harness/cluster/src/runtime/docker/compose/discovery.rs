@@ -75,17 +75,25 @@ async fn brokers(
             Err(Unformed::NoResponse) if refused => return Err(refusals.join("; ")),
             Ok(brokers) => return Ok(brokers),
             Err(Unformed::Late(brokers)) if late => return Ok(brokers),
-            Err(Unformed::NoResponse) if late => {
-                return Err(
-                    "no broker responds at any port that the containers publish; publish the port \
-                     of each broker, and advertise it at 127.0.0.1; TLS and SASL need \
-                     --client-config-file"
-                        .to_owned(),
-                );
-            }
+            Err(Unformed::NoResponse) if late => return Err(no_response(ports)),
             Err(Unformed::Disagreement(why)) if late => return Err(why),
             Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
         }
+    }
+}
+
+/// Explains why no broker was found behind this many published ports.
+fn no_response(ports: usize) -> String {
+    let seconds = FORMATION_TIMEOUT.as_secs();
+    match ports {
+        0 => "no container publishes a port; publish each broker's port, and advertise it at \
+              127.0.0.1"
+            .to_owned(),
+        _ => format!(
+            "no published port returned a Metadata response with brokers within {seconds} s; the \
+             brokers may not have formed a quorum (see their logs), or may need TLS or SASL \
+             (--client-config-file)"
+        ),
     }
 }
 
@@ -136,8 +144,8 @@ fn formed(
     let (first, brokers) = responding.next().ok_or(Unformed::NoResponse)?;
     if let Some((other, named)) = responding.find(|(_, named)| ids(named) != ids(brokers)) {
         return Err(Unformed::Disagreement(format!(
-            "container {} names brokers {:?}, and container {} names {:?}: they are not one \
-             cluster, or it has not formed",
+            "container {} lists brokers {:?}, but container {} lists {:?}: they belong to \
+             different clusters, or the cluster has not formed",
             first.name,
             ids(brokers),
             other.name,
@@ -169,7 +177,7 @@ pub fn members(brokers: &[BrokerView], containers: &[Container]) -> Result<Vec<M
             "broker {id} is advertised at {address}, which no container of the project publishes; \
              clients here need 127.0.0.1 and a published port"
         ))?;
-        let id = u32::try_from(id).map_err(|_| format!("a broker with the id {id}"))?;
+        let id = u32::try_from(id).map_err(|_| format!("invalid broker id {id}"))?;
         let member = Member {
             id,
             address: address.clone(),
@@ -215,7 +223,7 @@ async fn look_behind_proxies(
             Destination::Unknown if !has_others => continue,
             Destination::Unknown => {
                 notes.push(format!(
-                    "The brokers are not restarted for a second pass: container {container} \
+                    "The brokers are not restarted for a second final read: container {container} \
                      publishes the port of broker {id}, but may be a proxy."
                 ));
                 continue;
@@ -282,7 +290,7 @@ mod tests {
         let Unformed::Disagreement(why) = apart else {
             panic!("{apart:?}");
         };
-        assert!(why.contains("a names brokers {1}"), "{why}");
+        assert!(why.contains("a lists brokers {1}"), "{why}");
         let unnamed = formed([of(&[1]), of(&[1]), None]);
         assert_eq!(unnamed, Err(Unformed::Late(of(&[1]).expect("some"))));
         let all = formed([of(&[1, 2]), of(&[2, 1]), None]);
@@ -297,5 +305,12 @@ mod tests {
             why.contains("broker 0 is advertised at redpanda-0:9092"),
             "{why}"
         );
+    }
+
+    #[test]
+    fn ports_are_blamed_only_if_none_is_published() {
+        assert!(no_response(0).contains("publish each broker's port"));
+        let why = no_response(3);
+        assert!(why.contains("quorum") && !why.contains("publish "), "{why}");
     }
 }
