@@ -23,8 +23,6 @@ const FLAGS: &[Flag] = &[
 pub(super) fn arguments() -> impl Iterator<Item = Arg> {
     FLAGS.iter().map(|flag| {
         let arg = Arg::new(flag.name).long(flag.name).help(flag.help);
-        // In `--help` they stand beside `--members`, among the flags of the workload.
-        let arg = arg.help_heading(None).display_order(18);
         if let Some((value_name, check)) = flag.text {
             let checked = move |text: &str| check(text).map(|()| text.to_owned());
             return arg.value_name(value_name).value_parser(checked);

@@ -9,31 +9,29 @@ use harness_workload::clients::{ClientOptions, OffsetReset, ProtocolViolations};
 
 /// Flags of `run --runtime sim`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
-#[command(next_help_heading = "Simulation only")]
 pub struct SimArgs {
-    /// Strikes at moments that no schedule hits: faults that wait for something to happen in a
-    /// broker.
+    /// A scripted sequence of faults that waits for events inside a broker, to hit moments that a
+    /// timed schedule misses.
     #[arg(long, value_enum, value_name = "NAME")]
     pub ambush: Option<Ambush>,
-    /// Milliseconds until a producer sends a batch without an answer again [default: 4000].
+    /// Milliseconds without a response after which a producer retries a batch [default: 4000].
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(50..=60_000))]
     pub request_timeout: Option<u64>,
-    /// Produce requests that a producer keeps in flight for one partition, up to 5; in real runs
-    /// each then carries one message [default: 1].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=5),
-        help_heading = None, display_order = 18)]
+    /// Produce requests in flight per producer and partition, up to 5. In real runs each then
+    /// carries one message [default: 1].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=5))]
     pub pipeline: Option<u16>,
-    /// What a consumer does whose offset is out of range [default: error].
+    /// What a consumer does when its offset is out of range (auto.offset.reset) [default: error].
     #[arg(long, value_enum, value_name = "HOW")]
     pub offset_reset: Option<OffsetReset>,
     /// Milliseconds that a consumer's fetch may wait for records [default: 200].
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=60_000))]
     pub fetch_wait: Option<u64>,
-    /// Consumers forget their offset now and then, and ask for it by time.
+    /// Consumers sometimes forget their offset, and look it up by timestamp with ListOffsets.
     #[arg(long)]
     pub seek_by_time: bool,
-    /// One more producer is replaced by its next incarnation again and again, and the old ones go
-    /// on sending.
+    /// Add a producer that is repeatedly replaced by a new instance, while the old instances keep
+    /// sending.
     #[arg(long)]
     pub zombies: bool,
 }

@@ -44,7 +44,7 @@ fn compare(stored: &serde_json::Value, verdict: &Verdict) {
     if stored["verdict"] != serde_json::json!(verdict.verdict)
         && let Some(sentence) = stored["sentence"].as_str()
     {
-        to_stderr!("warning: the stored verdict.json says otherwise: {sentence}");
+        to_stderr!("warning: the stored verdict.json differs: {sentence}");
     }
 }
 
@@ -67,7 +67,7 @@ pub fn report(dir: &Path, json: bool) -> Exit {
     if dir.is_dir() && !of_a_run.iter().any(|file| dir.join(file).exists()) {
         let dir = dir.display();
         to_stderr!(
-            "{dir} is no run's folder: it has none of {}",
+            "{dir} is not a run's folder: it has none of {}",
             of_a_run.join(", ")
         );
         return Exit::BadInput;

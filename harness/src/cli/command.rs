@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use super::diff::DiffArgs;
-use super::list::Listing;
+use super::help;
+use super::list::{Listing, details_flag};
 use crate::args::RunArgs;
 use crate::bench::BenchArgs;
 use crate::matrix::MatrixArgs;
@@ -15,8 +16,7 @@ use harness_base::exit;
 use harness_results::index::IndexArgs;
 use harness_results::power::PowerArgs;
 
-/// Drives a Kafka-compatible cluster while the nemesis is at work, checks everything that clients
-/// saw, and reports. Without a command it does `run`.
+/// Tests a Kafka-compatible cluster under faults, and checks everything that its clients saw.
 #[derive(Debug, Parser)]
 #[command(
     name = "harness",
@@ -24,7 +24,11 @@ use harness_results::power::PowerArgs;
     args_conflicts_with_subcommands = true,
     // `Command` is released and exhaustive, so it has no variants for these.
     subcommands = crate::search::commands(),
-    after_help = exit::table(),
+    mut_subcommands = help::order,
+    mut_args = help::arrange,
+    help_template = help::TEMPLATE,
+    before_help = help::examples(),
+    after_help = help::FOOTER,
     after_long_help = exit::table()
 )]
 pub struct Cli {
@@ -39,83 +43,87 @@ pub struct Cli {
 /// What the harness can do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start a cluster, drive it, disturb it, check it, report (the default command).
-    #[command(after_help = exit::table(), after_long_help = exit::table())]
+    /// Start a cluster, inject faults, check the history and report (the default).
+    #[command(mut_args = help::arrange, after_help = help::FOOTER, after_long_help = exit::table())]
     Run(Box<RunArgs>),
-    /// Carry the schedule of a stored run out again: same settings, same seed, same faults.
+    /// Repeat a stored run with the same settings, seed and faults.
     #[command(after_help = exit::table(), after_long_help = exit::table())]
     Replay(ReplayArgs),
-    /// Measure how fast a cluster is, and how long it is gone when a leader dies.
+    /// Measure throughput, latency and failover time.
     Bench(Box<BenchArgs>),
-    /// Run every seeded bug many times, and say how often its alarm rings.
+    /// Run every seeded bug many times, and count how often it is caught.
     #[command(arg = crate::matrix::hunts_flag())]
     Matrix(Box<MatrixArgs>),
-    /// What survives when one, two or all brokers lose power at once, in both durability modes:
-    /// simulated, as a table.
+    /// Simulate power loss on one, two or all brokers, and show what survives.
     PowerLoss(PowerLossArgs),
-    /// What the stored runs support: how many of each sort were clean, and below which probability
-    /// a failure lies then.
+    /// Count the clean runs of each setup, and bound its failure probability.
+    ///
+    /// Runs have the same setup if they differ only in their seed. A bound needs ten clean runs.
+    /// `harness power` is another name for this command.
+    #[command(name = "confidence", alias = "power")]
     Power(PowerArgs),
-    /// Put all runs in a folder on one page, with trends and failures in groups, and into one
-    /// junit.xml and summary.md.
+    /// Summarize a folder of runs: one page with trends, junit.xml and summary.md.
     Index(IndexArgs),
-    /// Lay two runs on one time axis, and say what differs.
+    /// Compare two runs on one time axis.
     Diff(DiffArgs),
-    /// Remove what a killed harness left: rules, containers, networks, namespaces; topics and
-    /// groups on somebody else's cluster.
+    /// Remove what a killed harness left behind.
+    ///
+    /// That is firewall rules, containers, networks and namespaces, and topics and groups on an
+    /// external cluster.
     Heal {
-        /// Folder of the runs, with the journals of their faults.
+        /// The folder of the runs, which holds their fault journals.
         #[arg(long, default_value = "results", value_name = "DIR")]
         out: PathBuf,
-        /// One JSON object on standard output.
+        /// Print JSON on standard output.
         #[arg(long)]
         json: bool,
     },
-    /// Say what this machine can do, what it cannot, and how to get the rest. With a cluster's
-    /// flags, also which faults it can have.
+    /// Show what this machine supports, and how to get the rest.
+    ///
+    /// With a cluster's flags, it also shows which faults that cluster supports.
     #[command(args = cluster_flags())]
     Doctor {
-        /// One JSON object on standard output.
+        /// Print JSON on standard output.
         #[arg(long)]
         json: bool,
     },
-    /// Check a run's folder or a history again, with the exit code of its verdict.
+    /// Check a stored run or a history again, and exit with its verdict's code.
     Check {
         /// A run's folder, or a history file.
         #[arg(value_name = "DIR")]
         path: PathBuf,
-        /// One JSON object on standard output.
+        /// Print JSON on standard output.
         #[arg(long)]
         json: bool,
-        /// Which anomalies are allowed (`checker profiles` lists them) [default: as the run was
-        /// judged, or what fits the history's settings].
+        /// Which anomalies are allowed (`checker profiles` lists them) [default: the run's profile,
+        /// or the one that fits the history's settings].
         #[arg(long, value_name = "NAME")]
         profile: Option<String>,
     },
-    /// Draw the report of a run again from what is stored.
+    /// Render the report of a stored run again.
     Report {
         /// A run's folder (`results/latest`).
         #[arg(value_name = "DIR")]
         dir: PathBuf,
-        /// One JSON object on standard output.
+        /// Print JSON on standard output.
         #[arg(long)]
         json: bool,
     },
-    /// Show every setting, and whether it is a default or comes from a file, the environment or
-    /// the command line.
+    /// Show every setting, and where its value comes from.
     ///
-    /// Settings are the flags of `run`, also as HARNESS_MESSAGES=5 in the environment, or as
-    /// messages = 5 in ./harness.toml or ~/.config/harness/config.toml, where tables [bench],
-    /// [matrix] and [power-loss] hold the flags of those commands. A flag wins over the
-    /// environment, that over ./harness.toml, that over the user's own file; --overlap=false turns
-    /// a switch off again.
+    /// Settings are the flags of `run`. They can also be set in the environment
+    /// (HARNESS_MESSAGES=5), or in ./harness.toml or ~/.config/harness/config.toml (messages = 5),
+    /// where the tables [bench], [matrix] and [power-loss] hold the flags of those commands. Flags
+    /// override the environment, which overrides ./harness.toml, which overrides the user's file.
+    /// --overlap=false turns a switch off.
+    #[command(mut_args = help::arrange)]
     Config(Box<RunArgs>),
-    /// Print a completion script: source it from your shell's start-up file.
+    /// Print a shell completion script.
     Completions {
         /// Which shell.
         shell: clap_complete::Shell,
     },
-    /// Print the manual page of the harness, or of one of its commands.
+    /// Print the man page of the harness, or of one command.
     Man {
         /// Which command.
         command: Option<String>,
@@ -126,15 +134,15 @@ pub enum Command {
         /// Which folder.
         dir: PathBuf,
     },
-    /// Be one client of the workload, as the harness tells it on standard input.
+    /// Run one client of the workload, controlled through standard input.
     #[command(hide = true)]
     Client,
-    /// List what can be asked for.
-    #[command(args = cluster_flags())]
+    /// List the faults, workloads, anomalies, seeded bugs or oddities.
+    #[command(arg = details_flag(), args = cluster_flags())]
     List {
         /// Which list.
         what: Listing,
-        /// One JSON object on standard output.
+        /// Print JSON on standard output.
         #[arg(long)]
         json: bool,
     },

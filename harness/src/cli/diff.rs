@@ -19,7 +19,7 @@ pub struct DiffArgs {
     /// Where the page is written [default: diff.html in B].
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// One JSON object on standard output.
+    /// Print JSON on standard output.
     #[arg(long)]
     pub json: bool,
 }

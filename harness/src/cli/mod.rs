@@ -6,6 +6,7 @@
 mod check;
 mod command;
 mod diff;
+mod help;
 mod list;
 mod pages;
 
@@ -57,7 +58,7 @@ const WITHOUT_SETTINGS: [&str; 11] = [
     "check",
     "report",
     "list",
-    "power",
+    "confidence",
     "completions",
     "man",
     "help",
@@ -78,6 +79,12 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
         && let flags @ [_, ..] = &given_cluster_flags(own)[..]
     {
         return Err(of_cluster(&command_of(&matches)?, flags.to_vec()));
+    }
+    if name == "list"
+        && own.get_flag(list::DETAILS)
+        && let Command::List { what, json } = command_of(&matches)?
+    {
+        return Err(list::list(what, json, true));
     }
     if WITHOUT_SETTINGS.contains(&name) {
         return command_of(&matches);
@@ -191,12 +198,16 @@ fn command_of(matches: &ArgMatches) -> Result<Command, Exit> {
     Ok(cli.command.unwrap_or(Command::Run(Box::new(cli.run))))
 }
 
+/// librdkafka logs each lost connection as an error, and faults are meant to cause those. The
+/// history has the errors that reach an operation, and `RUST_LOG` shows the rest.
+const WARNINGS: &str = "warn,librdkafka=off,rdkafka=off";
+
 fn carry_out(command: Command) -> Exit {
     log_to_stderr(match &command {
         // Simulated brokers run in this process, and would log every fault.
         Command::Run(args) if args.runtime == RuntimeName::Sim => "off",
         Command::Replay(_) | Command::Matrix(_) | Command::PowerLoss(_) => "off",
-        _ => "warn",
+        _ => WARNINGS,
     });
     match command {
         Command::Run(args) => crate::run::main(&args),
@@ -219,16 +230,16 @@ fn carry_out(command: Command) -> Exit {
         } => check::check(&path, profile.as_deref(), json),
         Command::Report { dir, json } => check::report(&dir, json),
         Command::Client => harness_workload::clients::apart::serve(),
-        Command::List { what, json } => list::list(what, json),
+        Command::List { what, json } => list::list(what, json, false),
         // Already printed while the settings were read.
         Command::Config(_) => Exit::Valid,
     }
 }
 
-/// Logs as `RUST_LOG` specifies, or else at level `least` and above.
-fn log_to_stderr(least: &str) {
+/// Logs as `RUST_LOG` specifies, or else as `default` does.
+fn log_to_stderr(default: &str) {
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(least));
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(default));
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(harness_base::output::colours())

@@ -36,7 +36,7 @@ pub fn manual(command: Option<&str>) -> Exit {
     };
     let mut text = Vec::new();
     if let Err(error) = clap_mangen::Man::new(page).render(&mut text) {
-        to_stderr!("error: the page cannot be made: {error}");
+        to_stderr!("error: cannot render the man page: {error}");
         return Exit::Internal;
     }
     to_stdout_raw!("{}", String::from_utf8_lossy(&text));

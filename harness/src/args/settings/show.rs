@@ -63,7 +63,8 @@ fn default(arg: &Arg) -> String {
         return values.join(",");
     }
     // The default depends on other flags; the help text describes how.
-    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let help = arg.get_long_help().or(arg.get_help());
+    let help = help.map(ToString::to_string).unwrap_or_default();
     match help.split_once("[default: ") {
         Some((_, default)) => format!("({})", default.trim_end_matches([']', '.'])),
         None => String::new(),
