@@ -21,5 +21,6 @@ mod support;
 mod target;
 #[path = "../target_file/mod.rs"]
 mod target_file;
+mod terminal;
 mod throttling;
 mod verdicts;
