@@ -331,6 +331,12 @@ fn change(
     new
 }
 
+/// Whether eligible leader replicas and unclean recovery are on. Only a seeded bug turns them off.
+#[must_use]
+pub fn follows_kip_966(bugs: BugSet) -> bool {
+    !bugs.has(SeededBug::LastReplicaStanding)
+}
+
 /// Computes the ELR for `isr`: the replicas that left while the ISR was below its minimum. The high
 /// watermark is frozen then, so they have every committed record. At the minimum it advances again,
 /// and the ELR is cleared (KIP-966).
@@ -340,7 +346,7 @@ fn eligible(
     lost: Option<BrokerId>,
     rules: Rules<'_>,
 ) -> Vec<BrokerId> {
-    if isr.len() >= rules.min_isr || rules.bugs.has(SeededBug::LastReplicaStanding) {
+    if isr.len() >= rules.min_isr || !follows_kip_966(rules.bugs) {
         return Vec::new();
     }
     in_order_of(&old.replicas, |id| {

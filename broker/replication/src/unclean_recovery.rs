@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_base::seeded_bug::SeededBug;
 use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch};
+use broker_controller::controller::follows_kip_966;
 
 use crate::cluster::PartitionMeta;
 use crate::leader::FollowerFetch;
@@ -51,7 +51,7 @@ impl UncleanRecovery {
             && meta.leader_epoch > LeaderEpoch(0)
             // A minimum of 1 asks for availability, and promises nothing after a power loss.
             && meta.min_isr > 1
-            && !settings.bugs.has(SeededBug::LastReplicaStanding);
+            && follows_kip_966(settings.bugs);
         is_needed.then(|| Self {
             meta: meta.clone(),
             deadline: now + settings.lag_time_max,
@@ -91,16 +91,24 @@ impl UncleanRecovery {
             let peer = self.meta.peers.get(&fetch.replica);
             peer.is_some_and(|it| it.eligible && it.broker_epoch == fetch.broker_epoch)
         };
-        let fetches: Vec<_> = self.fetches.values().filter(is_current).collect();
+        // A log whose records were all deleted has an end offset, but no epoch.
+        let comparable = |fetch: &FollowerFetch| FollowerFetch {
+            last_epoch: fetch.last_epoch.or(log.last_epoch()),
+            ..*fetch
+        };
+        let fetches = Vec::from_iter(self.fetches.values().filter(is_current).map(comparable));
         let missing = (self.meta.replicas.len() - 1).saturating_sub(fetches.len());
         if missing > 0 && now < self.deadline {
             return RecoveryStep::Wait;
         }
-        let prefixes = fetches.iter().filter(|it| is_prefix(it, log)).count();
-        let may_have_committed = 1 + missing + prefixes >= self.meta.min_isr;
-        let position = |fetch: &&FollowerFetch| (fetch.last_epoch, fetch.offset);
+        let agreeing = fetches
+            .iter()
+            .filter(|it| it.last_epoch <= log.last_epoch());
+        let may_have_committed = 1 + missing + agreeing.count() >= self.meta.min_isr;
+        let position = |fetch: &FollowerFetch| (fetch.last_epoch, fetch.offset);
         let longest = (fetches.into_iter())
             .filter(|it| position(it) > (log.last_epoch(), log.log_end()))
+            .filter(|it| it.offset > log.log_start())
             // A deposed leader can have a higher epoch and yet lack records, which this replica
             // committed later without writing any of its own. Mere crashes must never lose those.
             .filter(|it| self.extends(it, log) || !may_have_committed)
@@ -110,20 +118,12 @@ impl UncleanRecovery {
         })
     }
 
-    /// Whether a longer log is certain to contain all of this one.
+    /// Whether a longer log is certain to contain every record of this one.
     fn extends(&self, fetch: &FollowerFetch, log: &impl LogFacts) -> bool {
         // One leader epoch without a leader lies between this replica's last two.
         let last_led = LeaderEpoch(self.meta.leader_epoch.get() - 2);
         log.last_epoch().is_none() || [log.last_epoch(), Some(last_led)].contains(&fetch.last_epoch)
     }
-}
-
-/// Whether the follower has records, and `log` has them all.
-fn is_prefix(fetch: &FollowerFetch, log: &impl LogFacts) -> bool {
-    fetch.last_epoch.is_some_and(|epoch| {
-        let own = log.end_offset_for(epoch);
-        own.epoch == epoch && fetch.offset <= own.end
-    })
 }
 
 #[cfg(test)]

@@ -40,7 +40,18 @@ fn a_replica_that_stays_away_is_waited_for_as_long_as_a_lagging_one() {
 fn a_deposed_leader_does_not_displace_what_may_have_been_committed_after_it() {
     assert_eq!(step(&after(&[(2, 6, 9), (3, 5, 3)]), LAG_MAX), Lead);
     assert_eq!(step(&after(&[(2, 6, 9)]), LAG_MAX), Lead);
+    assert_eq!(step(&after(&[(2, 5, 4), (3, 6, 1)]), LAG_MAX), BROKER_2);
     assert_eq!(step(&after(&[(2, 6, 9), (3, 6, 8)]), LAG_MAX), BROKER_2);
+}
+
+#[test]
+fn a_log_whose_records_were_deleted_is_compared_by_its_end() {
+    let mut emptied = TestLog::of(&[]);
+    emptied.start = 1_000;
+    assert_eq!(after(&[(2, 3, 50)]).step(&emptied, LAG_MAX), Lead);
+    let mut recovery = after(&[]);
+    recovery.record(&fetch(2, 9, 1_000, None));
+    assert_eq!(step(&recovery, LAG_MAX), BROKER_2);
 }
 
 #[test]
