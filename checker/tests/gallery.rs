@@ -48,6 +48,17 @@ fn the_bad_history_shows_it_and_the_good_one_does_not() {
             let found = (bad.anomalies.keys(), bad.allowed.keys());
             faults.push(format!("{}: {found:?}", case.name()));
         }
+        let is_failure = [1, 4].contains(&bad.verdict.exit_code());
+        let is_told = bad.incidents.iter().any(|it| it.has(case.kind.name()));
+        let has_details = bad
+            .anomalies
+            .get(case.kind.name())
+            .is_some_and(|it| !it.is_boolean());
+        let must_be_told = is_failure && has_details && options.model == checker::Model::Kafka;
+        let is_short = bad.headline().split_whitespace().count() <= 20;
+        if must_be_told && !(is_told && is_short) {
+            faults.push(format!("{}: {:?}", case.name(), bad.incidents));
+        }
         let good = check(&history(&case, "good"), &options).expect("a verdict");
         if shows(&good, case.kind) || !good.anomalies.is_empty() {
             faults.push(format!(

@@ -23,7 +23,8 @@ use crate::missing_results::{fix_hint, missing_results};
 use crate::sentence::{self, Summary};
 use crate::unfinished::{truncated_history, unfinished};
 use crate::{
-    Conclusion, Counts, Criterion, Lag, Verdict, hints, reasons, settings, story, testbed, vacuity,
+    Conclusion, Counts, Criterion, Lag, Verdict, hints, incident, reasons, settings, story,
+    testbed, vacuity,
 };
 
 /// Operations that are not parsed, yet not reported as unknown: one is for human readers, and of
@@ -144,8 +145,21 @@ pub fn conclude(
     let notes = notes
         .chain(missing_process_note(history).filter(|_| own))
         .collect();
+    let stories = story::stories(facts, findings, evidence, &faults, options.stories);
+    let sources = incident::Sources {
+        facts,
+        findings,
+        evidence,
+        faults: &faults,
+        stories: &stories,
+    };
+    let incidents = match verdict {
+        Conclusion::Invalid | Conclusion::Stalled => incident::incidents(&sources),
+        _ => Vec::new(),
+    };
     Verdict {
         schema: 1,
+        incidents,
         verdict,
         sentence: excerpt(history, &summary).unwrap_or_else(|| sentence::sentence(&summary)),
         anomalies: list(findings.forbidden(), usize::MAX),
@@ -156,7 +170,7 @@ pub fn conclude(
         info_txn_causes: causes(history),
         profile: applied.profile.name.to_owned(),
         clauses: clauses(applied, findings),
-        stories: story::stories(facts, findings, evidence, &faults, options.stories),
+        stories,
         criteria,
         faults: faults.into_iter().map(|fault| fault.window).collect(),
         not: Vec::new(),

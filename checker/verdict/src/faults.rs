@@ -135,7 +135,8 @@ impl Fault {
         format!("{} {}", self.window.fault, self.window.id)
     }
 
-    fn end(&self) -> u32 {
+    /// The event at which it was over.
+    pub(crate) fn end(&self) -> u32 {
         self.verified.or(self.healed).unwrap_or(u32::MAX)
     }
 }

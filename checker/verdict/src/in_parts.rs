@@ -11,6 +11,7 @@ use std::path::Path;
 use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
 use checker_analysis::list_append::models;
+use checker_base::text::capitalised;
 use checker_base::{CheckError, Model, Options};
 use checker_history::History;
 use checker_history::read::read_part;
@@ -111,6 +112,9 @@ impl Sum {
             verdict.totals.remove(kind.name());
             verdict.clauses.remove(kind.name());
         }
+        verdict
+            .incidents
+            .retain(|it| it.key.is_some() || self.parts == 0);
         self.parts += 1;
         match &mut self.verdict {
             None => self.verdict = Some(verdict),
@@ -220,19 +224,31 @@ fn sentence(verdict: &Verdict, model: Model, caveat: &str) -> String {
     }
 }
 
-fn capitalised(text: &str) -> String {
-    let mut letters = text.chars();
-    letters.next().map_or_else(String::new, |first| {
-        first.to_uppercase().chain(letters).collect()
-    })
-}
-
 /// Merges a part's verdict into that of the earlier parts.
 fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
     if part.verdict < sum.verdict {
         sum.verdict = part.verdict;
         sum.sentence = part.sentence;
     }
+    for mut incident in part.incidents {
+        // Findings are numbered on from those of the earlier parts.
+        for finding in &mut incident.findings {
+            let (name, number) = finding.split_once('/').unwrap_or((finding, "1"));
+            let earlier = sum.anomalies.get(name).and_then(Json::as_array);
+            let number = number.parse().unwrap_or(1) + earlier.map_or(0, Vec::len);
+            *finding = format!("{name}/{number}");
+        }
+        sum.incidents.push(incident);
+    }
+    sum.incidents.sort_by_key(|incident| {
+        let first = incident
+            .findings
+            .first()
+            .and_then(|it| it.split('/').next());
+        first
+            .and_then(Kind::named)
+            .map(|kind| (kind.is(Tag::Liveness), kind.definition().rank))
+    });
     add_types(&mut sum.anomalies, part.anomalies, options.limit);
     add_types(&mut sum.allowed, part.allowed, options.limit);
     for (name, total) in part.totals {

@@ -10,6 +10,7 @@ mod exercise;
 mod faults;
 pub mod hints;
 mod in_parts;
+mod incident;
 pub mod lists;
 mod missing_results;
 pub mod online;
@@ -25,12 +26,14 @@ mod vacuity;
 
 use std::collections::BTreeMap;
 
+use checker_base::text::capitalised;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
 pub use faults::{fault_count, fault_label, fault_name};
+pub use incident::{Incident, Step};
 
 /// The overall result of a run. If several apply, the first in this order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -236,6 +239,9 @@ pub struct Verdict {
     /// The verdict in one sentence, without jargon.
     #[serde(default)]
     pub sentence: String,
+    /// The findings of an invalid or stalled run as stories, the most severe first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incidents: Vec<Incident>,
     /// Forbidden by the profile: details by type. Lists of objects; `unseen` is one object.
     pub anomalies: Map<String, Json>,
     /// Found, but allowed under the profile.
@@ -284,6 +290,25 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    /// The verdict and its first incident in at most 20 words; without one, [`Verdict::sentence`].
+    #[must_use]
+    pub fn headline(&self) -> String {
+        match self.incidents.first() {
+            Some(first) => format!("{}: {}", capitalised(self.verdict.word()), first.headline),
+            None => self.sentence.clone(),
+        }
+    }
+
+    /// [`Verdict::sentence`] as it follows the incidents: `In all: 3 messages were lost.`
+    #[must_use]
+    pub fn in_all(&self) -> String {
+        let counts = self.sentence.split_once(": ");
+        format!(
+            "In all: {}",
+            counts.map_or(self.sentence.as_str(), |(_, it)| it)
+        )
+    }
+
     /// [`Verdict::not_checked`] with one line for each reason: `G1c, torn-transaction: there were
     /// no transactions`.
     #[must_use]

@@ -74,6 +74,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
     Verdict {
         not_checked: std::collections::BTreeMap::new(),
         schema: 1,
+        incidents: Vec::new(),
         verdict,
         sentence: sentence(history, demand, verdict, open, phantom, &not),
         clauses,

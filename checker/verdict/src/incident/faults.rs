@@ -1,0 +1,254 @@
+//! Chooses the faults that an incident's story mentions, and says what each did.
+
+use std::cmp::Reverse;
+
+use checker_analysis::Kind;
+use checker_base::text::{capitalised, clip, in_words, moment};
+use checker_history::{FaultStage, Moment};
+use serde_json::Value as Json;
+
+use super::Sources;
+use super::groups::Group;
+use super::leaders::Change;
+use crate::faults::{Fault, fault_name, is_of};
+
+/// The most faults in one story.
+const FAULTS_MAX: usize = 3;
+/// A fault that was healed longer ago than this is not mentioned, unless the cluster never
+/// recovered.
+const AFTERMATH_NS: i64 = 10_000_000_000;
+
+const POWER_LOSSES: [&str; 3] = ["lose-unsynced", "torn-writes", "blackout"];
+
+/// A fault around an incident.
+pub(super) struct Suspect<'a> {
+    pub fault: &'a Fault,
+    /// The value of its first event that names targets.
+    value: &'a Json,
+    /// Whether it was still in effect when the incident showed.
+    pub is_in_effect: bool,
+}
+
+/// The part of a run in which faults are looked for.
+pub(super) struct Scope {
+    pub from: Moment,
+    pub to: Moment,
+    pub change: Option<Change>,
+    pub brokers: Vec<i64>,
+    /// Whether the incident may show any time after its fault.
+    pub lingers: bool,
+    /// Whether the run's final restart of all brokers brought it about, and no fault.
+    pub follows_restart: bool,
+}
+
+/// When the run began to restart all brokers.
+pub(super) fn restart(sources: &Sources) -> Option<Moment> {
+    let mut phases = sources.facts.history.phases.iter();
+    phases.find(|it| it.name == "restart").map(|it| it.at)
+}
+
+/// The faults around an incident, the most suspect first.
+pub(super) fn around<'a>(sources: &Sources<'a>, group: &Group, scope: &Scope) -> Vec<Suspect<'a>> {
+    let began = sources.faults.iter();
+    // A broker that ignores a failed fsync leaves that fault without its measurable effect.
+    let needs_effect = group.lead().kind != Kind::GoesOnAfterFailedSync;
+    let began = began.filter(|it| !it.skipped && (it.effective.is_some() || !needs_effect));
+    let began = began.filter(|it| it.asked <= scope.to.seq);
+    // A broker that is gone may be noticed only after faults of other brokers.
+    let is_own = |it: &&Fault| brokers_of(it).iter().any(|id| scope.brokers.contains(id));
+    let only_own = scope.lingers && began.clone().any(|it| is_own(&it));
+    let began = began.filter(|it| !only_own || is_own(it));
+    // Whatever deposed the old leader was at work after its last response.
+    let from = scope.change.map_or(scope.from.seq, |it| it.old.last.seq);
+    let from = from.min(scope.from.seq);
+    let suspect = |fault: &'a Fault| {
+        let mut steps = sources.facts.history.nemesis.iter();
+        let step = steps.find(|it| it.id == fault.window.id && it.step == FaultStage::Effective);
+        Suspect {
+            fault,
+            value: step.map_or(&Json::Null, |it| &it.value),
+            is_in_effect: fault.healed.unwrap_or(fault.end()) >= scope.to.seq,
+        }
+    };
+    let overlapping = began.clone().filter(|it| it.end() >= from);
+    let mut suspects = Vec::from_iter(overlapping.map(suspect));
+    if suspects.is_empty() {
+        let is_recent = |it: &&Fault| {
+            let end = it.window.verified.or(it.window.healed);
+            scope.lingers || end.is_some_and(|end| scope.from.time - end <= AFTERMATH_NS)
+        };
+        let last = began.max_by_key(|it| it.end());
+        suspects.extend(last.filter(is_recent).map(suspect));
+    }
+    // Earlier faults of the old leader did not depose it.
+    let deposing = suspects.iter().rfind(|it| it.can_have_deposed(scope));
+    let deposing = deposing.map(|it| it.fault.asked);
+    suspects.sort_by_cached_key(|it| Reverse(it.weight(group, scope, deposing)));
+    // A slow disk only widens the window for another fault.
+    if suspects.iter().any(|it| !it.is_slow_disk()) {
+        suspects.retain(|it| !it.is_slow_disk());
+    }
+    suspects.truncate(FAULTS_MAX);
+    suspects
+}
+
+fn brokers_of(fault: &Fault) -> Vec<i64> {
+    let targets = fault.window.targets.as_array().into_iter().flatten();
+    targets.filter_map(Json::as_i64).collect()
+}
+
+impl Suspect<'_> {
+    pub fn brokers(&self) -> Vec<i64> {
+        brokers_of(self.fault)
+    }
+
+    fn is_slow_disk(&self) -> bool {
+        self.fault.window.fault == "slow-disk"
+    }
+
+    /// The API whose requests it hit, if it is a request fault.
+    pub fn api(&self) -> Option<String> {
+        let wire = &self.value["wire"];
+        let words = wire["request"].as_str().unwrap_or("produce").split('-');
+        let api = String::from_iter(words.map(capitalised));
+        wire["percent"].is_number().then(|| clip(&api, 40))
+    }
+
+    pub fn is_power_loss(&self) -> bool {
+        is_of(&self.fault.window.fault, &POWER_LOSSES)
+    }
+
+    /// Whether it kept this broker's followers from fetching.
+    pub fn cuts_replication_of(&self, broker: i64) -> bool {
+        let links = self.value["links"].as_array().into_iter().flatten();
+        let mut ends = links.filter_map(Json::as_array).flatten();
+        ends.any(|it| it.as_i64() == Some(broker)) && !self.is_only("controller")
+    }
+
+    fn is_only(&self, listener: &str) -> bool {
+        self.value["only"] == Json::from(vec![listener])
+    }
+
+    /// Whether it can make a leader lose its leadership.
+    fn can_depose(&self) -> bool {
+        let kinds = [
+            "kill",
+            "pause",
+            "stop",
+            "partition",
+            "one-way",
+            "port-partition",
+        ];
+        let spares_controller = self.is_only("replication")
+            || self.value["spares"]
+                .as_array()
+                .is_some_and(|it| !it.is_empty());
+        self.is_power_loss() || is_of(&self.fault.window.fault, &kinds) && !spares_controller
+    }
+
+    fn can_have_deposed(&self, scope: &Scope) -> bool {
+        scope.change.is_some_and(|it| {
+            let is_in_time = self.fault.asked <= it.new.first.seq;
+            is_in_time && self.can_depose() && self.brokers().contains(&it.old.broker)
+        })
+    }
+
+    /// Orders faults by how well they fit an incident. This decides only which are mentioned.
+    fn weight(&self, group: &Group, scope: &Scope, deposing: Option<u32>) -> (u8, usize, u32) {
+        let (fault, targets) = (self.fault, self.brokers());
+        let role = match scope.change {
+            Some(it) if fault.asked > it.new.first.seq => 0,
+            Some(it) if self.is_power_loss() && targets.contains(&it.new.broker) => 4,
+            _ if deposing == Some(fault.asked) => 3,
+            Some(it) if self.cuts_replication_of(it.new.broker) => 2,
+            _ => u8::from(scope.brokers.iter().any(|it| targets.contains(it))),
+        };
+        let members = group.members.iter().filter(|_| scope.change.is_none());
+        let met = members.filter(|it| fault.asked <= it.to.seq && it.from.seq <= fault.end());
+        (role, met.count(), fault.asked)
+    }
+
+    /// `fault 3 (network partition)`, or with its only target `fault 3 (kill, broker 2)`.
+    pub fn name(&self, with_target: bool) -> String {
+        let window = &self.fault.window;
+        let target = match (self.api(), &self.brokers()[..]) {
+            (Some(api), _) if with_target => format!(", {api}"),
+            (None, [broker]) if with_target => format!(", broker {broker}"),
+            _ => String::new(),
+        };
+        let (id, kind) = (clip(&window.id, 20), clip(&fault_name(&window.fault), 40));
+        format!("fault {id} ({kind}{target})")
+    }
+
+    /// When it began.
+    pub fn began(&self) -> Moment {
+        let window = &self.fault.window;
+        Moment {
+            seq: self.fault.asked,
+            time: window.asked.or(window.effective).unwrap_or(-1),
+        }
+    }
+
+    /// `fault 3 (network partition) isolated broker 2, until 18.10 s.`
+    pub fn sentence(&self) -> String {
+        let until = self
+            .fault
+            .window
+            .healed
+            .map(|it| format!(", until {}", moment(it)));
+        format!(
+            "{} {}{}.",
+            self.name(false),
+            self.action(),
+            until.unwrap_or_default()
+        )
+    }
+
+    fn action(&self) -> String {
+        let (kind, whom) = (self.fault.window.fault.as_str(), self.targets());
+        match (kind, self.value["shape"].as_str()) {
+            (_, Some("isolate")) if self.is_only("controller") => {
+                format!("cut {whom} off from the controller")
+            }
+            (_, Some("isolate")) if !self.can_depose() => format!("cut the replication of {whom}"),
+            (_, Some("isolate")) => format!("isolated {whom}"),
+            (_, Some("clients")) => format!("cut {whom} off from the clients"),
+            (_, Some(_)) => self.links().unwrap_or_else(|| format!("hit {whom}")),
+            _ if self.is_power_loss() => format!("cut the power of {whom}"),
+            _ if is_of(kind, &["kill"]) => format!("killed {whom}"),
+            ("pause", _) => format!("paused {whom}"),
+            ("stop", _) => format!("shut {whom} down gracefully"),
+            _ => self.requests().unwrap_or_else(|| format!("hit {whom}")),
+        }
+    }
+
+    fn links(&self) -> Option<String> {
+        let links = self.value["links"].as_array().filter(|it| !it.is_empty())?;
+        let link = |it: &Json| format!("{}→{}", in_words(&it[0]), in_words(&it[1]));
+        let links = Vec::from_iter(links.iter().map(link)).join(", ");
+        let listener = ["replication", "controller"]
+            .into_iter()
+            .find(|it| self.is_only(it));
+        let which = listener.map(|it| format!("{it} ")).unwrap_or_default();
+        Some(format!("cut the {which}links {}", clip(&links, 100)))
+    }
+
+    fn requests(&self) -> Option<String> {
+        let (percent, api) = (&self.value["wire"]["percent"], self.api()?);
+        Some(format!(
+            "hit {percent} % of the {api} requests to {}",
+            self.targets()
+        ))
+    }
+
+    fn targets(&self) -> String {
+        let numbers = Vec::from_iter(self.brokers().iter().map(i64::to_string));
+        let named = in_words(&self.fault.window.targets);
+        match &numbers[..] {
+            [] if named.is_empty() => "the cluster".to_owned(),
+            [] => clip(&named, 60),
+            [one] => format!("broker {one}"),
+            [others @ .., last] => format!("brokers {} and {last}", clip(&others.join(", "), 60)),
+        }
+    }
+}

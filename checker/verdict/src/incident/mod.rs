@@ -1,0 +1,116 @@
+//! Incidents: the findings that stem from one event on one partition, told once.
+//!
+//! [`groups`] decides which findings belong together. [`rewrite`] tells of records that were lost
+//! or replaced, and [`other`] of everything else; both draw on [`leaders`] and [`faults`]. An
+//! incident adds no finding and changes no verdict. Its story says only what the history shows, and
+//! anything beyond that goes into its likely cause.
+
+mod draft;
+mod faults;
+mod groups;
+mod leaders;
+mod other;
+mod rewrite;
+
+use checker_analysis::facts::Facts;
+use checker_analysis::{Evidence, Findings};
+use checker_base::text::moment;
+use serde::{Deserialize, Serialize};
+
+use crate::Story;
+use crate::faults::Fault;
+use groups::Family;
+
+/// The findings that stem from one event on one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+#[non_exhaustive]
+pub struct Incident {
+    /// What happened, and during which fault. With the verdict's word it has at most 20 words.
+    pub headline: String,
+    /// What the history shows, in chronological order.
+    pub story: Vec<Step>,
+    /// The usual explanation of such a story. The history does not prove it.
+    pub likely_cause: String,
+    /// The partition, if it concerns one.
+    pub key: Option<String>,
+    /// The first and the last offset that it concerns.
+    pub offsets: Option<(i64, i64)>,
+    /// When it began, in ns.
+    pub from: Option<i64>,
+    /// When it first showed, in ns.
+    pub to: Option<i64>,
+    /// The brokers that took part, such as the old and the new leader.
+    pub brokers: Vec<i64>,
+    /// The ids of the faults around it, the most suspect first.
+    pub faults: Vec<String>,
+    /// Its first finding of each type, as `checker explain` names it: `lost-write/3`.
+    pub findings: Vec<String>,
+}
+
+/// One sentence of an incident's story.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Step {
+    /// In ns; `None` for the outcome, or if the history has no times.
+    pub time: Option<i64>,
+    /// The sentence.
+    pub says: String,
+}
+
+impl Incident {
+    /// The most incidents of a verdict. Its `anomalies` still list the findings of any others.
+    pub const MAX: usize = 50;
+
+    /// The story, its likely cause and its evidence, as lines of plain text.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let line = |step: &Step| {
+            let time = step.time.map(moment).unwrap_or_default();
+            format!("{time:>9}  {}", step.says)
+        };
+        let mut lines = Vec::from_iter(self.story.iter().map(line));
+        if !self.likely_cause.is_empty() {
+            lines.push(format!("Likely cause: {}", self.likely_cause));
+        }
+        if !self.findings.is_empty() {
+            lines.push(format!("Evidence: {}", self.findings.join(", ")));
+        }
+        lines
+    }
+
+    /// Whether a finding of this type is among its evidence.
+    #[must_use]
+    pub fn has(&self, anomaly: &str) -> bool {
+        let mut types = self.findings.iter().filter_map(|it| it.split('/').next());
+        types.any(|name| name == anomaly)
+    }
+}
+
+/// What incidents are told from.
+pub(crate) struct Sources<'a> {
+    pub facts: &'a Facts<'a>,
+    pub findings: &'a Findings<'a>,
+    pub evidence: &'a Evidence,
+    pub faults: &'a [Fault],
+    pub stories: &'a [Story],
+}
+
+/// Tells the incidents, the most severe first, and the earlier of two that are equally severe.
+pub(crate) fn incidents(sources: &Sources) -> Vec<Incident> {
+    let mut groups = groups::of(sources);
+    groups.truncate(Incident::MAX);
+    let sightings = rewrite::Sightings::collect(sources.facts, &groups);
+    let tell = |group: &groups::Group| {
+        let draft = match group.family() {
+            Family::Rewrite => rewrite::tell(sources, group, &sightings),
+            Family::Watermark | Family::Only(_) => None,
+        };
+        let draft = draft.unwrap_or_else(|| other::tell(sources, group));
+        draft.finish(sources, group)
+    };
+    groups.iter().map(tell).collect()
+}
+
+#[cfg(test)]
+mod tests;

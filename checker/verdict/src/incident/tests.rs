@@ -1,0 +1,160 @@
+//! Scripted histories, each with the story that it must get.
+
+use checker_base::Options;
+use checker_history::script::script;
+
+use crate::{Verdict, check};
+
+const ISOLATION: &str = concat!(
+    r#"{"process":"nemesis","type":"info","f":"partition","value":{"fault":"partition","id":3,"#,
+    r#""step":"effective","shape":"isolate","targets":[2],"links":[[2,1],[1,2]]}}"#
+);
+
+fn checked(text: &str, options: &Options) -> Verdict {
+    check(&script(text), options).expect("a verdict")
+}
+
+fn story(verdict: &Verdict) -> Vec<&str> {
+    Vec::from_iter(verdict.incidents[0].story.iter().map(|it| it.says.as_str()))
+}
+
+fn lost_after_an_election() -> String {
+    format!(
+        "sample t-0 hw=0 epoch=1 leader=2 asked=2
+         0 ok send t-0=1@0
+         {ISOLATION}
+         0 ok send t-0=2@1 t-0=3@2
+         sample t-0 hw=3 epoch=1 leader=2 asked=2
+         sample t-0 hw=1 epoch=2 leader=1 asked=1
+         0 ok send t-0=4@1 t-0=5@2 t-0=6@3
+         sample t-0 hw=4 epoch=2 leader=1 asked=1
+         1 ok poll t-0:1@0,4@1,5@2,6@3"
+    )
+}
+
+#[test]
+fn a_loss_and_all_that_follows_from_it_are_one_story() {
+    let verdict = checked(&lost_after_an_election(), &Options::default());
+    assert!(verdict.anomalies.len() >= 4, "{:?}", verdict.totals);
+    assert_eq!(verdict.incidents.len(), 1, "{:#?}", verdict.incidents);
+    assert_eq!(
+        verdict.headline(),
+        "Invalid: 2 acknowledged messages of partition 0 were lost after fault 3 (network \
+         partition, broker 2)."
+    );
+    assert_eq!(
+        story(&verdict)[..3],
+        [
+            "Fault 3 (network partition) isolated broker 2.",
+            "Broker 2 (leader epoch 1) acknowledged offsets 1 to 2 of partition 0.",
+            "Broker 1 replaced broker 2 as the leader (leader epoch 2), without those records.",
+        ]
+    );
+    let incident = &verdict.incidents[0];
+    assert_eq!(story(&verdict).last(), Some(&"2 messages were lost."));
+    assert_eq!(
+        (incident.offsets, &incident.brokers[..]),
+        (Some((1, 2)), &[2, 1][..])
+    );
+    assert!(verdict.anomalies.keys().all(|name| incident.has(name)));
+}
+
+#[test]
+fn a_story_counts_the_losses_that_the_verdict_does_not_list() {
+    let options = Options {
+        limit: 1,
+        ..Options::default()
+    };
+    let verdict = checked(&lost_after_an_election(), &options);
+    assert!(
+        verdict
+            .headline()
+            .starts_with("Invalid: 2 acknowledged messages")
+    );
+}
+
+#[test]
+fn a_dirty_read_is_not_blamed_on_deduplication() {
+    let text = format!(
+        "sample t-0 hw=0 epoch=1 leader=2 asked=2
+         {ISOLATION}
+         0> send t-0=1
+         1 ok poll t-0:1@0
+         sample t-0 hw=0 epoch=2 leader=1 asked=1
+         2 ok send t-0=2@0
+         0< ok send t-0=1@1
+         sample t-0 hw=2 epoch=2 leader=1 asked=1
+         3 ok poll t-0:2@0,1@1"
+    );
+    let verdict = checked(&text, &Options::default());
+    assert_eq!(verdict.incidents.len(), 1, "{:#?}", verdict.incidents);
+    let incident = &verdict.incidents[0];
+    assert!(incident.has("duplicate") && incident.has("inconsistent-offsets"));
+    assert!(
+        incident
+            .headline
+            .starts_with("1 polled message of partition 0 was overwritten")
+    );
+    assert!(incident.likely_cause.starts_with("A dirty read: broker 2"));
+}
+
+#[test]
+fn no_leader_change_and_no_fault_is_told_that_the_history_does_not_show() {
+    let text = "sample t-0 hw=0 epoch=1 leader=1 asked=1
+                sample t-0 hw=0 epoch=2 leader=2 asked=2
+                0 ok send t-0=1@0 t-0=2@1
+                sample t-0 hw=2 epoch=2 leader=2 asked=2
+                0 ok send t-0=3@0
+                sample t-0 hw=2 epoch=2 leader=2 asked=2
+                1 ok poll t-0:3@0,2@1";
+    let verdict = checked(text, &Options::default());
+    let story = story(&verdict).join(" ");
+    assert!(
+        story.contains("Other messages were stored at offset 0."),
+        "{story}"
+    );
+    assert!(
+        !story.contains("leader") && !verdict.headline().contains("fault"),
+        "{story}"
+    );
+}
+
+#[test]
+fn a_loss_in_the_final_restart_is_not_blamed_on_an_earlier_fault() {
+    let healed = ISOLATION.replace("effective", "verified");
+    let text = format!(
+        r#"{ISOLATION}
+           0 ok send t-0=1@0
+           {healed}
+           1 ok poll t-0:1@0
+           {{"process":"sampler","type":"ok","f":"phase","value":"restart"}}
+           0 ok send t-0=2@0
+           2 ok poll t-0:2@0"#
+    );
+    let verdict = checked(&text, &Options::default());
+    assert!(
+        verdict
+            .headline()
+            .ends_with(" after the restart of all brokers.")
+    );
+    assert!(story(&verdict).contains(&"All brokers were restarted."));
+    assert!(verdict.incidents[0].faults.is_empty());
+}
+
+#[test]
+fn each_partition_has_its_own_incident_and_a_loss_comes_first() {
+    let text = "0 ok send t-1=1@0
+                1 ok poll t-1:1@0,1@1
+                0 ok send t-0=1@0 t-0=2@1
+                2 ok poll t-0:2@1";
+    let verdict = checked(text, &Options::default());
+    let keys = Vec::from_iter(verdict.incidents.iter().map(|it| it.key.as_deref()));
+    assert_eq!(keys, [Some("t-0"), Some("t-1")]);
+}
+
+#[test]
+fn a_valid_history_has_none_and_its_sentence_is_its_headline() {
+    let verdict = checked("0 ok send x=1@0\n1 ok poll x:1@0", &Options::default());
+    assert!(verdict.incidents.is_empty());
+    assert_eq!(verdict.headline(), verdict.sentence);
+}
