@@ -143,7 +143,7 @@ fn keep(log: &mut BrokerLog, text: String, start: Option<i128>) {
     log.warnings += u64::from(warning);
     let line = LogLine {
         number: log.lines,
-        time: when(&text, start),
+        time: time_of(&text, start),
         alarm: error || warning,
         text,
     };
@@ -161,11 +161,14 @@ fn keep(log: &mut BrokerLog, text: String, start: Option<i128>) {
     log.last.push_back(line);
 }
 
-fn when(text: &str, start: Option<i128>) -> Option<i64> {
-    let start = start?;
+/// The time of a line in ns since the run's `start`, if the line begins with a timestamp.
+#[must_use]
+pub fn time_of(text: &str, start: Option<i128>) -> Option<i64> {
     let word = text.split_whitespace().next()?;
-    let time = timestamp(word.trim_matches(['[', ']']))?;
-    i64::try_from(time - start).ok()
+    // Kafka's layout, `[2026-01-31 02:17:00,123]`, has no time zone. Containers use UTC.
+    let of_log4j = || timestamp(&format!("{}Z", text.strip_prefix('[')?.split_once(']')?.0));
+    let time = timestamp(word.trim_matches(['[', ']'])).or_else(of_log4j)?;
+    i64::try_from(time - start?).ok()
 }
 
 impl BrokerLog {

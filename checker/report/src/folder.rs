@@ -4,9 +4,10 @@
 use std::path::Path;
 use std::{fs, io};
 
+use checker_base::Options;
 use checker_history::History;
-use checker_verdict::Verdict;
-use serde_json::Value as Json;
+use checker_verdict::{Verdict, check};
+use serde_json::{Value as Json, json};
 
 use crate::RenderError;
 use crate::broker_log::{self, BrokerLog};
@@ -73,7 +74,10 @@ pub fn read(dir: &Path) -> Result<Folder, RenderError> {
                 .remarks
                 .push(format!("verdict.json cannot be parsed: {error}")),
         }
-    } else {
+    } else if let Some(history) = folder.history.as_ref().filter(|it| !it.cut_off()) {
+        folder.verdict = check(history, &Options::default()).ok();
+    }
+    if folder.verdict.is_none() && !dir.join("verdict.json").exists() {
         folder.remarks.push(
             "There is no verdict.json, because the run ended before it was checked. Run `checker \
              check` on this folder to check what was recorded."
@@ -99,6 +103,22 @@ pub fn read(dir: &Path) -> Result<Folder, RenderError> {
         );
     }
     Ok(folder)
+}
+
+/// Reads and checks a history file that has no run's folder around it.
+pub(crate) fn of_history(path: &Path) -> Result<Folder, RenderError> {
+    let unreadable = |error| RenderError::Unreadable {
+        path: path.to_owned(),
+        reason: io::Error::other(error),
+    };
+    let history = checker_history::read::read_path(path).map_err(unreadable)?;
+    Ok(Folder {
+        name: name(path),
+        run: Some(json!({"command": format!("checker check {}", path.display())})),
+        verdict: Some(check(&history, &Options::default()).map_err(unreadable)?),
+        history: Some(history),
+        ..Folder::default()
+    })
 }
 
 fn read_history(folder: &mut Folder, dir: &Path) {

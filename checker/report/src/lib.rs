@@ -12,7 +12,7 @@
 //! * Every string from the folder is untrusted, and reaches the page only escaped.
 //! * The page works from `file://`, without JavaScript, and loads nothing.
 //!
-//! This crate judges nothing. It only displays the checker's verdict, anomalies and stories.
+//! This crate judges nothing. It only displays the checker's verdict, incidents and anomalies.
 
 pub mod broker_log;
 mod cause;
@@ -37,6 +37,7 @@ use std::path::{Path, PathBuf};
 use checker_base::parallel;
 use checker_draw::{Scene, Theme, png};
 use checker_history::History;
+use checker_verdict::Verdict;
 
 use cause::Cause;
 use chart::Picture;
@@ -89,6 +90,9 @@ pub enum RenderError {
 /// missing; writes `report.html` and the pictures beside them, and `digest.json`, `junit.xml` and
 /// `summary.md`.
 ///
+/// `dir` may also be a history file, whose report goes into a new folder beside it. A history
+/// without a `verdict.json` is checked with the default options.
+///
 /// # Errors
 /// When the folder does not exist, a file in it cannot be read, or nothing can be written to it.
 pub fn render(dir: &Path) -> Result<RenderedFiles, RenderError> {
@@ -101,12 +105,15 @@ pub fn render(dir: &Path) -> Result<RenderedFiles, RenderError> {
 /// # Errors
 /// As [`render`].
 pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderError> {
-    if !dir.is_dir() {
-        return Err(RenderError::NotARun {
-            path: dir.to_owned(),
-        });
-    }
-    let folder = folder::read(dir)?;
+    let (folder, dir) = match dir {
+        _ if dir.is_dir() => (folder::read(dir)?, dir.to_owned()),
+        _ if dir.is_file() => (folder::of_history(dir)?, folder_beside(dir)?),
+        _ => {
+            let path = dir.to_owned();
+            return Err(RenderError::NotARun { path });
+        }
+    };
+    let dir = dir.as_path();
     let nothing = History::default();
     let (brief, facts) = parallel::both(
         || write_digest(dir, &folder.digest()),
@@ -131,6 +138,35 @@ pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderEr
     beside.map_err(|reason| RenderError::Unwritable { path, reason })?;
     let images = images?;
     Ok(RenderedFiles { html, images })
+}
+
+/// Creates the folder for the report of a history file: `x-report` for `x.jsonl`.
+fn folder_beside(history: &Path) -> Result<PathBuf, RenderError> {
+    let name = history.file_name().unwrap_or_default().to_string_lossy();
+    let name = name.trim_end_matches(".gz").trim_end_matches(".zst");
+    let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+    let path = history.with_file_name(format!("{stem}-report"));
+    match std::fs::create_dir_all(&path) {
+        Ok(()) => Ok(path),
+        Err(reason) => Err(RenderError::Unwritable { path, reason }),
+    }
+}
+
+/// Writes the picture of a verdict's first incident as PNG. Without an incident, or without times
+/// in the history, it writes nothing.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn draw_incident(verdict: &Verdict, history: &History, path: &Path) -> Result<(), RenderError> {
+    let faults = data::faults::faults(Some(history), Some(verdict));
+    let first = verdict.incidents.first();
+    let Some(scene) = first.and_then(|it| chart::incident::picture(it, history, &faults)) else {
+        return Ok(());
+    };
+    png::write(&scene, Theme::Light, path).map_err(|reason| RenderError::Unwritable {
+        path: path.to_owned(),
+        reason,
+    })
 }
 
 fn write_digest(dir: &Path, run: &digest::Digest) -> Result<(), RenderError> {

@@ -4,6 +4,7 @@
 pub mod availability;
 pub mod bands;
 pub(crate) mod cause;
+pub(crate) mod incident;
 pub mod lanes;
 pub mod latency;
 pub mod leaders;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use checker_base::text::escape;
+use checker_base::text::{capitalised, escape};
 use checker_verdict::Conclusion;
 
 use super::MARK;
@@ -118,11 +118,26 @@ fn not_checked(runs: &[&Digest]) -> String {
 }
 
 fn problems(run: &Digest) -> Vec<Problem<'_>> {
-    let found = run.findings.iter().map(|finding| Problem {
-        blame: Blame::Failure,
-        kind: &finding.name,
-        message: format!("{}. {}", finding.heading(), finding.first),
-        story: format!("{}\n\n{}", finding.story.join("\n"), run.sentence),
+    let found = run.findings.iter().map(|finding| {
+        let own = format!("{}. {}", finding.heading(), finding.first);
+        let incident = run.incidents.iter().find(|it| it.has(&finding.name));
+        let story = finding.story.join("\n");
+        let (message, story) = match incident {
+            Some(it) => {
+                let lines = it.lines().join("\n");
+                (
+                    capitalised(&it.headline),
+                    format!("{lines}\n\n{own}\n{story}"),
+                )
+            }
+            None => (own, format!("{story}\n\n{}", run.sentence)),
+        };
+        Problem {
+            blame: Blame::Failure,
+            kind: &finding.name,
+            message,
+            story,
+        }
     });
     let blame = match run.verdict {
         Conclusion::Valid => None,

@@ -26,8 +26,11 @@ pub fn document(run: &Digest) -> String {
     let mut parts = vec![
         format!("## {} {}: {what}", sign(run.verdict), run.verdict.word()),
         prose(&run.sentence),
-        block("sh", &run.command),
     ];
+    if !run.incidents.is_empty() {
+        parts.push(block("text", &run.incidents_text()));
+    }
+    parts.push(block("sh", &run.command));
     parts.extend(run.figures.iter().map(|figures| {
         format!(
             "| Acknowledged | Messages a second | Faults | Longest write outage \

@@ -122,8 +122,12 @@ pub fn faults(history: Option<&History>, verdict: Option<&Verdict>) -> Vec<Fault
         fault.acknowledged = Some(window.acknowledged);
     }
     faults.sort_by_key(|fault| (fault.asked.or(fault.effective), fault.id.len()));
+    // Schedules, incidents and the terminal name a fault by its id.
+    let is_number = |fault: &Fault| fault.id.parse::<usize>().is_ok();
+    let has_numbers = faults.iter().all(is_number);
     for (at, fault) in faults.iter_mut().enumerate() {
-        fault.number = at + 1;
+        let own = fault.id.parse().ok().filter(|_| has_numbers);
+        fault.number = own.unwrap_or(at + 1);
     }
     faults
 }

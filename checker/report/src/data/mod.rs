@@ -66,7 +66,7 @@ impl Bins {
     /// When a bin ends. The last one ends with the run.
     #[must_use]
     pub fn stop(&self, bin: usize) -> i64 {
-        ((bin as i64 + 1) * self.width).min(self.end)
+        (bin as i64 + 1).saturating_mul(self.width).min(self.end)
     }
 }
 

@@ -4,9 +4,9 @@
 mod figures;
 mod findings;
 
-use checker_base::text::{clip, in_words};
+use checker_base::text::{capitalised, clip, in_words};
 use checker_history::History;
-use checker_verdict::{Conclusion, Verdict};
+use checker_verdict::{Conclusion, Incident, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -20,6 +20,8 @@ pub const SCHEMA: u32 = 1;
 
 /// Notes that are kept; `verdict.json` has all.
 const NOTES: usize = 8;
+/// Incidents that are kept.
+const INCIDENTS: usize = 5;
 
 /// The summary of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,6 +47,9 @@ pub struct Digest {
     pub interrupted: bool,
     /// The verdict in a sentence.
     pub sentence: String,
+    /// The most severe incidents.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incidents: Vec<Incident>,
     /// The command that repeats it.
     pub command: String,
     /// Forbidden anomalies, the most severe type first.
@@ -76,7 +81,13 @@ impl Digest {
         let bad = verdict.filter(|verdict| verdict.verdict != Conclusion::Valid);
         let unmet = bad.iter().flat_map(|verdict| &verdict.criteria);
         let unmet = unmet.filter(|criterion| !criterion.met);
-        let notes = bad.iter().flat_map(|verdict| &verdict.notes);
+        let incidents = bad.iter().flat_map(|verdict| &verdict.incidents);
+        let in_all = bad
+            .filter(|it| !it.incidents.is_empty())
+            .map(Verdict::in_all);
+        let notes = in_all
+            .iter()
+            .chain(bad.iter().flat_map(|verdict| &verdict.notes));
         let notes = notes.chain(unmet.clone().map(|criterion| &criterion.says));
         Digest {
             schema: SCHEMA,
@@ -89,9 +100,10 @@ impl Digest {
             checked: verdict.is_some(),
             interrupted: run["interrupted"] == true,
             sentence: match verdict {
-                Some(verdict) => clip(&verdict.sentence, 1_000),
+                Some(verdict) => clip(&verdict.headline(), 1_000),
                 None => "No verdict: the run was killed, or is still running.".to_owned(),
             },
+            incidents: incidents.clone().take(INCIDENTS).cloned().collect(),
             command: command(run),
             findings: verdict.map_or_else(Vec::new, |verdict| findings::of(verdict, history)),
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
@@ -99,6 +111,15 @@ impl Digest {
             not_checked: verdict.map_or_else(Vec::new, Verdict::not_checked_lines),
             figures: history.map(Figures::of),
         }
+    }
+
+    /// The incidents as plain text.
+    #[must_use]
+    pub fn incidents_text(&self) -> String {
+        let incidents = self.incidents.iter();
+        let text =
+            |it: &Incident| format!("{}\n{}", capitalised(&it.headline), it.lines().join("\n"));
+        Vec::from_iter(incidents.map(text)).join("\n\n")
     }
 
     /// `seed 42`, or the folder's name where there is no seed.

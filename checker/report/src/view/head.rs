@@ -75,7 +75,7 @@ pub fn head(facts: &Facts<'_>) -> Head {
 
 fn sentence(facts: &Facts<'_>, class: &str) -> String {
     match facts.verdict {
-        Some(verdict) if !verdict.sentence.is_empty() => clip(&verdict.sentence, 600),
+        Some(verdict) if !verdict.sentence.is_empty() => clip(&verdict.headline(), 600),
         Some(verdict) => {
             let found: Vec<String> = verdict
                 .anomalies

@@ -9,6 +9,7 @@ mod cause;
 pub(super) mod charts;
 mod guarantees;
 mod head;
+mod incidents;
 mod order;
 mod power;
 mod reproduce;
@@ -47,6 +48,9 @@ struct Page {
     packed: String,
     patterns: String,
     head: Head,
+    incidents: Vec<incidents::IncidentView>,
+    in_all: String,
+    next: Vec<(&'static str, String)>,
     remarks: Vec<String>,
     notes: Vec<String>,
     attention: attention::Attention,
@@ -106,6 +110,11 @@ pub(super) fn page_within(
         packed: single.to_json(),
         patterns: svg::patterns(),
         head: head(facts),
+        incidents: incidents::incidents(facts, &attention),
+        in_all: facts
+            .verdict
+            .map_or_else(String::new, |it| clip(&it.in_all(), 600)),
+        next: incidents::next_steps(facts),
         remarks: remarks(facts),
         notes: notes(facts),
         cause: cause::section(cause),

@@ -93,6 +93,7 @@ fn seeds(shards: &[&Progress], expected: Expected) -> Option<Digest> {
 fn gap(sentence: &str, command: &str) -> Digest {
     Digest {
         sentence: sentence.to_owned(),
+        incidents: Vec::new(),
         ..Digest::of("", &json!({"command": command}), None, None)
     }
 }

@@ -92,6 +92,9 @@ fn failure(all: &Overview<'_>, group: &Group<'_>) -> String {
         prose(&format!("For example, {}. {}", run.label(), run.sentence)),
         block("sh", &run.command),
     );
+    if let Some(incident) = run.incidents.first() {
+        text += &format!("\n\n{}", block("text", &incident.lines().join("\n")));
+    }
     let story = group.story();
     if !story.is_empty() {
         text += &format!(

@@ -1,0 +1,60 @@
+//! The incidents: the first under the headline, and the others below it.
+
+use checker_base::text::{capitalised, clip, moment};
+use checker_draw::svg;
+use checker_verdict::Incident;
+use serde_json::Value as Json;
+
+use super::attention::Attention;
+use crate::chart::incident::STEPS_MAX;
+use crate::facts::Facts;
+use crate::{chart, digest};
+
+pub(super) struct IncidentView {
+    pub headline: String,
+    /// The time of each step, and its sentence.
+    pub steps: Vec<(String, String)>,
+    pub likely_cause: String,
+    /// SVG; empty if the history has no times.
+    pub picture: String,
+    /// The id and the title of each card that has some of its evidence.
+    pub evidence: Vec<(String, String)>,
+}
+
+pub(super) fn incidents(facts: &Facts<'_>, attention: &Attention) -> Vec<IncidentView> {
+    let view = |(at, incident): (usize, &Incident)| {
+        let steps = incident.story.iter().take(STEPS_MAX).map(|step| {
+            let time = step.time.map(moment).unwrap_or_default();
+            (time, clip(&step.says, 600))
+        });
+        let scene = chart::incident::picture(incident, facts.history, &facts.faults);
+        let picture = scene.map(|scene| svg::draw(&scene, &format!("c-incident-{at}")));
+        let cards = attention.cards.iter().filter(|it| incident.has(&it.name));
+        IncidentView {
+            headline: capitalised(&clip(&incident.headline, 300)),
+            steps: steps.collect(),
+            likely_cause: clip(&incident.likely_cause, 600),
+            picture: picture.unwrap_or_default(),
+            evidence: Vec::from_iter(cards.map(|it| (it.id.clone(), it.title.clone()))),
+        }
+    };
+    let all = facts.verdict.iter().flat_map(|verdict| &verdict.incidents);
+    all.take(Incident::MAX).enumerate().map(view).collect()
+}
+
+/// What to do next, and the command for it.
+pub(super) fn next_steps(facts: &Facts<'_>) -> Vec<(&'static str, String)> {
+    let run = facts.folder.run.as_ref().unwrap_or(&Json::Null);
+    let replay = digest::command(run);
+    // The command that replays the run has the program and the folder as the user typed them.
+    let Some((harness, folder)) = replay.split_once(" replay ") else {
+        return Vec::new();
+    };
+    let folder = folder.split(" --").next().unwrap_or(folder);
+    let commands = [
+        ("Understand it", "explain"),
+        ("Reduce its faults", "shrink"),
+        ("Pack a bug report", "bundle"),
+    ];
+    Vec::from(commands.map(|(purpose, name)| (purpose, format!("{harness} {name} {folder}"))))
+}
