@@ -128,10 +128,14 @@ pub fn online_checker(config: &Config) -> OnlineChecker {
         profile: config.profile().to_owned(),
         ..checker::Options::default()
     };
-    OnlineChecker::new(
+    let checker = OnlineChecker::new(
         options,
         usize::try_from(config.topic.partitions).unwrap_or(1),
-    )
+    );
+    match config.fail_fast {
+        true => checker.with_full_checks(),
+        false => checker,
+    }
 }
 
 /// The settings as JSON, with secrets masked. The last value of a repeated name wins.

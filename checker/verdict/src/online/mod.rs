@@ -4,12 +4,14 @@
 //! An alarm reports only what no later event can excuse, so a run may stop at the first one:
 //! duplicates, inconsistent offsets, aborted and unwritten reads, and nonmonotonic polls (`watch`).
 //! Anomalies that need the whole history, above all lost messages, are left to
-//! [`Session::verdict`], which runs a full check on everything fed so far.
+//! [`Session::verdict`], which runs a full check on everything fed so far, and to
+//! [`Session::with_full_checks`], which does so regularly.
 //!
 //! A watch-only session ([`Session::watching`]) is for histories larger than memory. It keeps no
 //! history, only a window of messages per key. Records that could not be compared because of the
 //! window are counted, and reported by [`Session::unchecked`].
 
+mod so_far;
 mod watch;
 
 pub use watch::Alarm;
@@ -19,8 +21,10 @@ use checker_base::{CheckError, Options};
 use checker_history::batch::Batch;
 use checker_history::build::Builder;
 use checker_history::read::read_line;
+use checker_history::select;
 
 use crate::{Verdict, check};
+use so_far::SoFar;
 use watch::Watch;
 
 /// A check of a history that is still growing.
@@ -32,6 +36,7 @@ pub struct Session {
     /// The profile, set at the first data operation.
     applied: Option<AppliedProfile>,
     keeps: bool,
+    so_far: Option<SoFar>,
     lines: u64,
     violation: Option<Alarm>,
 }
@@ -49,6 +54,17 @@ impl Session {
         Session::with(options, messages_per_key.max(1))
     }
 
+    /// Also checks the whole history from time to time, which raises alarms for every anomaly that
+    /// a run can prove before its end. This needs events with times, and ends when the history
+    /// takes 256 MiB.
+    #[must_use]
+    pub fn with_full_checks(self) -> Session {
+        Session {
+            so_far: Some(SoFar::default()),
+            ..self
+        }
+    }
+
     fn with(options: Options, window: usize) -> Session {
         Session {
             options,
@@ -57,6 +73,7 @@ impl Session {
             watch: Watch::new(window),
             applied: None,
             keeps: window == usize::MAX,
+            so_far: None,
             lines: 0,
             violation: None,
         }
@@ -90,16 +107,38 @@ impl Session {
             self.applied = Some(applied.while_it_runs());
         }
         self.watch.completed(&self.builder, &op, &mut alarms);
+        alarms.extend(self.check_if_due(op.completed.time)?);
         if let Some(applied) = &self.applied {
             alarms.iter_mut().for_each(|alarm| alarm.judge(applied));
         }
         if self.violation.is_none() {
             self.violation = alarms.iter().find(|alarm| !alarm.allowed).cloned();
         }
-        if !self.keeps {
+        if !self.keeps && self.so_far.is_none() {
             self.builder.forget_operations();
         }
         Ok(alarms)
+    }
+
+    fn check_if_due(&mut self, now_ns: i64) -> Result<Vec<Alarm>, CheckError> {
+        let Some(so_far) = self.so_far.as_mut().filter(|_| self.applied.is_some()) else {
+            return Ok(Vec::new());
+        };
+        if select::bytes(&self.builder.history) > so_far::HISTORY_BYTES_MAX {
+            self.so_far = None;
+            return Ok(Vec::new());
+        }
+        if !so_far.is_due(now_ns) {
+            return Ok(Vec::new());
+        }
+        let mut history = self.builder.so_far();
+        // The run goes on, so the absence of an event proves nothing.
+        history.truncated = true;
+        let options = Options {
+            stories: 0,
+            ..self.options.clone()
+        };
+        Ok(so_far.alarms(&check(&history, &options)?, &history))
     }
 
     /// The first alarm that the profile forbids.

@@ -25,10 +25,20 @@ pub struct Alarm {
     pub op: i64,
     /// Whether the profile allows it.
     pub allowed: bool,
-    about: KeyId,
+    pub(super) about: KeyId,
+    /// The finding in words, if a full check has found it.
+    pub(super) sentence: Option<String>,
 }
 
 impl Alarm {
+    /// What was seen, in words.
+    #[must_use]
+    pub fn sentence(&self) -> String {
+        let Self { key, value, op, .. } = self;
+        let of_message = || format!("message {value} in partition {key} (operation {op})");
+        self.sentence.clone().unwrap_or_else(of_message)
+    }
+
     pub(super) fn judge(&mut self, judge: &impl Judge) {
         self.allowed = judge.allows(self.kind, Some(About::from(self.about)));
     }
@@ -96,6 +106,7 @@ impl OpCheck<'_> {
                 op: self.op.index,
                 allowed: false,
                 about: key,
+                sentence: None,
             });
         }
     }

@@ -44,6 +44,13 @@ impl OnlineChecker {
         }
     }
 
+    /// Raises alarms for every anomaly that can be known early, at the cost of some memory and CPU.
+    #[must_use]
+    pub fn with_full_checks(self) -> Self {
+        let session = self.session.with_full_checks();
+        Self { session, ..self }
+    }
+
     /// Checks complete lines of the history, in order.
     pub fn look_at(&mut self, lines: &[u8]) {
         for line in lines.split(|&byte| byte == b'\n') {
@@ -70,11 +77,16 @@ impl OnlineChecker {
 
     /// Prints one line per anomaly kind and partition, up to [`PRINTED_MAX`].
     fn report(&mut self, alarm: &Alarm) {
-        let Alarm { key, value, op, .. } = alarm;
-        let name = alarm.kind.name();
+        let (name, key) = (alarm.kind.name(), &alarm.key);
         // A key is `TOPIC-PARTITION`, and the topic's name is random.
-        let partition = key.rsplit('-').next().unwrap_or(key);
-        let sentence = format!("{name}: message {value} in partition {partition} (operation {op})");
+        let mut what = alarm.sentence().trim_end_matches('.').to_owned();
+        if let Some((_, number)) = key.rsplit_once('-') {
+            let short = format!("partition {number}");
+            what = what
+                .replace(&format!("partition {key}"), &short)
+                .replace(key, &short);
+        }
+        let sentence = format!("{name}: {what}");
         if self.printed.insert((name, key.clone())) {
             match self.printed.len() {
                 ..=PRINTED_MAX => notice!("ALARM {sentence}"),
