@@ -83,8 +83,8 @@ pub mod analysis {
 pub mod verdict {
     pub use checker_analysis::profile;
     pub use checker_verdict::{
-        Conclusion, Counts, Criterion, Evidence, FaultWindow, Lag, Story, Verdict, Whereabouts,
-        settings,
+        Conclusion, Counts, Criterion, Evidence, FaultWindow, Incident, Lag, Step, Story, Verdict,
+        Whereabouts, fault_count, fault_label, fault_name, settings,
     };
 }
 
@@ -114,8 +114,8 @@ pub mod report {
     #[doc(inline)]
     pub use checker_draw as scene;
     pub use checker_report::{
-        RenderError, RenderedFiles, broker_log, chart, ci, csp, data, diff, digest, facts, folder,
-        glossary, metrics, render, render_within, shell, view, witness,
+        RenderError, RenderedFiles, broker_log, chart, ci, csp, data, diff, digest, draw_incident,
+        facts, folder, glossary, metrics, render, render_within, shell, view, witness,
     };
 
     /// Text formatting: escaping, durations, counts.

@@ -1,7 +1,5 @@
 //! The `checker` binary: parses arguments, calls the library, prints the verdict and exits.
 
-mod print;
-
 use std::io::{BufWriter, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -13,15 +11,15 @@ use clap::error::ErrorKind;
 use mimalloc::MiMalloc;
 
 use checker::analysis::consume_counts::consume_counts;
-use checker::cli::{Check, Cli, Command, Explain, Generate, Shown, Trace};
+use checker::cli::files::{convert_to, into_file, unwritable};
+use checker::cli::{Check, Cli, Command, Generate, print};
 use checker::compression::Output;
 use checker::history::read::{Format, Source, copy, edn_file_to_jsonl, jsonl_to_edn, read_path};
 use checker::memory::LargeTables;
-use checker::report::scene::{Scene, Theme, png, svg};
 use checker::report::text::{visible, without_runner_commands};
 use checker::simulate::generate;
 use checker::verdict::profile::Profile;
-use checker::{CheckError, Options, Verdict, check_path, explain, report};
+use checker::{CheckError, check_path, report};
 
 #[global_allocator]
 static MEMORY: LargeTables<MiMalloc> = LargeTables(MiMalloc);
@@ -68,8 +66,8 @@ fn exit_code(error: &anyhow::Error) -> u8 {
 fn run(command: &Command) -> anyhow::Result<u8> {
     match command {
         Command::Check(check) => run_check(check),
-        Command::Explain(arguments) => run_explain(arguments),
-        Command::Trace(arguments) => run_trace(arguments),
+        Command::Explain(arguments) => write_out(&arguments.run()?).map(|()| 0),
+        Command::Trace(arguments) => write_out(&arguments.run()?).map(|()| 0),
         Command::ConsumeCounts { path, json } => {
             let counts = consume_counts(&read_path(path)?);
             let text = match json {
@@ -152,70 +150,6 @@ fn to_explain(path: &Path, finding: &str) -> Option<String> {
     Some(words.join(" ") + " --png why.png")
 }
 
-fn run_explain(arguments: &Explain) -> anyhow::Result<u8> {
-    let name = arguments.finding.parse()?;
-    let witness = arguments.witness.as_ref();
-    let witness = witness.map(|path| Ok((path, convert_to(path, Format::JsonLines)?)));
-    let witness: Option<(_, Format)> = witness.transpose().map_err(|e: CheckError| e)?;
-    let options = with_stored_profile(&arguments.path, arguments.by.options());
-    let result = explain::explain_path(&arguments.path, &options, &name)?;
-    draw(&arguments.shown, &result.picture)?;
-    if let Some((path, format)) = witness {
-        into_file(path, |out| {
-            let mut text = Vec::new();
-            let written = result.part.write_to(&mut text);
-            written.map_err(|error| unwritable(path, &error))?;
-            let mut out = BufWriter::new(out);
-            match format {
-                Format::JsonLines => copy(&text[..], "the witness", &mut out)?,
-                Format::Edn => jsonl_to_edn(&text[..], "the witness", &mut out)?,
-            };
-            out.flush().map_err(|error| unwritable(path, &error))?;
-            Ok(true)
-        })?;
-    }
-    let text = match arguments.shown.json {
-        true => serde_json::to_string(&result).context("an explanation is JSON")? + "\n",
-        false => print::explanation(&result),
-    };
-    write_out(&text)?;
-    Ok(0)
-}
-
-fn run_trace(arguments: &Trace) -> anyhow::Result<u8> {
-    let options = with_stored_profile(&arguments.path, arguments.by.options());
-    let result = explain::trace_path(&arguments.path, &options, &arguments.key, &arguments.value)?;
-    draw(&arguments.shown, &result.picture)?;
-    let text = match arguments.shown.json {
-        true => serde_json::to_string(&result).context("a story is JSON")? + "\n",
-        false => print::trace(&result),
-    };
-    write_out(&text)?;
-    Ok(0)
-}
-
-/// Defaults to the profile of the run's stored verdict, so that finding numbers match it.
-fn with_stored_profile(path: &Path, mut options: Options) -> Options {
-    if options.profile.is_empty() && path.is_dir() {
-        let verdict = std::fs::read(path.join("verdict.json")).ok();
-        let verdict = verdict.and_then(|text| serde_json::from_slice::<Verdict>(&text).ok());
-        let known = verdict.filter(|verdict| Profile::named(&verdict.profile).is_ok());
-        options.profile = known.map_or_else(String::new, |verdict| verdict.profile);
-    }
-    options
-}
-
-fn draw(shown: &Shown, picture: &Scene) -> anyhow::Result<()> {
-    if let Some(path) = &shown.svg {
-        std::fs::write(path, svg::document(picture, Theme::Light))
-            .map_err(|error| unwritable(path, &error))?;
-    }
-    if let Some(path) = &shown.png {
-        png::write(picture, Theme::Light, path).map_err(|error| unwritable(path, &error))?;
-    }
-    Ok(())
-}
-
 fn run_convert(path: &Path, output: &Path) -> anyhow::Result<u8> {
     let source = Source::open(path)?;
     let (name, format) = (source.name, source.format);
@@ -239,51 +173,6 @@ fn run_convert(path: &Path, output: &Path) -> anyhow::Result<u8> {
         eprintln!("checker: {name} is truncated; the complete events were converted");
     }
     Ok(0)
-}
-
-/// The format that the output's name implies; for standard output, the opposite of the input's.
-fn convert_to(output: &Path, from: Format) -> Result<Format, CheckError> {
-    if output == Path::new("-") {
-        return Ok(match from {
-            Format::Edn => Format::JsonLines,
-            Format::JsonLines => Format::Edn,
-        });
-    }
-    Format::of(output).ok_or_else(|| {
-        CheckError::Usage(format!(
-            "cannot tell the format of {}: its name must end in .jsonl or .edn, optionally \
-             followed by .gz or .zst",
-            output.display()
-        ))
-    })
-}
-
-/// Writes a file atomically, so that a history can be converted in place.
-fn into_file(
-    output: &Path,
-    write: impl FnOnce(&mut dyn Write) -> Result<bool, CheckError>,
-) -> Result<bool, CheckError> {
-    let name = output.file_name().unwrap_or_default().to_string_lossy();
-    // Keep the extension, which selects the compression.
-    let part = output.with_file_name(format!(".{}.{name}", std::process::id()));
-    let written = Output::create(&part)
-        .map_err(|error| unwritable(output, &error))
-        .and_then(|mut out| {
-            let whole = write(&mut out)?;
-            out.finish()
-                .and_then(|()| std::fs::rename(&part, output))
-                .map_err(|error| unwritable(output, &error))?;
-            Ok(whole)
-        });
-    if written.is_err() {
-        // Remove the partial file. If that fails too, report the first error.
-        let _ = std::fs::remove_file(&part);
-    }
-    written
-}
-
-fn unwritable(path: &Path, error: &std::io::Error) -> CheckError {
-    CheckError::Usage(format!("cannot write {}: {error}", path.display()))
 }
 
 fn run_generate(arguments: &Generate) -> anyhow::Result<u8> {

@@ -108,7 +108,7 @@ fn the_result_has_the_fixed_shape() {
     );
     let text = stdout(&checked(&lost(), &[]));
     assert!(
-        text.starts_with("Invalid: 1 acknowledged or delivered message was lost"),
+        text.starts_with("Invalid: 1 acknowledged message of partition x was lost"),
         "{text}"
     );
 }

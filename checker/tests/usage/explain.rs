@@ -159,3 +159,31 @@ fn there_and_back_and_checked_on_the_way() {
         "{error}"
     );
 }
+
+#[test]
+fn without_a_finding_it_tells_the_incident_and_explains_its_first() {
+    let (code, text, _) = checker(folder().path(), &["explain", "history.jsonl"]);
+    let headline = "Invalid: 1 acknowledged message of partition x was lost.\n";
+    assert!(code == 0 && text.starts_with(headline), "{text}");
+    assert!(text.contains("Evidence: lost-write/1"), "{text}");
+}
+
+#[test]
+fn a_history_of_ones_own_gets_a_report_with_a_verdict() {
+    let folder = folder();
+    for (path, page) in [
+        ("history.jsonl", "history-report/report.html"),
+        (".", "report.html"),
+    ] {
+        let (code, _, errors) = checker(folder.path(), &["report", path]);
+        assert_eq!(code, 0, "{errors}");
+        let page = fs::read_to_string(folder.path().join(page)).expect("a report");
+        assert!(
+            page.contains("message of partition x was lost") && !page.contains("verdict.json,")
+        );
+    }
+    fs::write(folder.path().join("bad.jsonl"), "{}\n{}\n").expect("a file");
+    let (code, _, errors) = checker(folder.path(), &["report", "bad.jsonl"]);
+    assert!(code == 65 && errors.contains("bad.jsonl"), "{errors}");
+    assert!(!folder.path().join("bad-report").exists());
+}

@@ -128,8 +128,8 @@ fn verdict(path: &Path, options: &[&str]) -> Json {
     assert_eq!(json.status.code(), exit, "{options:?}: {stderr}");
     assert_eq!(words.status.code(), exit, "{options:?}");
     let words = String::from_utf8(words.stdout).expect("text");
-    let sentence = verdict["sentence"].as_str().expect("a sentence");
-    assert!(words.starts_with(sentence), "{options:?}: {words}");
+    let typed: checker::Verdict = serde_json::from_value(verdict.clone()).expect("a verdict");
+    assert!(words.starts_with(&typed.headline()), "{options:?}: {words}");
     verdict
 }
 

@@ -5,13 +5,13 @@ use std::fmt::Write;
 
 use serde_json::{Value as Json, json};
 
-use checker::Verdict;
-use checker::analysis::Kind;
-use checker::analysis::consume_counts::ConsumeCounts;
-use checker::explain::{Explanation, Operation, Trace};
-use checker::report::text::visible;
-use checker::verdict::Evidence;
-use checker::verdict::profile::{PROTOCOL, Profile};
+use crate::Verdict;
+use crate::analysis::Kind;
+use crate::analysis::consume_counts::ConsumeCounts;
+use crate::explain::{Explanation, Operation, Trace};
+use crate::report::text::{plural, visible};
+use crate::verdict::profile::{PROTOCOL, Profile};
+use crate::verdict::{Evidence, Incident};
 
 /// The number of stories printed; `--json` has more.
 const STORIES_SHOWN: usize = 3;
@@ -21,9 +21,46 @@ fn plain(text: &str) -> String {
     visible(text).replace(['\n', '\t'], " ")
 }
 
+/// The number of incidents that a verdict tells in full.
+pub const INCIDENTS_SHOWN: usize = 1;
+/// The number of further incidents whose headlines it lists.
+const HEADLINES_SHOWN: usize = 4;
+
+/// Formats the headline, the stories of the first `in_full` incidents, the headlines of some more,
+/// and the totals. Without incidents, that is the verdict's sentence.
+pub fn incidents(verdict: &Verdict, in_full: usize) -> String {
+    let mut lines = vec![verdict.headline()];
+    let shown = verdict
+        .incidents
+        .iter()
+        .take(in_full.saturating_add(HEADLINES_SHOWN));
+    for (at, incident) in shown.clone().enumerate() {
+        if at > 0 {
+            lines.push(format!("Incident {}: {}", at + 1, incident.headline));
+        }
+        if at < in_full {
+            lines.extend(incident.lines().iter().map(|line| format!("  {line}")));
+        }
+    }
+    match verdict.incidents.len() - shown.len() {
+        0 => {}
+        more if verdict.incidents.len() >= Incident::MAX => {
+            lines.push(format!("And at least {more} more incidents."))
+        }
+        more => lines.push(format!(
+            "And {}.",
+            plural(more as u64, "more incident", "more incidents")
+        )),
+    }
+    if !verdict.incidents.is_empty() {
+        lines.push(verdict.in_all());
+    }
+    String::from_iter(lines.iter().map(|line| plain(line) + "\n"))
+}
+
 /// Formats a verdict. `explain` returns the command that explains a finding, if there is one.
 pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> String {
-    let mut text = format!("{}\n", plain(&verdict.sentence));
+    let mut text = incidents(verdict, INCIDENTS_SHOWN);
     if !verdict.anomalies.is_empty() {
         text += "\nFound, and forbidden by the profile `";
         text += &format!("{}`:\n", verdict.profile);
@@ -32,8 +69,14 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
             let clause = verdict.clauses.get(name).map_or("", String::as_str);
             line(&mut text, name, total, clause);
         }
-        let first = by_severity(&verdict.anomalies)[0];
-        if let Some(command) = explain(&format!("{first}/1")) {
+        let first = verdict
+            .incidents
+            .iter()
+            .flat_map(|it| &it.findings)
+            .next()
+            .cloned();
+        let first = first.unwrap_or_else(|| format!("{}/1", by_severity(&verdict.anomalies)[0]));
+        if let Some(command) = explain(&first) {
             write_line(
                 &mut text,
                 &format!("\nStep by step, with a picture: {}", plain(&command)),
@@ -251,7 +294,7 @@ fn operations<'a>(text: &mut String, operations: impl Iterator<Item = &'a Operat
     }
 }
 
-fn by_severity(found: &serde_json::Map<String, Json>) -> Vec<&str> {
+pub(super) fn by_severity(found: &serde_json::Map<String, Json>) -> Vec<&str> {
     let mut names: Vec<&str> = found.keys().map(String::as_str).collect();
     names.sort_by_key(|name| Kind::named(name));
     names

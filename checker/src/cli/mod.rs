@@ -1,5 +1,9 @@
 //! The command line of `checker`.
 
+mod explain;
+pub mod files;
+pub mod print;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -48,9 +52,9 @@ pub enum Command {
         /// further `.gz` or `.zst` the compression.
         output: PathBuf,
     },
-    /// Renders a run's report again (HTML, PNG, junit.xml, summary.md) from what is in its folder.
+    /// Renders the report (HTML, PNG, junit.xml, summary.md) of a run or of a history.
     Report {
-        /// The run's folder.
+        /// A run's folder, or a history file. The report of `x.jsonl` goes into `x-report`.
         dir: PathBuf,
         /// The maximum size of the page in megabytes. Operations that do not fit are in
         /// operations.bin, which the page can open [default: 9.5].
@@ -87,7 +91,9 @@ pub struct Shown {
 pub struct Explain {
     /// A history file, a run's folder, or - for standard input.
     pub path: PathBuf,
-    /// Type and number, such as `lost-write/3` for the third lost write.
+    /// The type and number of a finding, such as `lost-write/3`. Without one, it tells the
+    /// incidents and explains the first.
+    #[arg(default_value = "", hide_default_value = true)]
     pub finding: String,
     /// Also writes a minimal history that shows the finding, without unrelated messages (`.jsonl`
     /// or `.edn`, optionally followed by `.gz` or `.zst`).
