@@ -10,6 +10,7 @@ extern crate harness_base;
 
 pub mod args;
 pub mod bench;
+mod bundle;
 pub mod cli;
 mod deprecated;
 pub mod matrix;

@@ -26,6 +26,7 @@ use harness_base::exit::Exit;
 
 use crate::args::settings::Setting;
 pub(crate) use args::{COMMANDS, HuntArgs, commands};
+pub(crate) use files::{SHRUNK, ShrinkFile};
 pub(crate) use hunt::hunt;
 pub(crate) use shrink::shrink_run;
 

@@ -1,0 +1,183 @@
+//! `harness bundle`: one small archive with all that a broker's authors need for a bug report.
+
+mod excerpts;
+mod text;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use checker::Verdict;
+use checker::cli::Explain;
+use checker::report::broker_log;
+use clap::{Args, Parser};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use harness_base::exit::Exit;
+use serde_json::{Value as Json, json};
+
+use crate::search::{SHRUNK, ShrinkFile};
+use excerpts::redacted;
+
+/// Packs a failed run into one small archive for a bug report: a ready text, the witness, the
+/// picture, the shrunk schedule, the settings, and the brokers' logs around the incident.
+#[derive(Debug, Args)]
+pub(crate) struct BundleArgs {
+    /// The folder of a run that failed.
+    #[arg(value_name = "RUN", default_value = "results/latest")]
+    dir: PathBuf,
+    /// Where to write the archive [default: RUN/bug-report.tar.gz].
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// One JSON object on standard output.
+    #[arg(long)]
+    json: bool,
+}
+
+/// The name of the archive, and of the folder in it.
+const NAME: &str = "bug-report";
+
+/// The files of the archive, by name.
+type Files = Vec<(String, Vec<u8>)>;
+
+pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
+    let (dir, shown) = (&args.dir, args.dir.display());
+    let verdict = failed_verdict(dir)?;
+    let output = args.output.clone();
+    let output = output.unwrap_or_else(|| dir.join(format!("{NAME}.tar.gz")));
+    let shrunk = ShrinkFile::read(dir).filter(|_| dir.join(SHRUNK).is_dir());
+    let files = collect(dir, &verdict, shrunk.as_ref());
+    let files = files.map_err(|error| (Exit::BadInput, format!("{shown}: {error:#}")))?;
+    let unwritable = |error| {
+        let why = format!(
+            "{} cannot be written: {error}; give another --output",
+            output.display()
+        );
+        (Exit::Usage, why)
+    };
+    let bytes = archive(&files).map_err(unwritable)?;
+    std::fs::write(&output, &bytes).map_err(unwritable)?;
+    let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
+    if args.json {
+        let object = json!({"bundle": output, "bytes": bytes.len(), "files": names});
+        to_stdout!("{object}");
+        return Ok(());
+    }
+    let kilobytes = bytes.len().div_ceil(1_000);
+    to_stdout!(
+        "bundle: {} ({kilobytes} kB)\n  {}",
+        output.display(),
+        names.join(" ")
+    );
+    if shrunk.is_none() && !verdict.faults.is_empty() && names.contains(&"schedule.toml") {
+        let harness = harness_base::invocation::called();
+        to_stdout!("It has the whole schedule. For a small one, first: {harness} shrink {shown}");
+    }
+    to_stdout!("Secrets are masked. Host names and addresses in the logs are not.");
+    Ok(())
+}
+
+fn failed_verdict(dir: &Path) -> Result<Verdict, (Exit, String)> {
+    let path = dir.join("verdict.json");
+    let unusable = |why: String| {
+        let why = format!(
+            "{}: {why}; give the folder of a run (results/latest)",
+            path.display()
+        );
+        (Exit::BadInput, why)
+    };
+    let text = std::fs::read(&path).map_err(|error| unusable(error.to_string()))?;
+    let stored: Verdict = serde_json::from_slice(&text).map_err(|it| unusable(it.to_string()))?;
+    // The stored verdict may be older than incidents.
+    let options = checker::Options {
+        profile: stored.profile,
+        ..checker::Options::default()
+    };
+    let verdict = checker::check_path(dir, &options);
+    let verdict = verdict.map_err(|error| (Exit::BadInput, error.to_string()))?;
+    if verdict.totals != stored.totals {
+        to_stderr!(
+            "warning: the history does not have the findings of verdict.json, and may be truncated; \
+             the bundle follows the history"
+        );
+    }
+    match verdict.incidents.is_empty() {
+        true => Err((
+            Exit::Usage,
+            format!("there is no bug to report. {}", verdict.sentence),
+        )),
+        false => Ok(verdict),
+    }
+}
+
+fn collect(dir: &Path, verdict: &Verdict, shrunk: Option<&ShrinkFile>) -> anyhow::Result<Files> {
+    let read = |path: PathBuf| std::fs::read(path).ok();
+    let run = read(dir.join("run.json")).and_then(|it| serde_json::from_slice(&it).ok());
+    let (run, mut files): (Json, Files) = (run.unwrap_or_default(), Vec::new());
+    let of_schedule = shrunk.map_or(dir.to_owned(), |_| dir.join(SHRUNK));
+    // The run has already hidden its secrets there.
+    let schedule = read(of_schedule.join("schedule.toml"));
+    files.extend(schedule.map(|bytes| ("schedule.toml".to_owned(), bytes)));
+    let settings = json!({"settings": run["config"], "environment": run["environment"]});
+    let settings = format!("{:#}\n", excerpts::without_secrets(settings));
+    let start = broker_log::started(&run);
+    for (name, excerpt) in excerpts::of_logs(dir, &verdict.incidents[0], start)? {
+        files.push((format!("brokers/{name}"), excerpt.into_bytes()));
+    }
+    files.push(("settings.json".to_owned(), settings.into_bytes()));
+    files.extend(explained(dir, verdict)?);
+    let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
+    let text = redacted(&text::report(verdict, &run, shrunk, &names));
+    files.insert(0, ("README.md".to_owned(), text.into_bytes()));
+    Ok(files)
+}
+
+/// The pictures, and the explanation of the first finding with its witness.
+fn explained(dir: &Path, verdict: &Verdict) -> anyhow::Result<Files> {
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        explain: Explain,
+    }
+    let scratch = tempfile::tempdir().context("no temporary folder")?;
+    let path = |name: &str| scratch.path().join(name);
+    let mut explain = Flags::try_parse_from(["explain", "."])?.explain;
+    dir.clone_into(&mut explain.path);
+    explain.finding = verdict.incidents[0]
+        .findings
+        .first()
+        .cloned()
+        .unwrap_or_default();
+    (explain.witness, explain.shown.png) = (Some(path("witness.jsonl")), Some(path("finding.png")));
+    let text = explain.run()?;
+    let history = checker::history::read::read_path(dir)?;
+    checker::report::draw_incident(verdict, &history, &path("incident.png"))?;
+    let mut files = vec![("finding.txt".to_owned(), redacted(&text).into_bytes())];
+    // The second picture quotes the same messages as the text, and cannot be masked.
+    let pictures = if redacted(&text) == text { 2 } else { 1 };
+    for name in ["incident.png", "finding.png"].into_iter().take(pictures) {
+        files.extend(std::fs::read(path(name)).map(|bytes| (name.to_owned(), bytes)));
+    }
+    let witness = std::fs::read_to_string(path("witness.jsonl"))?;
+    let event = |line| {
+        Ok(format!(
+            "{}\n",
+            excerpts::without_secrets(serde_json::from_str(line)?)
+        ))
+    };
+    let witness: anyhow::Result<String> = witness.lines().map(event).collect();
+    files.push(("witness.jsonl".to_owned(), witness?.into_bytes()));
+    Ok(files)
+}
+
+fn archive(files: &Files) -> std::io::Result<Vec<u8>> {
+    let mut tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    let now = jiff::Timestamp::now().as_second().unsigned_abs();
+    for (name, bytes) in files {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        header.set_mode(0o644);
+        header.set_mtime(now);
+        tar.append_data(&mut header, format!("{NAME}/{name}"), &bytes[..])?;
+    }
+    tar.into_inner()?.finish()
+}

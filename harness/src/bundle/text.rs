@@ -1,0 +1,100 @@
+//! The text of a bug report, as Markdown that can be pasted into an issue.
+
+use checker::Verdict;
+use checker::report::ci::markdown::{block, prose};
+use checker::report::text::{capitalised, in_words};
+use serde_json::Value as Json;
+
+use crate::search::ShrinkFile;
+
+/// The settings that decide what a cluster has promised.
+const SETTINGS: [&str; 12] = [
+    "target",
+    "runtime",
+    "brokers",
+    "replication-factor",
+    "min-isr",
+    "acks",
+    "idempotence",
+    "isolation",
+    "durability",
+    "broker-config",
+    "topic-config",
+    "seeded-bug",
+];
+
+const CONTENTS: [(&str, &str); 7] = [
+    ("incident.png", "the steps above, on a time axis"),
+    ("finding.txt", "the first finding, operation by operation"),
+    ("finding.png", "the same as a picture"),
+    (
+        "witness.jsonl",
+        "the fewest operations that show it; `checker check` judges them",
+    ),
+    ("schedule.toml", "the faults and the workload"),
+    ("settings.json", "all settings, and the client's version"),
+    ("brokers/", "the brokers' logs around the incident"),
+];
+
+/// The report. `files` are the other files of the bundle.
+pub(super) fn report(
+    verdict: &Verdict,
+    run: &Json,
+    shrunk: Option<&ShrinkFile>,
+    files: &[&str],
+) -> String {
+    let incident = &verdict.incidents[0];
+    let title = capitalised(incident.headline.trim_end_matches('.'));
+    let mut parts = vec![
+        format!("# {}", prose(&title)),
+        "## What happened".to_owned(),
+    ];
+    if let Some(started) = run["started"].as_str() {
+        parts.push(prose(&format!(
+            "Times count from {started} when the run began."
+        )));
+    }
+    parts.push(block("text", &incident.lines().join("\n")));
+    parts.push(prose(&verdict.in_all()));
+    let clauses = verdict
+        .clauses
+        .iter()
+        .filter(|(name, _)| incident.has(name));
+    let clauses = clauses.map(|(name, clause)| format!("{name}: {clause}"));
+    parts.extend([
+        "## What was expected".to_owned(),
+        block("text", &Vec::from_iter(clauses).join("\n")),
+    ]);
+
+    let image = run["flags"].as_array().into_iter().flatten();
+    let image = image.filter_map(|it| it.as_str()?.strip_prefix("--image="));
+    let mut settings = Vec::from_iter(image.map(|it| format!("image: {it}")));
+    settings.extend(SETTINGS.iter().filter_map(|name| {
+        let value = in_words(&run["config"][name]);
+        (!value.is_empty()).then(|| format!("{name}: {value}"))
+    }));
+    let is_real = run["config"]["runtime"] != "sim";
+    let client = run["environment"]["librdkafka"]
+        .as_str()
+        .filter(|_| is_real);
+    settings.extend(client.map(|version| format!("client: librdkafka {version}")));
+    parts.extend(["## Setup".to_owned(), block("text", &settings.join("\n"))]);
+
+    if files.contains(&"schedule.toml") {
+        parts.push("## To reproduce it".to_owned());
+        parts.push(block("sh", "harness --schedule schedule.toml"));
+        parts.push(match shrunk {
+            Some(it) => {
+                let faults = block("text", &it.faults.join("\n"));
+                let sentence = prose(&format!("The schedule is shrunk: {}.", it.sentence()));
+                format!("{sentence} Its faults are numbered anew.\n\n{faults}")
+            }
+            None => "The failure depends on timing, and may need several attempts.".to_owned(),
+        });
+    }
+    let has = |name: &str| files.iter().any(|file| file.starts_with(name));
+    let contents = CONTENTS.iter().filter(|(name, _)| has(name));
+    let contents = contents.map(|(name, what)| format!("* `{name}`: {what}"));
+    parts.extend(["## Files".to_owned(), Vec::from_iter(contents).join("\n")]);
+    parts.join("\n\n") + "\n"
+}
