@@ -72,7 +72,7 @@ const checks = {
     const ms = await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => setTimeout(() => done(performance.now())))));
     console.log(`loaded and painted after ${(ms / 1e3).toFixed(1)} s; ${violations} violations. ${await page.textContent("#held")}`);
     assert.equal(await page.locator(".card details tbody tr, .card .further li").count(), +violations);
-    assert.match(await page.textContent("#held"), /^Thinned out.* and all .* that violations name/);
+    assert.match(await page.textContent("#held"), /^To limit its size.* and all .* that are part of violations/);
     assert(ms < 4000);
   },
 
@@ -89,7 +89,7 @@ const checks = {
       await page.setInputFiles("#whole", file);
       await says(page, "#opened", "does not belong");
       await page.setInputFiles("#whole", beside);
-      await says(page, "#opened", "can be reached");
+      await says(page, "#opened", "are available");
     }
 
     await page.evaluate((time) => { location.hash = `t=${time - 0.00002}-${time}`; }, op.time / 1e9);

@@ -9,6 +9,8 @@ mod chains;
 mod ci;
 #[path = "simulation/flags.rs"]
 mod flags;
+#[path = "simulation/incidents.rs"]
+mod incidents;
 #[path = "simulation/requests.rs"]
 mod requests;
 #[path = "simulation/search.rs"]

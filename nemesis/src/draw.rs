@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::node::NodeId;
 use crate::shape::Target;
 
-/// Delays of a port or an fsync. The largest is far below `replica.lag.time.max.ms` (5 s), so
+/// Delays of a port or an fsync. The largest is below `replica.lag.time.max.ms` (2 s in runs), so
 /// followers stay in the ISR and acknowledgements wait for them.
 const DELAYS_MS: [u32; 6] = [20, 50, 100, 200, 400, 800];
 

@@ -96,8 +96,8 @@ impl FaultKind {
         match self {
             Self::Partition => "network partition",
             Self::OneWay => "one-way network partition",
-            Self::PortPartition => "network partition of one port",
-            Self::ClientPartition => "network partition of clients",
+            Self::PortPartition => "single-port network partition",
+            Self::ClientPartition => "client network partition",
             other => other.name(),
         }
     }

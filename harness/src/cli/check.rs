@@ -53,7 +53,7 @@ fn print(verdict: &Verdict, json: bool) {
         let text = serde_json::to_string(verdict).expect("a verdict is JSON");
         to_stdout!("{text}");
     } else {
-        to_stdout!("{}", verdict.sentence);
+        crate::run::print_verdict(verdict, "");
         for (name, total) in &verdict.totals {
             to_stdout!("  {name}: {total}");
         }

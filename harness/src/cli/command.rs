@@ -24,6 +24,7 @@ use harness_results::power::PowerArgs;
     args_conflicts_with_subcommands = true,
     // `Command` is released and exhaustive, so it has no variants for these.
     subcommands = crate::search::commands(),
+    subcommands = super::failure::commands(),
     mut_subcommands = help::order,
     mut_args = help::arrange,
     help_template = help::TEMPLATE,

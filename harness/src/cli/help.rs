@@ -11,7 +11,7 @@ These are the common flags; --help lists all flags and exit codes.
 Exit codes: 0 valid, 1 invalid, 2 unknown, 3 vacuous, 4 stalled, 5 infrastructure.";
 
 /// Each command, and its purpose.
-const EXAMPLES: [(&str, &str); 5] = [
+const EXAMPLES: [(&str, &str); 6] = [
     (
         "harness list nemeses --target my.toml",
         "check your broker's target file",
@@ -28,11 +28,17 @@ const EXAMPLES: [(&str, &str); 5] = [
         "harness --bootstrap 127.0.0.1:9092",
         "one run on an external cluster",
     ),
-    ("harness replay results/latest", "repeat the last run"),
+    (
+        "harness explain results/latest",
+        "what went wrong in the last run",
+    ),
+    ("harness bundle results/latest", "pack it for a bug report"),
 ];
 
 /// The commands that are listed first.
-const FIRST: [&str; 5] = ["run", "hunt", "shrink", "cause", "replay"];
+const FIRST: [&str; 7] = [
+    "run", "hunt", "explain", "shrink", "cause", "bundle", "replay",
+];
 
 /// The flags of `run` under one heading.
 struct Section {

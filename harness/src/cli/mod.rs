@@ -6,6 +6,7 @@
 mod check;
 mod command;
 mod diff;
+mod failure;
 mod help;
 mod list;
 mod pages;
@@ -85,6 +86,9 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
         && let Command::List { what, json } = command_of(&matches)?
     {
         return Err(list::list(what, json, true));
+    }
+    if failure::COMMANDS.contains(&name) {
+        return Err(failure::main(name, own));
     }
     if WITHOUT_SETTINGS.contains(&name) {
         return command_of(&matches);

@@ -12,7 +12,7 @@ use harness_search::Plan;
 use nemesis::{Platform, Schedule};
 use serde_json::json;
 
-use super::console::{Console, print_not_checked};
+use super::console::{Console, print_next_steps, print_not_checked, print_verdict};
 use super::{driven, publish, repeat, seeds, series, store};
 use crate::args::{Choice, CiArgs, Form, RunArgs, RuntimeName, chains_of, schedule_of};
 
@@ -114,11 +114,12 @@ fn run_one(
         to_stdout!("{object}");
     } else {
         print_not_checked(verdict);
-        to_stdout!("{}", verdict.sentence);
+        print_verdict(verdict, "");
         if let Some(confidence) = stored.confidence.filter(|it| it.has_bound()) {
             to_stdout!("confidence: {}", confidence.sentence());
         }
         to_stdout!("replay: {}\nreport: {report}", stored.replay);
+        print_next_steps(verdict, &stored.folder);
     }
     Ok(publish::one(
         args,

@@ -5,14 +5,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use checker::Verdict;
+use checker::cli::print;
 use checker::report::text::plural;
 use harness_base::folder::Folder;
+use harness_base::invocation::called;
 use harness_base::threads::block_on;
 use harness_run::{Event, Observer, Shutdown};
 use nemesis::Schedule;
 use tokio::sync::watch;
 
 use super::progress::Progress;
+use super::repeat::quoted;
 use super::{store, wording};
 use crate::args::{RunArgs, RuntimeName};
 
@@ -163,6 +166,33 @@ impl Console {
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Prints the headline after `prefix`, and the incidents.
+pub fn print_verdict(verdict: &Verdict, prefix: &str) {
+    to_stdout_raw!(
+        "{prefix}{}",
+        print::incidents(verdict, print::INCIDENTS_SHOWN)
+    );
+}
+
+/// Prints the commands that lead from a failed run to a bug report.
+pub fn print_next_steps(verdict: &Verdict, folder: &Folder) {
+    if verdict.incidents.is_empty() {
+        return;
+    }
+    let report = folder.shown("report.html");
+    let folder = quoted(report.trim_end_matches("/report.html"));
+    to_stdout!("next:");
+    for (command, purpose) in [
+        ("explain", "every incident, step by step"),
+        ("shrink", "the fewest faults that cause it"),
+        ("bundle", "an archive for a bug report"),
+    ] {
+        if command != "shrink" || !verdict.faults.is_empty() {
+            to_stdout!("  {} {command:7} {folder}  # {purpose}", called());
+        }
     }
 }
 

@@ -29,7 +29,7 @@ mod wording;
 pub use crate::args::{schedule_of, schedule_spec};
 pub use command::main;
 pub(crate) use command::shard_of;
-pub(crate) use console::print_not_checked;
+pub(crate) use console::{print_not_checked, print_verdict};
 #[allow(deprecated)]
 pub use deprecated::{Own, Place, simulated};
 pub use harness_base::exit::exit_of;

@@ -19,7 +19,7 @@ use harness_results::stored::{Run, Setup, Setups};
 use harness_run::{IS_DETERMINISTIC, Outcome};
 use serde_json::{Value as Json, json};
 
-use super::console::print_not_checked;
+use super::console::{print_next_steps, print_not_checked, print_verdict};
 use super::publish::{self, Series};
 use super::seeds::{Finished, Job, Runner, cores};
 use super::store::{self, Stored};
@@ -171,12 +171,13 @@ impl Tally {
             }));
         }
         print_not_checked(verdict);
-        to_stdout!("seed {seed}: {}", verdict.sentence);
+        print_verdict(verdict, &format!("seed {seed}: "));
         let summary = &outcome.summary;
         for lines in [&summary.panics, &summary.testbed_failures, &summary.exits] {
             lines.iter().for_each(|line| to_stdout!("  {line}"));
         }
         to_stdout!("replay: {}", stored.replay);
+        print_next_steps(verdict, &stored.folder);
         if !IS_DETERMINISTIC {
             to_stdout!(
                 "  (this build repeats a seed's faults, but not the order of its tasks; for that, \

@@ -59,7 +59,7 @@ pub fn stamped(seconds: f64, text: &str) -> String {
 
 /// `fault 4 (network partition)`
 pub fn fault_name(fault: &Fault) -> String {
-    format!("fault {} ({})", fault.id, fault.action.kind().title())
+    checker::verdict::fault_label(&fault.id.to_string(), fault.action.kind().name())
 }
 
 /// The one lasting line of a fault: what it did when it took effect, or why it was skipped.

@@ -12,6 +12,7 @@ use harness_base::seed;
 use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
 use harness_results::index;
+use harness_results::stored::ACCEPTED;
 use harness_search::draw::{Offer, draw};
 use harness_search::{Trial, situations};
 
@@ -257,8 +258,13 @@ impl Hunt<'_> {
         let mut reasons = Vec::from_iter(reasons.map(str::to_owned));
         reasons.dedup();
         new.retain(|name| self.accepted.reason(name, &plan, &subject.flags).is_none());
-        let excuse = (has_findings && new.is_empty())
-            .then(|| format!("Accepted: {}", ran.outcome.verdict.sentence));
+        let excuse = (has_findings && new.is_empty()).then(|| {
+            format!(
+                "{ACCEPTED} ({}): {}",
+                reasons.join("; "),
+                ran.outcome.verdict.sentence
+            )
+        });
         let executed = ran.outcome.summary.executed.as_deref().unwrap_or_default();
         let reached = situations::reached(
             executed,
@@ -282,7 +288,7 @@ impl Hunt<'_> {
             place = Some((folder.path().to_owned(), stored.replay.clone()));
             self.say(&format!(
                 "{}\n         {}",
-                ran.outcome.verdict.sentence,
+                ran.outcome.verdict.headline(),
                 folder.shown("report.html")
             ));
             if is_first {
@@ -291,7 +297,7 @@ impl Hunt<'_> {
                 self.summary.groups.push(Group {
                     anomalies: new,
                     verdict,
-                    sentence: ran.outcome.verdict.sentence.clone(),
+                    sentence: ran.outcome.verdict.headline(),
                     runs: 1,
                     seed: ran.trial.seed,
                     found_after_seconds: self.began.elapsed().as_secs_f64(),
@@ -358,6 +364,7 @@ impl Hunt<'_> {
         } else {
             Vec::new()
         };
+        group.drawn.retain(|kind| plan.kinds().contains(kind));
         group.shrunk = Some(file);
         self.say(&line);
         Ok(())

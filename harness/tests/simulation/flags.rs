@@ -45,7 +45,10 @@ fn a_simulation_applies_the_settings_of_brokers() {
         dir.path(),
         &format!("{SHORT} --size 2000 --broker-config max-message-bytes=1024"),
     );
-    assert!(code != Some(0) && said.contains("0 %"), "{said}");
+    assert!(
+        code != Some(0) && said.contains("was not acknowledged"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn every_replica_is_read_as_leader() {
 fn a_follower_that_did_not_truncate_is_found_out_as_leader() {
     let bug = "--seeded-bug no-truncate --nemesis partition --members 0 --seed 1";
     let (code, said, _) = with_faults(&format!("{bug} --compare-replicas elect"));
-    let differ = said.contains("committed offsets differ between two brokers");
+    let differ = said.contains("offsets below the high watermark differ between replicas");
     assert!(code == Some(1) && differ, "{said}");
 }
 

@@ -101,6 +101,8 @@ fn shared_settings(runs: &[&Run], everybody: &[(&Json, usize)]) -> Option<String
         .0
         .as_object()?
         .iter()
+        // The command of a hunt is no setting.
+        .filter(|(name, _)| *name != "hunt")
         .filter_map(|(name, value)| {
             let has = |(settings, _): &(&Json, usize)| settings[name] == *value;
             let telling = own.iter().all(has) && !everybody.iter().all(has);

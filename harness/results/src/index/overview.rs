@@ -12,6 +12,7 @@ use serde_json::{Value as Json, json};
 use super::failures::{self, Group};
 use super::trends::{self, Point, Verdicts, verdicts_of};
 use crate::power::{Tally, bound};
+use crate::stored::ACCEPTED;
 use crate::stored::Run;
 
 pub struct Overview<'a> {
@@ -147,7 +148,15 @@ impl<'a> Overview<'a> {
         } else {
             "; results are missing"
         };
-        format!("{runs}: {}{missing}", in_words(&verdicts_of(&self.runs)))
+        let is_accepted = |it: &&&Run| it.digest.sentence.starts_with(ACCEPTED);
+        let accepted = match self.runs.iter().filter(is_accepted).count() {
+            0 => String::new(),
+            accepted => format!("; {accepted} had accepted findings"),
+        };
+        format!(
+            "{runs}: {}{accepted}{missing}",
+            in_words(&verdicts_of(&self.runs))
+        )
     }
 
     /// The verdicts of each night, the oldest first.

@@ -84,7 +84,13 @@ fn tiles(all: &Overview<'_>) -> Vec<(&'static str, String, bool)> {
         .runs
         .iter()
         .filter_map(|run| run.digest.figures.as_ref());
-    vec![
+    // A hunt keeps no figures, and zeros would be wrong.
+    let tiles = if figures.clone().next().is_some() {
+        5
+    } else {
+        3
+    };
+    let all = vec![
         ("invalid or stalled", count(failed), failed > 0),
         ("inconclusive", count(nothing), false),
         ("valid", count(valid), false),
@@ -98,7 +104,8 @@ fn tiles(all: &Overview<'_>) -> Vec<(&'static str, String, bool)> {
             count(figures.map(|run| run.acknowledged).sum()),
             false,
         ),
-    ]
+    ];
+    all.into_iter().take(tiles).collect()
 }
 
 fn trends<'a>(all: &'a Overview<'a>) -> Vec<Trend<'a>> {

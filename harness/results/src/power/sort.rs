@@ -51,6 +51,9 @@ pub fn names(setups: &[&Json]) -> Vec<String> {
 /// A short name for a setup: its nemesis, runtime, main settings and non-default options.
 fn name(sort: &Json) -> String {
     let settings = &sort["settings"];
+    if let Some(command) = settings["hunt"].as_str() {
+        return command.to_owned();
+    }
     let text = |name: &str| match &settings[name] {
         Json::String(text) => text.clone(),
         other => other.to_string(),

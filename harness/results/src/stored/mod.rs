@@ -20,6 +20,9 @@ pub struct Found {
     setups: Setups,
 }
 
+/// How the sentence of a run begins that counts as valid because its findings were accepted.
+pub const ACCEPTED: &str = "Accepted";
+
 /// The runs of a folder, and of folders up to `depth` levels below it.
 #[must_use]
 pub fn find(dir: &Path, depth: usize) -> Found {

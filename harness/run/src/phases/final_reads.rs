@@ -205,12 +205,12 @@ impl Run<'_> {
             };
             if is_simulated {
                 // The audit reads as recovery does, so the broker would not start again.
-                let what = format!("broker {} cannot recover its log: {error:#}", node.0);
+                let what = format!("{node:#} cannot recover its log: {error:#}");
                 let recorder = &self.session.recorder;
                 recorder.observe_with(BROKER_UNAVAILABLE, what, json!({"broker": node.0}));
             }
             failures.push(format!(
-                "the log of broker {node} could not be audited: {error:#}"
+                "the log of {node:#} could not be audited: {error:#}"
             ));
         }
         for failure in &failures {

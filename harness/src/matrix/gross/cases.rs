@@ -131,8 +131,8 @@ pub(crate) static CASES: [Case; 12] = [
         (AFTER_THE_RESTART, Defect::CorruptRecords),
         (
             Invalid,
-            "Invalid: * acknowledged or delivered messages were lost, * messages that \
-             nobody sent, or damaged ones, were delivered*",
+            "Invalid: * acknowledged or delivered messages were lost, * polled messages were \
+             corrupt or never sent*",
         ),
     ),
     Case {
@@ -141,7 +141,7 @@ pub(crate) static CASES: [Case; 12] = [
             "forgotten-offsets",
             "after the restart, the group has no committed offsets",
             (AFTER_THE_RESTART, Defect::ForgottenOffsets),
-            (Invalid, "Invalid: * a group's committed offset went back."),
+            (Invalid, "Invalid: * a group's committed offset decreased."),
         )
     },
     Case {

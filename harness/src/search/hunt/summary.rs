@@ -128,12 +128,10 @@ impl fmt::Display for Summary {
                 next = if shrunk.finished { "cause" } else { next };
             }
             let folder = quoted(group.report.trim_end_matches("/report.html"));
-            writeln!(
-                f,
-                "  report: {}\n  next: {} {next} {folder}",
-                group.report,
-                called()
-            )?;
+            writeln!(f, "  report: {}", group.report)?;
+            for command in ["explain", next, "bundle"] {
+                writeln!(f, "  next: {} {command} {folder}", called())?;
+            }
             let entry =
                 accepted::entry(&group.anomalies, group.known_kinds()).replace('\n', "\n    ");
             writeln!(
