@@ -44,8 +44,9 @@ pub fn page(load: &str) -> String {
          This section is written by `cargo run -p broker --example locks`.\n\n\
          A thread takes locks in ascending order only. Debug builds panic otherwise, and \
          report any wait of ten seconds along with the holder. An append takes `wal-queue` \
-         once a batch. Fetch, ListOffsets and Metadata take no lock, because they read \
-         published views; `broker/tests/replication/reading.rs` checks that. `/metrics` has \
+         once a batch. Fetch, ListOffsets and Metadata read published views, and take no lock \
+         except `wal-opened` to open a WAL file; \
+         `broker/tests/replication/reading.rs` checks that. `/metrics` has \
          the same figures as `broker_lock_*`, with times in both `_seconds` and \
          `_microseconds`.\n\n\
          Measured: {load}\n\n\
