@@ -110,15 +110,22 @@ pub(super) fn of_stall(facts: &Facts, findings: &Findings, evidence: &Evidence) 
     let of_consumers = || {
         unread.iter().flatten().next()?;
         let history = facts.history;
-        open_transaction(facts, evidence)
-            .or_else(|| {
-                most_frequent_error(history, "consumer", |op| op.function == Function::Poll)
+        // librdkafka skips a corrupt batch, and can then be out of range. That hides the cause.
+        let is_reset =
+            |op: &Op| error_of(history, op).is_some_and(|it| it["code"] == "_AUTO_OFFSET_RESET");
+        let of_polls = |with_resets: bool| {
+            most_frequent_error(history, "consumer", |op| {
+                op.function == Function::Poll && (with_resets || !is_reset(op))
             })
+        };
+        open_transaction(facts, evidence)
+            .or_else(|| of_polls(false))
             .or_else(|| {
                 let mut passes = history.drains.iter().map(|pass| history.op(pass.op));
                 let error = passes.find_map(|op| error_of(history, op))?;
                 Some(clip(error.get("message")?.as_str()?, QUOTED))
             })
+            .or_else(|| of_polls(true))
     };
     observed(Kind::BrokerUnavailable)
         .or_else(|| observed(Kind::BrokerExit))

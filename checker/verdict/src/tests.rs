@@ -123,3 +123,22 @@ fn repeated_observations_are_findings_and_not_notes() {
     assert_eq!(verdict.totals["sequence-refused"], 12);
     assert_eq!(verdict.notes, Vec::<String>::new());
 }
+
+#[test]
+fn an_offset_reset_does_not_hide_the_corrupt_batch_that_caused_it() {
+    let history = script(
+        r#"
+        0 ok send x=1@0 x=2@1
+        1 ok poll x:1@0
+        {"process":2,"type":"invoke","f":"drain","value":null}
+        {"process":2,"type":"fail","f":"poll","value":[],"error":{"code":"_AUTO_OFFSET_RESET"}}
+        {"process":2,"type":"ok","f":"drain","value":{"x":[0,0]},"error":{"message":"_BAD_MSG"}}
+        "#,
+    );
+    let verdict = check(&history, &Options::default()).expect("a verdict");
+    assert!(
+        verdict.sentence.ends_with("_BAD_MSG."),
+        "{}",
+        verdict.sentence
+    );
+}

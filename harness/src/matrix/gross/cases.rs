@@ -121,8 +121,7 @@ pub(crate) static CASES: [Case; 12] = [
         (AFTER_THE_RESTART, Defect::CorruptBatches),
         (
             Stalled,
-            "Stalled: nothing is proven lost, but *3 partitions could not be read again; \
-             the most frequent consumer error, *_BAD_MSG*",
+            "Stalled: nothing is proven lost, but *3 partitions could not be read again; *_BAD_MSG*",
         ),
     ),
     by_proxy(
