@@ -137,14 +137,6 @@ pub(crate) fn fields(witness: &Json) -> String {
     parts.join(" · ")
 }
 
-pub(crate) fn capital(text: &str) -> String {
-    let mut letters = text.chars();
-    match letters.next() {
-        Some(first) => first.to_uppercase().chain(letters).collect(),
-        None => String::new(),
-    }
-}
-
 /// Fields that come first, in this order; the others follow as they are.
 const FIRST: [&str; 7] = [
     "key", "value", "values", "offset", "offsets", "index", "count",

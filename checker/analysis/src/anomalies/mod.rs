@@ -1,12 +1,13 @@
 //! One file per anomaly, with its [`Anomaly`] definition, analysis, recheck and description.
 //! `list.rs` registers them; `docs/dev/add-an-anomaly.md` explains how to add one.
 
+use checker_base::text::capitalised;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Tag};
 use crate::kind::Kind;
 use crate::list::every_anomaly;
-use crate::wording::{capital, fields};
+use crate::wording::fields;
 
 macro_rules! definitions {
     (@ $file:ident) => { $file::ANOMALY };
@@ -83,7 +84,7 @@ impl Kind {
 #[must_use]
 pub fn sentence(name: &str, witness: &Json) -> String {
     match Kind::named(name).and_then(|kind| kind.definition().describe) {
-        Some(describe) => capital(&describe(witness)),
+        Some(describe) => capitalised(&describe(witness)),
         None => fields(witness),
     }
 }
