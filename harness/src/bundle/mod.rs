@@ -3,6 +3,7 @@
 mod excerpts;
 mod text;
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -55,7 +56,14 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
         (Exit::Usage, why)
     };
     let bytes = archive(&files).map_err(unwritable)?;
-    std::fs::write(&output, &bytes).map_err(unwritable)?;
+    let mut file = std::fs::File::create(&output).map_err(unwritable)?;
+    if let Err(error) = file.write_all(&bytes) {
+        // Half an archive could be sent off as if it were whole.
+        if output.is_file() {
+            let _ = std::fs::remove_file(&output);
+        }
+        return Err(unwritable(error));
+    }
     let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
     if args.json {
         let object = json!({"bundle": output, "bytes": bytes.len(), "files": names});

@@ -73,12 +73,12 @@ impl FromStr for FailOn {
 fn unknown(word: &str) -> String {
     let verdicts = BAD.map(Conclusion::word);
     let anomalies = glossary::ANOMALIES.iter().map(|term| term.name);
-    let mend = match nearest(word, verdicts.into_iter().chain(anomalies)) {
+    let remedy = match nearest(word, verdicts.into_iter().chain(anomalies)) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!(
             "use {}, any, none, or a name from `harness list anomalies`",
             verdicts.join(", ")
         ),
     };
-    format!("`{word}` is neither a failing verdict nor an anomaly; {mend}")
+    format!("`{word}` is neither a failing verdict nor an anomaly; {remedy}")
 }
