@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use broker_base::types::TopicId;
 use broker_controller::command::Command;
+use broker_controller::image::TRANSACTION_STATE_TOPIC;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -72,6 +73,9 @@ async fn delete(
     };
     requested.name = Some(StrBytes::from_string(topic.name.clone()).into());
     requested.topic_id = topic.id.0;
-    proposal::not_internal(&topic.name)?;
+    // Until transactions are enabled, a topic of that name is a client's, from an earlier release.
+    if topic.name != TRANSACTION_STATE_TOPIC || image.transactions_since.is_some() {
+        proposal::not_internal(&topic.name)?;
+    }
     proposal::decide(ctx, Command::DeleteTopic(topic.id), deadline).await
 }

@@ -157,6 +157,9 @@ pub enum Command {
         /// The new credentials; empty deletes the user.
         credentials: Credentials,
     },
+    /// Finalizes the feature `transaction.version`, and starts metadata format 4. It names the
+    /// registrations of all voters, each of which has reported support.
+    EnableTransactions(Vec<(BrokerId, BrokerEpoch)>),
 }
 
 /// A starting broker's claim about the completeness of its log (invariant I16).
@@ -342,6 +345,7 @@ impl Command {
             | Self::CreatePartitions { .. }
             | Self::SetConfigs { .. }
             | Self::SetUser { .. }
+            | Self::EnableTransactions(_)
             | Self::ElectPreferred(_)
             | Self::ReorderReplicas { .. } => true,
         }

@@ -100,10 +100,13 @@ pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// The topic in which group coordinators store their records.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
+/// The topic in which transaction coordinators store their records.
+pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
+
 /// Whether the topic is internal. Clients may only read such a topic.
 #[must_use]
 pub fn is_internal(topic: &str) -> bool {
-    topic == OFFSETS_TOPIC
+    topic == OFFSETS_TOPIC || topic == TRANSACTION_STATE_TOPIC
 }
 
 impl TopicImage {
@@ -173,6 +176,10 @@ pub struct MetadataImage {
     /// SCRAM users. Adding the first starts metadata format 3.
     #[serde(default, skip_serializing_if = "Users::is_empty")]
     pub users: Arc<Users>,
+    /// The log index at which transactions were enabled, which is also the finalized features
+    /// epoch. Starts metadata format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transactions_since: Option<u64>,
 }
 
 impl MetadataImage {
@@ -181,6 +188,13 @@ impl MetadataImage {
     #[must_use]
     pub fn all_upgraded(&self) -> bool {
         !self.profiles.is_empty()
+    }
+
+    /// Whether transactions wait only for all brokers to support them. An earlier release let
+    /// clients create a topic with the name of the transaction log, which must be deleted first.
+    #[must_use]
+    pub fn may_enable_transactions(&self) -> bool {
+        self.transactions_since.is_none() && !self.topic_ids.contains_key(TRANSACTION_STATE_TOPIC)
     }
 
     /// The rack that a broker reported.

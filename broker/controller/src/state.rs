@@ -9,6 +9,7 @@
 //! * `DeleteTopic`: identified by topic id, which is never reused;
 //! * `CreatePartitions`: gives the total count;
 //! * `SetProfiles`, `ElectPreferred`: tied to broker epochs and leader epochs, respectively;
+//! * `EnableTransactions`: only the first has an effect;
 //! * `SetConfigs`, `SetUser`, `ReorderReplicas`: compare-and-swap;
 //! * `AlterPartition`: compare-and-swap on the partition epoch, which is also bumped by the one
 //!   rejection that lets the leader roll back;
@@ -28,6 +29,7 @@ use crate::controller::Rules;
 use crate::image::{BrokerImage, MetadataImage, PartitionImage};
 
 mod configs;
+mod features;
 mod topics;
 mod users;
 
@@ -55,6 +57,12 @@ const UPGRADED_SNAPSHOT_FORMAT: Format = Format {
 /// The format once there are users.
 const USERS_SNAPSHOT_FORMAT: Format = Format {
     version: 3,
+    ..SNAPSHOT_FORMAT
+};
+
+/// The format once transactions are enabled.
+const TRANSACTIONS_SNAPSHOT_FORMAT: Format = Format {
+    version: 4,
     ..SNAPSHOT_FORMAT
 };
 
@@ -90,6 +98,9 @@ impl MetadataState {
     /// Encodes a snapshot.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        if self.image.transactions_since.is_some() {
+            return TRANSACTIONS_SNAPSHOT_FORMAT.encode(&*self.image);
+        }
         if !self.image.users.is_empty() {
             return USERS_SNAPSHOT_FORMAT.encode(&*self.image);
         }
@@ -104,9 +115,17 @@ impl MetadataState {
     /// # Errors
     /// [`CodecError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let mut older = [SNAPSHOT_FORMAT, UPGRADED_SNAPSHOT_FORMAT].into_iter();
-        let format = older.find(|format| bytes.first() == Some(&format.version));
-        let image = format.unwrap_or(USERS_SNAPSHOT_FORMAT).decode(bytes)?;
+        let older = [
+            SNAPSHOT_FORMAT,
+            UPGRADED_SNAPSHOT_FORMAT,
+            USERS_SNAPSHOT_FORMAT,
+        ];
+        let format = older
+            .into_iter()
+            .find(|format| bytes.first() == Some(&format.version));
+        let image = format
+            .unwrap_or(TRANSACTIONS_SNAPSHOT_FORMAT)
+            .decode(bytes)?;
         Ok(Self::from_image(Arc::new(image)))
     }
 
@@ -187,6 +206,7 @@ impl MetadataState {
                 seen,
                 credentials,
             } => self.set_user(name, seen, credentials),
+            Command::EnableTransactions(voters) => self.enable_transactions(&voters),
             Command::Barrier => Ok(Applied::Done),
             Command::ElectPreferred(leaderships) => Ok(self.elect_preferred(&leaderships)),
             Command::ReorderReplicas {

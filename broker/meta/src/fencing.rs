@@ -1,5 +1,5 @@
 //! The active controller's fencing task: it fences brokers whose sessions expire, unfences those
-//! that return, and writes the profiles from their heartbeats to the metadata log.
+//! that return, and writes the profiles and features from their heartbeats to the metadata log.
 //!
 //! The task runs on every broker, and is idle unless the broker is the active controller. Its
 //! decisions go through the Raft log, so a deposed controller cannot apply any.
@@ -52,9 +52,15 @@ pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerE
             }
         }
         let voters = core.config.voters.len();
-        let changed = core.sessions().new_profiles(voters, &core.image());
-        if profiles.is_empty() && !changed.is_empty() {
-            profiles.push(core.propose_here(Command::SetProfiles(changed)));
+        if profiles.is_empty() {
+            let (sessions, image) = (core.sessions(), core.image());
+            let changed = sessions.new_profiles(voters, &image);
+            if !changed.is_empty() {
+                profiles.push(core.propose_here(Command::SetProfiles(changed)));
+            }
+            if let Some(ready) = sessions.ready_for_transactions(voters, &image) {
+                profiles.push(core.propose_here(Command::EnableTransactions(ready)));
+            }
         }
     }
 }

@@ -85,6 +85,9 @@ pub struct Heartbeat {
     /// The broker supports metadata format 3.
     #[serde(default)]
     pub reads_users: bool,
+    /// The broker supports transactions, and metadata format 4.
+    #[serde(default)]
+    pub supports_transactions: bool,
 }
 
 /// The response to the request of the same name.

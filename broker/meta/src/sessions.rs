@@ -37,6 +37,8 @@ pub struct Sessions {
     profiles: BTreeMap<BrokerId, (BrokerEpoch, Profile)>,
     /// The registrations that have reported support for metadata format 3.
     read_users: BTreeMap<BrokerId, BrokerEpoch>,
+    /// The registrations that have reported support for transactions.
+    support_transactions: BTreeMap<BrokerId, BrokerEpoch>,
     /// The enabled seeded bugs.
     bugs: BugSet,
 }
@@ -61,6 +63,7 @@ impl Sessions {
             brokers: BTreeMap::new(),
             profiles: BTreeMap::new(),
             read_users: BTreeMap::new(),
+            support_transactions: BTreeMap::new(),
             bugs: BugSet::NONE,
         }
     }
@@ -148,11 +151,18 @@ impl Sessions {
     /// Whether the current registrations of all `voters` support metadata format 3.
     #[must_use]
     pub fn all_read_users(&self, voters: usize, image: &MetadataImage) -> bool {
-        let reported = self.read_users.iter();
-        reported
-            .filter(|(id, epoch)| is_registered(image, **id, **epoch))
-            .count()
-            == voters
+        still_registered(&self.read_users, image).len() == voters
+    }
+
+    /// The registrations of all `voters`, if all support transactions and `image` lacks them.
+    pub(crate) fn ready_for_transactions(
+        &self,
+        voters: usize,
+        image: &MetadataImage,
+    ) -> Option<Vec<(BrokerId, BrokerEpoch)>> {
+        (self.term.is_some() && image.may_enable_transactions())
+            .then(|| still_registered(&self.support_transactions, image))
+            .filter(|reported| reported.len() == voters)
     }
 
     /// Keeps exactly one session for each registration in `image`.
@@ -202,6 +212,9 @@ impl Sessions {
             if heartbeat.reads_users {
                 self.read_users.insert(id, heartbeat.epoch);
             }
+            if heartbeat.supports_transactions {
+                self.support_transactions.insert(id, heartbeat.epoch);
+            }
         }
         match self.brokers.get_mut(&id) {
             Some(Session::Open { epoch, deadline }) if *epoch == heartbeat.epoch => {
@@ -219,6 +232,16 @@ impl Sessions {
             _ => response(HeartbeatResponse::UnknownRegistration),
         }
     }
+}
+
+fn still_registered(
+    reported: &BTreeMap<BrokerId, BrokerEpoch>,
+    image: &MetadataImage,
+) -> Vec<(BrokerId, BrokerEpoch)> {
+    let reported = reported.iter().map(|(id, epoch)| (*id, *epoch));
+    reported
+        .filter(|(id, epoch)| is_registered(image, *id, *epoch))
+        .collect()
 }
 
 fn is_registered(image: &MetadataImage, id: BrokerId, epoch: BrokerEpoch) -> bool {
@@ -273,6 +296,7 @@ mod tests {
             applied,
             profile: None,
             reads_users: false,
+            supports_transactions: false,
         }
     }
 
@@ -291,6 +315,34 @@ mod tests {
                 .len();
         }
         ended
+    }
+
+    #[test]
+    fn transactions_wait_for_the_current_process_of_every_voter() {
+        let mut sessions = Sessions::new(TIMEOUT);
+        let (first, restarted) = (image(7, 7, false), image(9, 9, true));
+        sessions.check_expiry(at(0), 1, true, &first);
+        let mut heartbeat = beat(7, 7);
+        heartbeat.profile = Some(Profile {
+            rack: None,
+            min_insync_replicas: 2,
+        });
+        sessions.heartbeat(at(1), heartbeat.clone(), &first);
+        assert_eq!(sessions.ready_for_transactions(1, &first), None);
+        heartbeat.supports_transactions = true;
+        sessions.heartbeat(at(2), heartbeat, &first);
+        let ready = vec![(ONE, BrokerEpoch(7))];
+        assert_eq!(sessions.ready_for_transactions(1, &first), Some(ready));
+        assert_eq!(
+            sessions.ready_for_transactions(2, &first),
+            None,
+            "one is silent"
+        );
+        assert_eq!(
+            sessions.ready_for_transactions(1, &restarted),
+            None,
+            "rolled back"
+        );
     }
 
     #[test]

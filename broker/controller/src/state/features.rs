@@ -1,0 +1,59 @@
+//! Finalized features (KIP-584). The only one is `transaction.version`.
+
+use std::sync::Arc;
+
+use broker_base::types::{BrokerEpoch, BrokerId};
+
+use super::MetadataState;
+use crate::command::{Applied, Rejected};
+
+impl MetadataState {
+    pub(super) fn enable_transactions(
+        &mut self,
+        voters: &[(BrokerId, BrokerEpoch)],
+    ) -> Result<Applied, Rejected> {
+        for (id, epoch) in voters {
+            self.registered(*id, *epoch)?;
+        }
+        if self.image.may_enable_transactions() {
+            let image = Arc::make_mut(&mut self.image);
+            image.transactions_since = Some(image.index);
+        }
+        Ok(Applied::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::Command;
+    use crate::image::{MetadataImage, TRANSACTION_STATE_TOPIC};
+
+    #[test]
+    fn the_features_epoch_is_the_first_entry_and_older_brokers_refuse_the_snapshot() {
+        let mut state = MetadataState::default();
+        let stale = Command::EnableTransactions(vec![(BrokerId(1), BrokerEpoch(1))]);
+        assert!(state.apply(1, stale).is_err());
+        assert_eq!(state.encode()[0], 1);
+        for index in [2, 3] {
+            let enable = Command::EnableTransactions(Vec::new());
+            assert_eq!(state.apply(index, enable), Ok(Applied::Done));
+        }
+        assert_eq!(state.image().transactions_since, Some(2));
+        assert_eq!(state.encode()[0], 4);
+        assert_eq!(MetadataState::decode(&state.encode()).unwrap(), state);
+    }
+
+    #[test]
+    fn a_clients_topic_is_not_taken_for_the_transaction_log() {
+        let image = MetadataImage {
+            topic_ids: [(TRANSACTION_STATE_TOPIC.to_owned(), Default::default())].into(),
+            ..MetadataImage::default()
+        };
+        let mut state = MetadataState::from_image(Arc::new(image));
+        state
+            .apply(1, Command::EnableTransactions(Vec::new()))
+            .unwrap();
+        assert_eq!(state.image().transactions_since, None);
+    }
+}
