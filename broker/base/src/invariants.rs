@@ -58,6 +58,9 @@ pub enum Invariant {
     ProducersAreFolded = 19,
     /// I20: sequence numbers are contiguous, and a duplicate keeps its original offset.
     SequencesContiguous = 20,
+    /// I21: a transaction is committed or aborted as a whole. A partition gets its records only
+    /// after the coordinator has verified it, and a marker ends no other transaction.
+    TransactionsAtomic = 21,
     /// I22: a coordinator serves requests only after replaying its log to the end of the epoch.
     CoordinatorLoaded = 22,
     /// I23: a group's committed offset is committed in the log, and came from a current member.

@@ -62,6 +62,12 @@ newtype! {
     ProducerEpoch(i16)
 }
 newtype! {
+    /// Orders the transactions of one producer id. Kafka has no such number: it lets a partition
+    /// tell a late marker or a late verification from that of the current transaction, even if both
+    /// have the same producer epoch.
+    TransactionNumber(i64)
+}
+newtype! {
     /// Position in a broker's write-ahead log, in bytes since the log's beginning.
     Lsn(u64)
 }
@@ -74,6 +80,27 @@ impl Offset {
     #[must_use]
     pub const fn plus(self, records: i64) -> Offset {
         Offset(self.0 + records)
+    }
+}
+
+/// The identity under which a producer writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct ProducerIdAndEpoch {
+    /// The producer id.
+    pub id: ProducerId,
+    /// The producer epoch.
+    pub epoch: ProducerEpoch,
+}
+
+impl ProducerIdAndEpoch {
+    /// Creates an identity from its two integers on the wire.
+    #[must_use]
+    pub const fn new(id: i64, epoch: i16) -> Self {
+        Self {
+            id: ProducerId(id),
+            epoch: ProducerEpoch(epoch),
+        }
     }
 }
 
@@ -172,7 +199,7 @@ pub struct Endpoint {
 pub enum ListenerKind {
     /// Kafka clients.
     Client,
-    /// Followers of this broker's partitions.
+    /// Other brokers: followers, transaction coordinators, and leaders that verify a transaction.
     Replication,
 }
 

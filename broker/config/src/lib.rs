@@ -14,6 +14,7 @@ pub mod in_force;
 pub mod security;
 pub mod settings;
 pub mod topic;
+pub mod transaction;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -127,6 +128,8 @@ pub struct BrokerConfig {
     pub raft_election_timeout: (Duration, Duration),
     /// Consumer group settings.
     pub groups: group::GroupConfig,
+    /// Transaction settings.
+    pub transactions: transaction::TransactionConfig,
     /// TLS and SASL settings of the client port.
     pub security: security::SecurityConfig,
     /// Seed of every random draw of this process.
@@ -192,6 +195,7 @@ impl Default for BrokerConfig {
             raft_heartbeat_interval: Duration::from_millis(200),
             raft_election_timeout: (Duration::from_millis(1000), Duration::from_millis(2000)),
             groups: group::GroupConfig::default(),
+            transactions: transaction::TransactionConfig::default(),
             security: security::SecurityConfig::default(),
             seed: 0,
             bugs: BugSet::NONE,

@@ -121,6 +121,7 @@ pub static KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("broker-heartbeat-interval-ms", "2000"),
     ("leader-imbalance-check-interval-seconds", "300"),
     ("offsets-topic-num-partitions", "50"),
+    ("transaction-state-partitions", "50"),
     ("group-min-session-timeout-ms", "6000"),
     ("group-max-size", "2147483647"),
 ];
@@ -365,6 +366,24 @@ pub static SETTINGS: &[Setting] = &[
         "Memory for the groups and offsets of the whole cluster; when it runs short, new ones are \
          refused",
         groups.max_bytes: |v| integer(v, 1 << 20, 1 << 40), show),
+    setting!("transaction-state-partitions", Some("transaction.state.log.num.partitions"), Int, "N",
+        "Partitions of __transaction_state, over whose leaders transactional ids are spread; it \
+         counts when the first one is used",
+        transactions.partitions: |v| integer(v, 1, 1000), show),
+    setting!("transaction-max-timeout-ms", Some("transaction.max.timeout.ms"), Int, "MS",
+        "Longest transaction.timeout.ms that a producer may ask for",
+        transactions.max_timeout: |v| millis(v, 1), show_millis),
+    setting!("transactional-id-expiration-ms", Some("transactional.id.expiration.ms"), Int, "MS",
+        "A transactional id is deleted after so long without a transaction",
+        transactions.id_expiration: |v| integer(v, 1, i32::MAX as u64).map(Duration::from_millis),
+        show_millis),
+    setting!("transaction-max-bytes", None, Long, "BYTES",
+        "Memory for the transactional ids of the whole cluster; when it runs short, idle ones are \
+         deleted and new ones refused",
+        transactions.max_bytes: |v| integer(v, 1 << 16, 1 << 40), show),
+    setting!("transaction-max-producer-epoch", None, Int, "N",
+        "After this epoch a transactional producer gets a new producer id; lower it to test clients",
+        transactions.max_producer_epoch: |v| integer(v, 1, i16::MAX - 1), show),
     setting!("seed", None, Long, "N",
         "Seed of every random draw of this broker; 0 draws one",
         seed: |v| integer(v, 0, u64::MAX), show),

@@ -7,7 +7,7 @@
 //!
 //! The records themselves are parsed in [`crate::records`].
 
-use broker_base::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use broker_base::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 use bytes::{Bytes, BytesMut};
 use thiserror::Error;
 
@@ -24,12 +24,12 @@ const EPOCH_END: usize = 16;
 /// Where the CRC's coverage begins.
 const CRC_START: usize = 21;
 /// The only message format that is stored.
-const MAGIC: i8 = 2;
+pub(super) const MAGIC: i8 = 2;
 
 const ATTRIBUTE_COMPRESSION: i16 = 0b111;
 const ATTRIBUTE_LOG_APPEND_TIME: i16 = 1 << 3;
-const ATTRIBUTE_TRANSACTIONAL: i16 = 1 << 4;
-const ATTRIBUTE_CONTROL: i16 = 1 << 5;
+pub(super) const ATTRIBUTE_TRANSACTIONAL: i16 = 1 << 4;
+pub(super) const ATTRIBUTE_CONTROL: i16 = 1 << 5;
 
 /// The reason why bytes are not a valid record batch.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -191,6 +191,12 @@ impl BatchHeader {
         }
         let sum = self.base_sequence as i64 + self.last_offset_delta as i64;
         (sum % (i32::MAX as i64 + 1)) as i32
+    }
+
+    /// Its producer id and epoch.
+    #[must_use]
+    pub const fn producer(&self) -> ProducerIdAndEpoch {
+        ProducerIdAndEpoch::new(self.producer_id.get(), self.producer_epoch.get())
     }
 
     /// Whether an idempotent producer sent it.
@@ -370,17 +376,25 @@ impl ProducedBatch {
 
     fn rebuilt(&self, attributes: i16, max_timestamp: i64, records: &[u8]) -> Self {
         let mut bytes = [&self.bytes[..HEADER_LEN], records].concat();
+        bytes[21..23].copy_from_slice(&attributes.to_be_bytes());
+        bytes[35..43].copy_from_slice(&max_timestamp.to_be_bytes());
+        Self {
+            wants_append_time: self.wants_append_time,
+            ..Self::sealed(bytes)
+        }
+    }
+
+    /// Completes a batch that the broker has written, with its length and CRC.
+    pub(super) fn sealed(mut bytes: Vec<u8>) -> Self {
         let length =
             i32::try_from(bytes.len() - LENGTH_PREFIX).expect("requests are at most 1 GiB");
         bytes[BASE_OFFSET_END..LENGTH_PREFIX].copy_from_slice(&length.to_be_bytes());
-        bytes[21..23].copy_from_slice(&attributes.to_be_bytes());
-        bytes[35..43].copy_from_slice(&max_timestamp.to_be_bytes());
         let crc = crc32c::crc32c(&bytes[CRC_START..]);
         bytes[17..CRC_START].copy_from_slice(&crc.to_be_bytes());
         Self {
-            header: BatchHeader::parse(&bytes).expect("it was a batch before"),
+            header: BatchHeader::parse(&bytes).expect("it has a whole header"),
             bytes: bytes.into(),
-            wants_append_time: self.wants_append_time,
+            wants_append_time: false,
         }
     }
 

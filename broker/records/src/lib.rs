@@ -4,4 +4,7 @@
 pub mod admission;
 pub mod batch;
 pub mod codec;
+#[doc(hidden)]
+pub mod fields;
+pub mod marker;
 pub mod records;

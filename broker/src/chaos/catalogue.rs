@@ -3,7 +3,7 @@
 //! The entries are generated from `broker/base/src/seeded_bug/list.rs`.
 //!
 //! A bug is [`Status::Found`] only if a test sees the wrong outcome with it and the right one
-//! without. M31 to M37 are reserved for transactions, which this broker does not have yet.
+//! without.
 
 use std::fmt::Write;
 
@@ -184,7 +184,7 @@ const NOT_IMPLEMENTED: &[Entry] = &[
     },
 ];
 
-/// Returns all entries, ordered by number; M31 to M37 are absent.
+/// Returns all entries, ordered by number.
 #[must_use]
 pub fn entries() -> Vec<&'static Entry> {
     let implemented = SeededBug::ALL.iter().map(|&bug| entry(bug));
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn numbers_are_unique_consecutive_and_listed_in_order() {
         let numbers: Vec<u8> = entries().iter().map(|entry| entry.number).collect();
-        let expected: Vec<u8> = (1..=30).chain(38..).take(numbers.len()).collect();
+        let expected: Vec<u8> = (1..).take(numbers.len()).collect();
         assert_eq!(numbers, expected);
         assert!(SeededBug::ALL.is_sorted());
     }

@@ -290,6 +290,55 @@ macro_rules! with_seeded_bugs {
                         "m30_takes_a_batch_of_a_producer_that_has_been_replaced"],
             sim_flags: &["--zombies"],
         }
+        /// M31: a read that starts below the last stable offset runs on to the high watermark.
+        31 ReadPastLso "read-past-lso" {
+            rule: "A read_committed fetch stops at the last stable offset.",
+            decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
+            anomalies: ["read-past-lso", "G1a"], nemeses: ["none"],
+            shown: ["replica/src/actor/transactions_test.rs": "m31_reads_an_open_transaction"],
+        }
+        /// M32: a new last stable offset is published with the previous aborted transactions.
+        32 AbortedListLags "aborted-list-lags" {
+            rule: "The LSO and the aborted transactions are of one view (KAFKA-9807).",
+            decided: "replica/src/view.rs", breaks: ["I21"], needs: Any,
+            anomalies: ["G1a"], nemeses: ["none"],
+            shown: ["replica/src/actor/transactions_test.rs": "m32_omits_a_transaction_that_was_just_aborted"],
+        }
+        /// M33: a fetch that had to wait lists no aborted transactions.
+        33 WokenFetchOmitsAborted "woken-fetch-omits-aborted" {
+            rule: "A delayed fetch lists aborted transactions, too (KAFKA-5376).",
+            decided: "api/src/fetch_wait.rs", breaks: ["I21"], needs: Any,
+            anomalies: ["G1a"], nemeses: ["none"],
+            shown: ["tests/cluster/transactions/seeded.rs": "m33_shows_a_waiting_consumer_aborted_records"],
+        }
+        /// M34: the coordinator keeps a transaction's partitions in memory only.
+        34 OngoingNotStored "ongoing-not-stored" {
+            rule: "An ongoing transaction is stored before it gets records.",
+            decided: "txn/src/coordinator.rs", breaks: ["I21", "L4"], needs: Any,
+            anomalies: ["hanging-transaction", "lost-write"], nemeses: ["kill"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::OngoingNotStored"],
+        }
+        /// M35: a new coordinator does not write the markers of decided transactions.
+        35 PrepareNotResumed "prepare-not-resumed" {
+            rule: "A decided transaction is completed after a failover (KAFKA-16352).",
+            decided: "txn/src/coordinator.rs", breaks: ["L4"], needs: Any,
+            anomalies: ["hanging-transaction"], nemeses: ["kill"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PrepareNotResumed"],
+        }
+        /// M36: a late copy of a marker ends the producer's next transaction.
+        36 MarkerUnfenced "marker-unfenced" {
+            rule: "A marker ends only its own transaction (KAFKA-19446).",
+            decided: "txn/src/partition.rs", breaks: ["I21"], needs: Any,
+            anomalies: ["torn-transaction", "G1a", "lost-write"], nemeses: ["partition"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::MarkerUnfenced"],
+        }
+        /// M37: offsets take effect at TxnOffsetCommit, not at the marker.
+        37 TxnOffsetsEarly "txn-offsets-early" {
+            rule: "Offsets in a transaction are committed with it.",
+            decided: "group/src/groups/transactions.rs", breaks: ["I21"], needs: Any,
+            anomalies: ["lost-write"], nemeses: ["none"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::TxnOffsetsEarly"],
+        }
         /// M38: an offset commit is acknowledged after the local append.
         38 OffsetCommitUnreplicated "offset-commit-unreplicated" {
             rule: "A commit of offsets is answered when its records are below the high watermark.",
@@ -481,6 +530,69 @@ macro_rules! with_seeded_bugs {
             shown: ["tests/cluster/topics.rs":
                         "m57_and_m58_undo_at_a_restart_what_was_acknowledged"],
             flags: &["--change-topics"],
+        }
+        /// M59: a read_committed lookup by timestamp searches up to the high watermark.
+        59 TimeSearchPastLso "time-search-past-lso" {
+            rule: "A search by time stops at the last stable offset (KAFKA-5522).",
+            decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
+            anomalies: ["read-past-lso"], nemeses: ["none"],
+            shown: ["replica/src/actor/transactions_test.rs": "m59_finds_a_record_of_an_open_transaction"],
+        }
+        /// M60: a transaction that times out is aborted without fencing its producer.
+        60 TimeoutKeepsEpoch "timeout-keeps-epoch" {
+            rule: "A timeout bumps the producer epoch (KAFKA-6119).",
+            decided: "txn/src/coordinator.rs", breaks: ["I21"], needs: Any,
+            anomalies: ["torn-transaction", "lost-write"], nemeses: ["none"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::TimeoutKeepsEpoch"],
+        }
+        /// M61: a leader appends a transaction's first batch without asking the coordinator.
+        61 FirstBatchUnverified "first-batch-unverified" {
+            rule: "The first batch of a transaction is verified (KAFKA-14561).",
+            decided: "txn/src/partition.rs", breaks: ["I21", "L4"], needs: Any,
+            anomalies: ["hanging-transaction"], nemeses: ["none"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::FirstBatchUnverified"],
+        }
+        /// M62: a batch is appended although its transaction's marker overtook the verification.
+        62 LateVerificationAccepted "late-verification-accepted" {
+            rule: "A marker voids an earlier verification (KAFKA-14884).",
+            decided: "txn/src/partition.rs", breaks: ["I21", "L4"], needs: Any,
+            anomalies: ["hanging-transaction", "G1a"], nemeses: ["partition"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::LateVerificationAccepted"],
+        }
+        /// M63: EndTxn of transaction version 2 does not bump the epoch.
+        63 EndKeepsEpoch "end-keeps-epoch" {
+            rule: "Under KIP-890 each transaction has its own epoch (KAFKA-17754).",
+            decided: "txn/src/coordinator.rs", breaks: ["I21"], needs: Any,
+            anomalies: ["torn-transaction", "G1a", "lost-write"], nemeses: ["none"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::EndKeepsEpoch"],
+        }
+        /// M64: a leader refuses the retry of a marker that it has already written.
+        64 RepeatedMarkerRefused "repeated-marker-refused" {
+            rule: "The retry of a marker succeeds (KAFKA-19999).",
+            decided: "txn/src/partition.rs", breaks: ["L4"], needs: Any,
+            anomalies: ["not-recovered"], nemeses: ["kill"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::RepeatedMarkerRefused"],
+        }
+        /// M65: a new coordinator does not know the producer's previous id and epoch.
+        65 PreviousProducerNotStored "previous-producer-not-stored" {
+            rule: "The previous producer id and epoch are stored (KAFKA-20310).",
+            decided: "txn/src/stored.rs", breaks: ["L4"], needs: Any,
+            anomalies: ["wrongly-fenced"], nemeses: ["kill"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PreviousProducerNotStored"],
+        }
+        /// M66: a marker is acknowledged before the group coordinator has committed its offsets.
+        66 MarkerAckedBeforeOffsets "marker-acked-before-offsets" {
+            rule: "Offsets apply before their marker is acknowledged (KAFKA-17507).",
+            decided: "coordinator/src/transactions/markers.rs", breaks: ["I21"], needs: Any,
+            anomalies: ["double-consume"], nemeses: ["kill"],
+            shown: ["tests/cluster/transactions/seeded.rs": "m66_completes_a_transaction_without_its_offsets"],
+        }
+        /// M67: the offsets of a transaction are lost if their group is empty when it commits.
+        67 PendingOffsetsNeedGroup "pending-offsets-need-group" {
+            rule: "Pending offsets outlive an empty group (KAFKA-19163).",
+            decided: "group/src/groups/transactions.rs", breaks: ["I21"], needs: Any,
+            anomalies: ["double-consume"], nemeses: ["none"],
+            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PendingOffsetsNeedGroup"],
         }
     } };
 }
