@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::SeededBug;
+use broker_records::fields::millis;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -23,7 +24,6 @@ use kafka_protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
-use crate::codec::millis;
 use crate::embedded::CONSUMER;
 use crate::member::{Client, Identity, Instance, Joiner, OVERHEAD, Protocols};
 use crate::turn::{DelayedResponse, Ticket, Turn, text};

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use broker_controller::image::MetadataImage;
+use broker_records::fields::{Reader, Writer};
 use bytes::Bytes;
 
-use crate::codec::{Reader, Writer};
 use crate::member::{Partitions, by_topic, flatten};
 
 /// The protocol type that uses this format.

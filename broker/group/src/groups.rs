@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::SeededBug;
-use broker_base::types::{TopicId, TopicPartition};
+use broker_base::types::{ProducerId, TopicId, TopicPartition};
+use broker_records::fields::millis;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -16,16 +17,18 @@ use kafka_protocol::messages::{
 };
 
 use crate::classic::ClassicGroup;
-use crate::codec::millis;
 use crate::consumer::ConsumerGroup;
 use crate::member::{
     GROUP_MAX, Identity, Joiner, NAME_MAX, OVERHEAD, PROTOCOLS_MAX, SUBSCRIPTION_MAX,
 };
 use crate::membership::{Membership, Room};
 use crate::offsets::{Named, Offsets, Position};
+use crate::pending::PendingOffsets;
 use crate::record::{Key, Subject};
 use crate::turn::{Refusal, Ticket, Turn};
 use crate::{consumer, offsets};
+
+mod transactions;
 
 /// The interval between scans for expired offsets and groups.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
@@ -85,6 +88,8 @@ impl Group {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Groups {
     groups: BTreeMap<String, Group>,
+    /// They are not part of their groups, so they outlive a group that expires.
+    pending: PendingOffsets,
     size: usize,
     max_size: usize,
     swept: Duration,
@@ -101,9 +106,23 @@ impl Groups {
         max_size: usize,
         turn: &mut Turn,
     ) -> Result<Self, Key> {
-        let mut groups = BTreeMap::new();
+        let (mut groups, mut pending) = (BTreeMap::new(), PendingOffsets::default());
         for (key, value) in records {
             let id = &key.group;
+            let of_transaction = match &key.subject {
+                Subject::PendingOffset(producer, topic, partition) => {
+                    let at = (id.clone(), (topic.clone(), *partition));
+                    Some(pending.restore(at, ProducerId(*producer), value))
+                }
+                Subject::LastMarker(producer) => {
+                    Some(pending.restore_marker(ProducerId(*producer), value))
+                }
+                _ => None,
+            };
+            if let Some(understood) = of_transaction {
+                understood.ok_or_else(|| key.clone())?;
+                continue;
+            }
             let group = groups.entry(id.clone()).or_insert_with(|| Group {
                 // If it never had members, its offsets expire by their commit times.
                 membership: Membership::Classic(ClassicGroup {
@@ -135,6 +154,7 @@ impl Groups {
         let size = groups.values().map(Group::size).sum();
         Ok(Self {
             groups,
+            pending,
             size,
             max_size,
             swept: turn.now,
@@ -302,23 +322,17 @@ impl Groups {
             .iter()
             .map(|(named, position)| offsets::size(id, named, position))
             .sum();
-        self.with(id, turn, |group, room, turn| {
+        let mut pending = std::mem::take(&mut self.pending);
+        let outcomes = self.with(id, turn, |group, room, turn| {
             let current = match known || who.generation < 0 {
                 true => group.membership.admit_commit(who, turn),
                 false => Err(ResponseError::IllegalGeneration),
             };
             let most = group.offsets.size() + room.to_grow;
             let one = |(named, position): (Named, Position)| {
-                let topic = topic_of(&named, turn)?;
-                // The empty group id is valid for offsets: it is the default of old clients.
-                if id.len() > NAME_MAX {
-                    return Err(ResponseError::InvalidGroupId);
-                }
+                let topic = check_position(id, &named, &position, turn)?;
                 if !turn.bugs.has(SeededBug::GenerationUnfenced) {
                     current?;
-                }
-                if position.metadata.len() > turn.config.metadata_max_bytes {
-                    return Err(ResponseError::OffsetMetadataTooLarge);
                 }
                 let old = group.offsets.get(&named, turn.image);
                 let freed = old.map_or(0, |old| offsets::size(id, &named, old));
@@ -328,11 +342,16 @@ impl Groups {
                     return Err(ResponseError::InvalidCommitOffsetSize);
                 }
                 uphold(Invariant::OffsetsCommitted, turn.bugs, current.is_ok());
-                group.offsets.commit(id, named, topic, position, turn);
+                group
+                    .offsets
+                    .commit(id, named.clone(), topic, position, turn);
+                pending.supersede(id, &named, i64::MAX, turn);
                 Ok(())
             };
             positions.into_iter().map(one).collect()
-        })
+        });
+        self.pending = pending;
+        outcomes
     }
 
     /// OffsetFetch, for the `wanted` partitions or else all that have an offset.
@@ -378,7 +397,7 @@ impl Groups {
             .membership(id)?
             .subscribed(turn)
             .ok_or(ResponseError::NonEmptyGroup)?;
-        self.with(id, turn, |group, _, turn| {
+        let outcomes: Vec<_> = self.with(id, turn, |group, _, turn| {
             let one = |named: &Named| {
                 topic_of(named, turn)?;
                 if subscribed.contains(&named.0) {
@@ -387,8 +406,16 @@ impl Groups {
                 group.offsets.delete(id, named, turn);
                 Ok(())
             };
-            Ok(partitions.iter().map(one).collect())
-        })
+            partitions.iter().map(one).collect()
+        });
+        for (named, _) in partitions
+            .iter()
+            .zip(&outcomes)
+            .filter(|(_, done)| done.is_ok())
+        {
+            self.pending.supersede(id, named, i64::MAX, turn);
+        }
+        Ok(outcomes)
     }
 
     /// DeleteGroups, for one group.
@@ -406,6 +433,7 @@ impl Groups {
             group.offsets.expire(id, i64::MAX, turn);
             group.membership.erase(turn);
         }
+        self.pending.delete_group(id, turn);
         Ok(())
     }
 
@@ -504,6 +532,19 @@ fn check_join(request: &JoinGroupRequest, turn: &Turn) -> Outcome<usize> {
         size @ 0..=SUBSCRIPTION_MAX => Ok(size),
         _ => Err(ResponseError::MessageTooLarge),
     }
+}
+
+/// Validates an offset independently of its group. Returns the id of its topic.
+fn check_position(id: &str, named: &Named, position: &Position, turn: &Turn) -> Outcome<TopicId> {
+    let topic = topic_of(named, turn)?;
+    // The empty group id is valid for offsets: it is the default of old clients.
+    if id.len() > NAME_MAX {
+        return Err(ResponseError::InvalidGroupId);
+    }
+    if position.metadata.len() > turn.config.metadata_max_bytes {
+        return Err(ResponseError::OffsetMetadataTooLarge);
+    }
+    Ok(topic)
 }
 
 fn topic_of(&(ref name, partition): &Named, turn: &Turn) -> Outcome<TopicId> {

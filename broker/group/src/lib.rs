@@ -6,7 +6,6 @@
 
 mod assignor;
 mod classic;
-mod codec;
 mod consumer;
 mod embedded;
 pub mod groups;
@@ -14,6 +13,7 @@ mod member;
 mod membership;
 mod migration;
 pub mod offsets;
+mod pending;
 pub mod record;
 pub mod turn;
 

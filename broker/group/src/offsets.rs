@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use broker_base::types::TopicId;
 use broker_controller::image::MetadataImage;
+use broker_records::fields::{Reader, Writer};
 
-use crate::codec::{Reader, Writer};
 use crate::member::OVERHEAD;
 use crate::record::Subject;
 use crate::turn::Turn;
@@ -82,7 +82,7 @@ impl Offsets {
             .int32(position.leader_epoch)
             .text(&position.metadata)
             .int64(at)
-            .first_tag(|writer| writer.uuid(topic.0))
+            .tag(0, |writer| writer.uuid(topic.0))
             .finish();
         turn.write(
             group,

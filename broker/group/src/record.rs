@@ -1,9 +1,8 @@
 //! The record keys of `__consumer_offsets`, in Apache Kafka 4's format. Each value is serialized in
 //! the module of the state that it represents.
 
+use broker_records::fields::{Reader, Writer};
 use bytes::Bytes;
-
-use crate::codec::{Reader, Writer};
 
 /// The type of a group record, with the name of Kafka's schema.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -22,6 +21,10 @@ pub enum Subject {
     Target(String),
     /// `ConsumerGroupCurrentMemberAssignment`, of a member.
     Current(String),
+    /// An offset in an open transaction, by producer id, topic and partition. Not Kafka's.
+    PendingOffset(i64, String, i32),
+    /// The last marker of a producer id, under the empty group id. Not Kafka's.
+    LastMarker(i64),
 }
 
 /// A record key. Keys sort so that a group's epoch precedes its members, which precede their
@@ -54,6 +57,12 @@ impl Key {
             Subject::TargetEpoch => begin(6).finish(),
             Subject::Target(id) => begin(7).text(id).finish(),
             Subject::Current(id) => begin(8).text(id).finish(),
+            Subject::PendingOffset(producer, topic, partition) => begin(1000)
+                .int64(*producer)
+                .text(topic)
+                .int32(*partition)
+                .finish(),
+            Subject::LastMarker(producer) => begin(1001).int64(*producer).finish(),
         }
     }
 
@@ -70,6 +79,8 @@ impl Key {
             6 => Subject::TargetEpoch,
             7 => Subject::Target(reader.text()?),
             8 => Subject::Current(reader.text()?),
+            1000 => Subject::PendingOffset(reader.int64()?, reader.text()?, reader.int32()?),
+            1001 => Subject::LastMarker(reader.int64()?),
             _ => return None,
         };
         Some(Self { group, subject })
@@ -80,10 +91,11 @@ impl Key {
     pub fn size(&self) -> usize {
         let name = match &self.subject {
             Subject::Offset(name, _)
+            | Subject::PendingOffset(_, name, _)
             | Subject::Member(name)
             | Subject::Target(name)
             | Subject::Current(name) => name.len(),
-            Subject::Classic | Subject::Epoch | Subject::TargetEpoch => 0,
+            Subject::Classic | Subject::Epoch | Subject::TargetEpoch | Subject::LastMarker(_) => 0,
         };
         self.group.len() + name + 20
     }

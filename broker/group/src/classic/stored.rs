@@ -1,8 +1,9 @@
 //! Persists a classic group as Kafka's `GroupMetadataValue`. A stored group with members but no
 //! leader was rebalancing, and the next coordinator restarts that rebalance.
 
+use broker_records::fields::{Reader, Writer};
+
 use super::{ClassicGroup, Member, Phase};
-use crate::codec::{Reader, Writer};
 use crate::member::{Client, Protocols};
 use crate::record::Subject;
 use crate::turn::Turn;

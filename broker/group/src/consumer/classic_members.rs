@@ -2,12 +2,12 @@
 //! is the leader. JoinGroup reports the member's owned partitions, SyncGroup fetches its
 //! assignment, and Heartbeat returns REBALANCE_IN_PROGRESS whenever it has a step to take.
 
+use broker_records::fields::millis;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{ConsumerGroup, Profile, Subscription};
-use crate::codec::millis;
 use crate::embedded::CONSUMER;
 use crate::member::{Identity, Joiner, Protocols};
 use crate::turn::{DelayedResponse, Turn, text};

@@ -2,6 +2,7 @@
 //! A null field means unchanged.
 
 use broker_base::types::TopicId;
+use broker_records::fields::millis;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{
@@ -10,7 +11,6 @@ use kafka_protocol::messages::{
 
 use super::{ConsumerGroup, JOINING, LEAVING, LEAVING_STATIC, Profile, compile};
 use crate::assignor::Assignor;
-use crate::codec::millis;
 use crate::member;
 use crate::member::{Joiner, NAME_MAX, Partitions, SUBSCRIPTION_MAX};
 use crate::turn::{Refusal, Turn, text};

@@ -1,10 +1,10 @@
 //! Persists a consumer-protocol group as Kafka's records: two per group, three per member.
 
 use broker_base::types::TopicId;
+use broker_records::fields::{Reader, Writer};
 
 use super::{ConsumerGroup, Current, Member, Profile, Subscription};
 use crate::assignor::Assignor;
-use crate::codec::{Reader, Writer};
 use crate::member::{Client, Partitions, Protocols, by_topic, flatten};
 use crate::record::Subject;
 use crate::turn::Turn;
@@ -43,7 +43,7 @@ impl ConsumerGroup {
             .nullable(profile.subscription.assignor.map(Assignor::name));
         match &profile.classic {
             None => writer.no_tags(),
-            Some((session_timeout, offer)) => writer.first_tag(|writer| {
+            Some((session_timeout, offer)) => writer.tag(0, |writer| {
                 writer
                     .int8(PRESENT)
                     .millis(*session_timeout)
@@ -140,7 +140,10 @@ impl ConsumerGroup {
                     revoking,
                 };
             }
-            Subject::Offset(..) | Subject::Classic => return None,
+            Subject::Offset(..)
+            | Subject::Classic
+            | Subject::PendingOffset(..)
+            | Subject::LastMarker(_) => return None,
         }
         Some(())
     }
