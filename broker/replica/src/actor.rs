@@ -11,34 +11,38 @@ use std::time::Duration;
 
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_base::types::{Acks, BrokerId, LeaderEpoch, Offset, TopicPartition};
+use broker_base::types::{
+    Acks, BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition, TransactionNumber,
+};
 use broker_log::{AppendError, Arrivals, PartitionLog};
 use broker_records::batch::{BatchHeader, ProducedBatch};
 use broker_replication::alarm::{AlarmWatch, Change, Facts};
 use broker_replication::core::{Effect, ReplicaCore};
-use broker_replication::follower::{FetchAnswer, FollowStep, LeaderSaid};
 use broker_replication::leader::{AppendRefusal, Completion, FetchOutcome, FollowerFetch};
-use broker_replication::producers::{AppendedBatch, SequencedBatch, Verdict};
+use broker_replication::producers::{AppendedBatch, SequencedBatch};
 use broker_replication::unclean_recovery::UncleanRecovery;
 use broker_runtime::moments;
 use broker_runtime::moments::Moment;
-use bytes::Bytes;
+use broker_txn::Outcome;
 use kafka_protocol::ResponseError;
 use tokio::sync::{mpsc, oneshot};
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
+use crate::partition::transactions::TransactionalAppend;
 use crate::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
 use crate::publication::Publication;
 use crate::publish::{facts_of, view_of};
-use crate::sequences::{Producers, sequence_error, sequenced};
+use crate::sequences::{Producers, sequenced, unreadable};
 use crate::shared::Shared;
 use crate::view::{Published, SWEEP_FROM, VisibleHw};
 use crate::waiters::ProduceWaiters;
 
 mod deletion;
+mod following;
 mod proposals;
 mod remembering;
 mod repair;
+mod transactions;
 mod unclean_recovery;
 
 /// Maximum messages handled between two views.
@@ -74,6 +78,8 @@ pub(super) struct Actor {
     recovery: Option<UncleanRecovery>,
     /// Batches appended but not yet folded; only with the seeded bug check-then-act-sequences.
     unfolded: Vec<(SequencedBatch, Offset)>,
+    /// Each producer's batches that wait for its transaction to be verified.
+    verifying: BTreeMap<ProducerId, Vec<TransactionalAppend>>,
     mailbox: mpsc::UnboundedReceiver<Message>,
     own_mailbox: mpsc::WeakUnboundedSender<Message>,
     /// A [`Message::Held`] is already queued.
@@ -138,6 +144,7 @@ impl Actor {
             may_be_incomplete: shared.meta.started_uncleanly(),
             recovery: None,
             unfolded: Vec::new(),
+            verifying: BTreeMap::new(),
             published: Arc::new(Publication::new(Arc::new(view), SWEEP_FROM)),
             shared,
             log,
@@ -201,7 +208,7 @@ impl Actor {
             } => {
                 drop(share);
                 let batch = batch.stamped(broker_runtime::clock::unix_millis);
-                self.append(batch.header(), Ok(&batch), acks, reply);
+                self.append(batch.header(), Ok(&batch), acks, None, reply);
             }
             Message::AppendAt { at, reply, .. } if at != self.log.written_end() => {
                 let why = "another leader has written meanwhile";
@@ -209,13 +216,14 @@ impl Actor {
             }
             Message::AppendAt {
                 batch, acks, reply, ..
-            } => self.append(batch.header(), Ok(&batch), acks, reply),
+            } => self.append(batch.header(), Ok(&batch), acks, None, reply),
             Message::Inadmissible {
                 header,
                 failure,
                 acks,
                 reply,
-            } => self.append(&header, Err(failure), acks, reply),
+            } => self.append(&header, Err(failure), acks, None, reply),
+            Message::Transaction(request) => self.handle_transaction(request),
             Message::Fetch {
                 fetch,
                 log_start,
@@ -255,7 +263,11 @@ impl Actor {
                 self.check_alarms(now);
             }
             Message::Retain { retention, now } => self.retain(&retention, now),
-            Message::Damaged(offset) => self.note_damage(offset),
+            Message::Damaged(offset) => {
+                self.note_damage(offset);
+                // A consumer of committed transactions may be waiting for the producer state.
+                self.producers();
+            }
             Message::Delete { before, reply } => {
                 let deleted = self.delete_records(before);
                 self.responses.push(Response::Delete(reply, deleted));
@@ -320,10 +332,11 @@ impl Actor {
         header: &BatchHeader,
         batch: Result<&ProducedBatch, ProduceFailure>,
         acks: Acks,
+        verified: Option<Outcome<TransactionNumber>>,
         reply: oneshot::Sender<ProduceOutcome>,
     ) {
         let inadmissible = batch.as_ref().err().map(|failure| failure.error);
-        match self.try_append(header, batch, acks) {
+        match self.try_append(header, batch, acks, verified) {
             Ok(((epoch, base_offset, last), max_timestamp)) => {
                 let waiting = Waiting {
                     epoch,
@@ -348,38 +361,29 @@ impl Actor {
         header: &BatchHeader,
         batch: Result<&ProducedBatch, ProduceFailure>,
         acks: Acks,
+        verified: Option<Outcome<TransactionNumber>>,
     ) -> Result<(AckRange, i64), (ResponseError, String)> {
-        let epoch = self.core.admit(acks).map_err(|refusal| match refusal {
-            AppendRefusal::NotLeader => (
-                ResponseError::NotLeaderOrFollower,
-                "this broker does not lead the partition".to_owned(),
-            ),
-            AppendRefusal::NotEnoughReplicas => (
-                ResponseError::NotEnoughReplicas,
-                "fewer replicas are in sync than min.insync.replicas asks for".to_owned(),
-            ),
-        })?;
+        let epoch = self.core.admit(acks).map_err(refusal_error)?;
         let sequenced = sequenced(header);
-        if let Some(sequenced) = &sequenced {
-            let producers = self.producers().ok_or_else(|| {
-                let why = "the log cannot be read now, so that nobody knows what is in it already";
-                (ResponseError::KafkaStorageError, why.to_owned())
-            })?;
-            match producers.validate(sequenced) {
-                Verdict::Accept => {}
-                Verdict::Duplicate(first) => {
+        if sequenced.is_some() {
+            match self
+                .producers()
+                .ok_or_else(unreadable)?
+                .validate(header, verified)
+            {
+                Ok(None) => {}
+                Ok(Some(first)) => {
                     return Ok((self.duplicate_range(epoch, &first), first.max_timestamp_ms));
                 }
-                _ if batch.is_err() => {}
-                verdict => return Err(sequence_error(&verdict)),
+                Err(_) if batch.is_err() => {}
+                Err(refusal) => return Err(refusal),
             }
         }
         let batch = batch.map_err(|failure| (failure.error, failure.message))?;
-        let appended = self.log.append(epoch, batch).map_err(|error| {
-            let code = ResponseError::try_from_code(error.code());
-            let code = code.unwrap_or(ResponseError::UnknownServerError);
-            (code, error.to_string())
-        })?;
+        let appended = self.log.append(epoch, batch).map_err(append_error)?;
+        if let Some(producers) = &mut self.producers {
+            producers.fold_transactional(header, appended.base_offset);
+        }
         let late = self.bugs().has(SeededBug::CheckThenActSequences);
         match (sequenced, &mut self.producers) {
             (Some(batch), Some(_)) if late => self.unfolded.push((batch, appended.base_offset)),
@@ -408,59 +412,6 @@ impl Actor {
         self.shared.settings.bugs
     }
 
-    /// Applies a leader's fetch response to the log. Returns whether that succeeded.
-    fn follow(&mut self, answer: &FetchAnswer, records: &Bytes) -> bool {
-        let step = self.core.follow(answer, &self.log);
-        // A response to a repair fetch implies nothing about the records after the damage.
-        let again = self.log.is_damaged();
-        let done = match step {
-            FollowStep::Ignore => return true,
-            FollowStep::Refuse => {
-                match answer.said {
-                    LeaderSaid::Diverging(_) => error!(
-                        partition = %self.tp, ?answer,
-                        "the leader's log lacks what is committed here: nothing is cut, and this \
-                         replica stays out of sync; when a disk of the leader was replaced, this \
-                         may be the last copy: look at both with dump-log, remove none of them"
-                    ),
-                    _ => warn!(partition = %self.tp, ?answer, "the answer contradicts this log"),
-                }
-                return false;
-            }
-            FollowStep::Keep => Ok(()),
-            FollowStep::Append if again => match self.repair(records) {
-                Ok(true) => Ok(()),
-                Ok(false) => return false,
-                Err(error) => Err(error),
-            },
-            FollowStep::RestartAt(at) if again && at <= self.log.written_end() => {
-                if !self.skip_deleted_damage(at) {
-                    return false;
-                }
-                Ok(())
-            }
-            FollowStep::Append => self.log.append_as_follower(records).map(|_| {
-                self.grew = true;
-                if let Some(producers) = &mut self.producers {
-                    producers.fetched(records);
-                }
-            }),
-            FollowStep::Truncate(to) => self.truncate(to),
-            FollowStep::RestartAt(at) => self.restart_at(at),
-        };
-        if let Err(error) = done {
-            warn!(partition = %self.tp, %error, "the leader's records are not taken over");
-            return false;
-        }
-        let leader_hw = match answer.said {
-            LeaderSaid::Records { leader_hw, .. } if !again => Some(leader_hw),
-            _ => None,
-        };
-        let effects = self.core.followed(leader_hw, &self.log);
-        self.apply_effects(effects);
-        true
-    }
-
     /// Logs and counts the alarms that fire or clear.
     fn check_alarms(&mut self, now: Duration) {
         let Some(facts) = facts_of(&self.core, &self.log) else {
@@ -484,27 +435,6 @@ impl Actor {
                 }
             }
         }
-    }
-
-    fn restart_at(&mut self, at: Offset) -> Result<(), AppendError> {
-        info!(partition = %self.tp, %at, "below the leader's log: starting anew");
-        self.log.restart_at(at)?;
-        self.reset_producers(at);
-        self.grew = true;
-        Ok(())
-    }
-
-    fn truncate(&mut self, to: Offset) -> Result<(), AppendError> {
-        let end = self.log.written_end();
-        info!(partition = %self.tp, %to, %end, "truncating what the leader does not have");
-        let to = self.log.truncate(to)?;
-        let known = self.producers.as_mut();
-        if !known.is_some_and(|known| known.truncate(to)) {
-            self.rebuild_producers();
-        }
-        self.rebuild_partial_producers();
-        self.grew = true;
-        Ok(())
     }
 
     fn apply_effects(&mut self, effects: Vec<Effect>) {
@@ -613,8 +543,10 @@ impl Actor {
             visible_hw,
             ..
         } = self;
-        let view = view_of(shared, core, log, starts, alarms, visible_hw);
         let before = self.published.load();
+        let transactions = self.producers.as_ref().map(Producers::transactions);
+        let view = view_of(shared, core, log, starts, alarms, visible_hw)
+            .with_transactions(transactions, &before);
         let same_leadership = before.is_leader() && view.is_leader() && before.epoch == view.epoch;
         let monotone = !same_leadership || before.hw <= view.hw;
         let bugs = self.shared.settings.bugs;
@@ -636,6 +568,27 @@ impl Actor {
     fn now(&self) -> Duration {
         self.shared.started.elapsed()
     }
+}
+
+fn refusal_error(refusal: AppendRefusal) -> (ResponseError, String) {
+    match refusal {
+        AppendRefusal::NotLeader => (
+            ResponseError::NotLeaderOrFollower,
+            "this broker does not lead the partition".to_owned(),
+        ),
+        AppendRefusal::NotEnoughReplicas => (
+            ResponseError::NotEnoughReplicas,
+            "fewer replicas are in sync than min.insync.replicas asks for".to_owned(),
+        ),
+    }
+}
+
+fn append_error(error: AppendError) -> (ResponseError, String) {
+    let code = ResponseError::try_from_code(error.code());
+    (
+        code.unwrap_or(ResponseError::UnknownServerError),
+        error.to_string(),
+    )
 }
 
 #[cfg(test)]

@@ -10,8 +10,9 @@ use broker_log::{LogConfig, LogStore};
 use broker_meta::handle::MetadataHandle;
 use broker_replication::cluster::{PartitionMeta, Peer};
 use broker_replication::core::Settings;
+use broker_replication::follower::{FetchAnswer, LeaderSaid};
 use broker_storage::memory::MemoryStorage;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::records::{
     Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };

@@ -16,5 +16,6 @@ mod scrub;
 mod sequences;
 mod shared;
 mod sync;
+mod transactions;
 pub mod view;
 pub mod waiters;

@@ -18,6 +18,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::view::{PartitionView, Published, Seen};
 
+pub(crate) mod transactions;
+
+pub use transactions::TransactionRequest;
+
 /// The result of a successful produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Produced {
@@ -88,6 +92,8 @@ pub enum Message {
         /// Receives the response.
         reply: oneshot::Sender<ProduceOutcome>,
     },
+    /// A transactional batch, a marker, or another request about transactions.
+    Transaction(TransactionRequest),
     /// A follower's fetch.
     Fetch {
         /// The request.

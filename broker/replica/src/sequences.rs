@@ -1,17 +1,30 @@
-//! The partition actor's producer state: built from batch headers, with sequence errors mapped to
-//! Kafka error codes.
+//! The partition actor's producer state: sequences and transactions, built from batch headers and
+//! markers, with their errors mapped to Kafka error codes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use broker_base::seeded_bug::BugSet;
-use broker_base::types::Offset;
+use broker_base::types::{Offset, TransactionNumber};
 use broker_log::{LogSnapshot, ReadError};
 use broker_records::batch;
 use broker_records::batch::BatchHeader;
-use broker_replication::producers::{ProducerStates, SequencedBatch, Verdict};
-use bytes::Bytes;
+use broker_records::marker::{MARKER_SIZE, Marker};
+use broker_replication::producers::{AppendedBatch, ProducerStates, SequencedBatch, Verdict};
+use broker_txn::Outcome;
+use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_producers_response::ProducerState;
 use tracing::warn;
+
+use crate::transactions::{Entry, Transactions};
+
+/// An error code with its message.
+type Refusal = (ResponseError, String);
+
+/// The first byte of a snapshot with transactions. The length of the sequences' snapshot (u32)
+/// follows, then that snapshot, then the transactions'. Without transactions, only the sequences'
+/// snapshot is stored, which earlier releases can read.
+const WITH_TRANSACTIONS: u8 = 2;
 
 /// Extracts a batch's sequence information; `None` unless an idempotent producer sent it.
 pub(super) fn sequenced(header: &BatchHeader) -> Option<SequencedBatch> {
@@ -24,8 +37,8 @@ pub(super) fn sequenced(header: &BatchHeader) -> Option<SequencedBatch> {
     })
 }
 
-/// Minimum batches between producer snapshots. The interval grows with the number of producers, so
-/// that snapshots stay a small part of the log.
+/// Minimum batches between producer snapshots. The interval grows with the number of producers and
+/// of aborted transactions, so that snapshots stay a small part of the log.
 const SNAPSHOT_INTERVAL: usize = 1024;
 
 /// A partition's producer state (invariant I19: a fold over the log).
@@ -46,11 +59,14 @@ pub(super) struct Producers {
     /// Part of the log is corrupt. Such a state is never snapshotted; it is rebuilt after the
     /// repair.
     partial: bool,
+    transactions: Transactions,
+    bugs: BugSet,
 }
 
 impl Producers {
     /// Wraps the state of a log without batches.
-    pub fn of(known: ProducerStates) -> Self {
+    pub fn of(known: ProducerStates, bugs: BugSet) -> Self {
+        let known = known.with_bugs(bugs);
         Self {
             newest: known.clone(),
             committed: known,
@@ -58,7 +74,22 @@ impl Producers {
             unwritten: 0,
             written_at: Offset::ZERO,
             partial: false,
+            transactions: Transactions::default().with_bugs(bugs),
+            bugs,
         }
+    }
+
+    /// Parses the output of [`Self::store`]; `None` if it is malformed.
+    fn restore(stored: &[u8], bugs: BugSet) -> Option<Self> {
+        let Some(mut rest) = stored.strip_prefix(&[WITH_TRANSACTIONS]) else {
+            return Some(Self::of(ProducerStates::restore(stored)?, bugs));
+        };
+        let length = rest.try_get_u32_le().ok()?;
+        let (sequences, transactions) = rest.split_at_checked(length as usize)?;
+        Some(Self {
+            transactions: Transactions::restore(transactions)?.with_bugs(bugs),
+            ..Self::of(ProducerStates::restore(sequences)?, bugs)
+        })
     }
 
     /// Rebuilds the state from the last snapshot and the log after it. Offsets below `hw` are
@@ -77,19 +108,20 @@ impl Producers {
         lost: bool,
     ) -> Result<(Self, Vec<Offset>), (Offset, ReadError)> {
         let mut written = log.producers();
-        let known = written
-            .find_map(|(as_of, known)| ProducerStates::restore(known).map(|known| (as_of, known)));
-        let (from, known) = known.unwrap_or_else(|| {
+        let known = written.find_map(|(as_of, known)| Some((as_of, Self::restore(known, bugs)?)));
+        let (from, mut producers) = known.unwrap_or_else(|| {
             let start = log.log_start();
-            (start, ProducerStates::for_log_starting_at(start))
+            (
+                start,
+                Self::of(ProducerStates::for_log_starting_at(start), bugs),
+            )
         });
-        let mut producers = Self::of(known.with_bugs(bugs));
         producers.written_at = from;
         let (mut at, mut damaged) = (from, Vec::new());
         for header in log.headers(from) {
-            match header {
-                Ok(header) => {
-                    producers.fold(&header);
+            match header.and_then(|header| Ok((header, read_marker(log, &header)?))) {
+                Ok((header, marker)) => {
+                    producers.fold(&header, marker);
                     at = header.next_offset();
                 }
                 Err(error) => {
@@ -106,6 +138,7 @@ impl Producers {
                     producers.uncommitted.clear();
                     producers.newest.forget();
                     producers.committed.forget();
+                    producers.transactions.skip_unreadable();
                     producers.partial = true;
                 }
             }
@@ -118,15 +151,68 @@ impl Producers {
         Ok((producers, damaged))
     }
 
-    /// Validates a batch that the leader is about to append.
-    pub fn validate(&self, batch: &SequencedBatch) -> Verdict {
-        self.newest.validate(batch)
+    /// Whether a transactional batch would be appended if its coordinator verified it.
+    pub fn needs_verification(&self, header: &BatchHeader) -> bool {
+        let is_next = |batch| self.newest.validate(&batch) == Verdict::Accept;
+        self.transactions
+            .newest()
+            .needs_verification(header.producer())
+            && sequenced(header).is_some_and(is_next)
+    }
+
+    /// Validates a batch that the leader is about to append, given the coordinator's response if it
+    /// was asked. Returns the original of a duplicate.
+    pub fn validate(
+        &self,
+        header: &BatchHeader,
+        verified: Option<Outcome<TransactionNumber>>,
+    ) -> Result<Option<AppendedBatch>, Refusal> {
+        let Some(batch) = sequenced(header) else {
+            return Ok(None);
+        };
+        let verdict = self.newest.validate(&batch);
+        if let Verdict::Duplicate(original) = verdict {
+            return Ok(Some(original));
+        }
+        let verified = verified.transpose().map_err(transaction_error)?;
+        let transactions = self.transactions.newest();
+        match transactions.admit(header.producer(), header.is_transactional(), verified) {
+            Err(error @ ResponseError::InvalidProducerEpoch) => Err(transaction_error(error)),
+            _ if verdict != Verdict::Accept => Err(sequence_error(&verdict)),
+            Err(error) => Err(transaction_error(error)),
+            // Its sequences were evicted or unreadable, so a duplicate could not be detected.
+            Ok(())
+                if transactions.open().contains_key(&batch.producer_id)
+                    && self.newest.get(batch.producer_id).is_none() =>
+            {
+                Err(transaction_error(ResponseError::UnknownProducerId))
+            }
+            Ok(()) => Ok(None),
+        }
     }
 
     /// Records a batch that the leader has appended.
     pub fn appended(&mut self, batch: &SequencedBatch, base_offset: Offset) {
         self.newest.appended(batch, base_offset);
         self.uncommitted.push_back((*batch, base_offset));
+    }
+
+    /// Records that the batch at `base_offset` is part of a transaction, if it is.
+    pub fn fold_transactional(&mut self, header: &BatchHeader, base_offset: Offset) {
+        if header.is_transactional() {
+            self.transactions
+                .fold(Entry::Records(header.producer()), base_offset);
+        }
+    }
+
+    /// Records a marker.
+    pub fn fold_marker(&mut self, marker: &Marker, offset: Offset) {
+        self.transactions.fold(Entry::Marker(*marker), offset);
+        self.unwritten += 1;
+    }
+
+    pub fn transactions(&self) -> &Transactions {
+        &self.transactions
     }
 
     /// Records the append of a non-idempotent batch.
@@ -136,12 +222,18 @@ impl Producers {
 
     /// Records the batches that a follower has appended.
     pub fn fetched(&mut self, records: &Bytes) {
+        let mut at = 0;
         for header in batch::headers(records).map_while(Result::ok) {
-            self.fold(&header);
+            self.fold(&header, Marker::parse(&header, &records[at..]));
+            at += header.size;
         }
     }
 
-    fn fold(&mut self, header: &BatchHeader) {
+    fn fold(&mut self, header: &BatchHeader, marker: Option<Marker>) {
+        if let Some(marker) = marker {
+            return self.fold_marker(&marker, header.base_offset);
+        }
+        self.fold_transactional(header, header.base_offset);
         match sequenced(header) {
             Some(batch) => {
                 self.newest.fold(&batch, header.base_offset);
@@ -153,6 +245,7 @@ impl Producers {
 
     /// Advances the committed state to `hw`.
     pub fn commit(&mut self, hw: Offset) {
+        self.transactions.commit(hw);
         while let Some((batch, base_offset)) = self.uncommitted.front()
             && end_of(batch, *base_offset) <= hw
         {
@@ -165,7 +258,7 @@ impl Producers {
     /// Truncates the state to `to`. Returns false if that cuts into the committed state, which must
     /// then be rebuilt from the log.
     pub fn truncate(&mut self, to: Offset) -> bool {
-        if self.committed.end() > to {
+        if self.committed.end() > to || !self.transactions.truncate(to, self.bugs) {
             return false;
         }
         self.uncommitted
@@ -177,16 +270,31 @@ impl Producers {
         true
     }
 
-    /// Encodes the state of the batches below `at`, which must not exceed the high watermark `hw`.
-    pub fn store(&mut self, at: Offset, hw: Offset) -> Bytes {
+    /// Encodes the state of the batches below `at`, which must not exceed the high watermark `hw`,
+    /// for a log that starts at `log_start`.
+    pub fn store(&mut self, log_start: Offset, at: Offset, hw: Offset) -> Bytes {
         self.commit(hw);
-        self.committed.store(at)
+        let sequences = self.committed.store(at);
+        if self.transactions.is_empty() {
+            return sequences;
+        }
+        let mut out = vec![WITH_TRANSACTIONS];
+        out.put_u32_le(u32::try_from(sequences.len()).expect("producers are bounded"));
+        out.put_slice(&sequences);
+        self.transactions.store(log_start, at, &mut out);
+        out.into()
+    }
+
+    /// Frees the state that only deleted records needed.
+    pub fn advance_log_start(&mut self, at: Offset) {
+        self.transactions.advance_log_start(at);
     }
 
     /// Whether enough has been committed up to `hw` for a new snapshot. With `force`, one batch is
     /// enough.
     pub fn is_snapshot_due(&self, hw: Offset, force: bool) -> bool {
-        let enough = SNAPSHOT_INTERVAL.max(8 * self.committed.len());
+        let aborted = self.transactions.aborted().len();
+        let enough = SNAPSHOT_INTERVAL.max(8 * self.committed.len()).max(aborted);
         let many = self.unwritten >= if force { 1 } else { enough };
         many && !self.partial && hw > self.written_at
     }
@@ -210,6 +318,74 @@ impl Producers {
     pub fn agrees_with(&self, fold: &Self) -> bool {
         self.newest.agrees_with(&fold.newest)
     }
+
+    /// The response to DescribeProducers.
+    pub fn describe(&self) -> Vec<ProducerState> {
+        let transactions = self.transactions.newest();
+        let (open, markers) = (transactions.open(), transactions.markers());
+        let transactional = open.keys().chain(markers.keys()).copied();
+        let ids: BTreeSet<_> = self.newest.ids().chain(transactional).collect();
+        let describe = |id| {
+            let (entry, open, marker) = (self.newest.get(id), open.get(&id), markers.get(&id));
+            let epoch = (entry.map(|entry| entry.epoch()))
+                .max(open.map(|open| open.epoch))
+                .max(marker.map(|marker| marker.epoch));
+            let last = entry.and_then(|entry| entry.batches().last());
+            let is_current = entry.map(|entry| entry.epoch()) == epoch;
+            ProducerState::default()
+                .with_producer_id(id.get().into())
+                .with_producer_epoch(epoch.map_or(-1, |epoch| epoch.get().into()))
+                .with_last_sequence(
+                    last.filter(|_| is_current)
+                        .map_or(-1, |it| it.last_sequence),
+                )
+                .with_last_timestamp(last.map_or(-1, |last| last.max_timestamp_ms))
+                .with_coordinator_epoch(marker.map_or(-1, |last| last.coordinator_epoch.get()))
+                .with_current_txn_start_offset(open.map_or(-1, |open| open.first_offset.get()))
+        };
+        ids.into_iter().map(describe).collect()
+    }
+}
+
+/// Reads the marker that has `header`, if it is one. Headers are read without their CRC, so this
+/// also verifies a batch that would be a marker but for one flipped bit.
+fn read_marker(log: &LogSnapshot, header: &BatchHeader) -> Result<Option<Marker>, ReadError> {
+    if !(header.is_control() || header.is_transactional() && header.size == MARKER_SIZE) {
+        return Ok(None);
+    }
+    let from = header.base_offset.max(log.log_start());
+    let batch = log.read(from, header.next_offset(), 0, true)?.into_bytes();
+    Ok(Marker::parse(header, &batch))
+}
+
+/// The error while the producer state cannot be rebuilt.
+pub(super) fn unreadable() -> Refusal {
+    let why = "the log cannot be read now, so that nobody knows what is in it already";
+    (ResponseError::KafkaStorageError, why.to_owned())
+}
+
+fn transaction_error(error: ResponseError) -> Refusal {
+    use ResponseError::*;
+    let (error, why) = match error {
+        ProducerFenced | InvalidProducerEpoch => (
+            InvalidProducerEpoch,
+            "the producer's epoch is old: its transaction timed out, or another producer has its \
+             transactional id",
+        ),
+        TransactionAbortable => (error, "the partition is not in an ongoing transaction"),
+        InvalidTxnState => (error, "another transaction of this producer is still open"),
+        InvalidProducerIdMapping => (error, "the transactional id does not have this producer id"),
+        UnknownProducerId => (
+            error,
+            "the producer's sequence numbers are no longer known: abort",
+        ),
+        // The only retriable error that no client takes for a change of leader.
+        _ => (
+            NotEnoughReplicas,
+            "the transaction coordinator has not verified the transaction",
+        ),
+    };
+    (error, why.to_owned())
 }
 
 /// The offset after a batch.
@@ -217,7 +393,7 @@ fn end_of(batch: &SequencedBatch, base_offset: Offset) -> Offset {
     base_offset.plus(i64::from(batch.records))
 }
 
-pub(super) fn sequence_error(verdict: &Verdict) -> (ResponseError, String) {
+fn sequence_error(verdict: &Verdict) -> Refusal {
     match verdict {
         Verdict::OutOfOrderSequence { expected } => (
             ResponseError::OutOfOrderSequenceNumber,

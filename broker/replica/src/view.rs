@@ -14,10 +14,12 @@ use broker_base::types::{BrokerId, EpochEnd, LeaderEpoch, Offset, PartitionEpoch
 use broker_log::{LogSnapshot, ReadError, Records, TimestampOffset};
 use broker_replication::follower::FetchPosition;
 use broker_replication::leader;
+use broker_txn::aborted::{AbortedIndex, AbortedTransaction};
 use kafka_protocol::ResponseError;
 use tokio::sync::Notify;
 
 use crate::publication::{Observable, Publication};
+use crate::transactions::Transactions;
 
 /// The kind of reader, which determines how far it may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +82,9 @@ pub struct PartitionView {
     pub held_end: Offset,
     /// The high watermark that consumers see. It equals `hw`, except with a seeded bug.
     visible_hw: Offset,
+    lso: Offset,
+    /// `None` while the producer state cannot be rebuilt.
+    aborted: Option<AbortedIndex>,
     log: LogSnapshot,
     bugs: BugSet,
 }
@@ -123,15 +128,39 @@ impl PartitionView {
             hw: parts.hw,
             held_end: parts.held_end,
             visible_hw: parts.visible_hw,
+            lso: parts.hw,
+            aborted: None,
             log: parts.log,
             bugs,
         };
-        let ordered = view.log_start() <= view.lso()
-            && view.lso() <= view.hw
-            && view.hw <= view.held_end
-            && view.held_end <= view.end();
+        let ordered =
+            view.log_start() <= view.hw && view.hw <= view.held_end && view.held_end <= view.end();
         uphold(Invariant::ViewOrdered, bugs, ordered);
         view
+    }
+
+    /// Adds the last stable offset and the aborted transactions, which must be of one instant.
+    /// `before` is the view that this one replaces.
+    pub(crate) fn with_transactions(mut self, known: Option<&Transactions>, before: &Self) -> Self {
+        let unstable = known.and_then(Transactions::first_unstable_offset);
+        self.lso = unstable.map_or(self.hw, |first| first.max(self.log_start()).min(self.hw));
+        self.aborted = known.map(|known| known.aborted().clone());
+        if self.bugs.has(SeededBug::AbortedListLags) && self.lso > before.lso {
+            self.aborted = before.aborted.clone().or(self.aborted);
+        }
+        self
+    }
+
+    /// Checks that this replica knows which transactions are open and aborted, if `isolation` needs
+    /// that.
+    ///
+    /// # Errors
+    /// KAFKA_STORAGE_ERROR while the log cannot be read.
+    pub fn check_isolation(&self, isolation: Isolation) -> Result<(), ResponseError> {
+        match isolation == Isolation::ReadCommitted && self.aborted.is_none() {
+            true => Err(ResponseError::KafkaStorageError),
+            false => Ok(()),
+        }
     }
 
     /// Whether this replica leads.
@@ -158,10 +187,11 @@ impl PartitionView {
         self.log.end()
     }
 
-    /// The last stable offset, which equals the high watermark since there are no transactions.
+    /// The last stable offset: the first offset of the oldest transaction whose marker is not
+    /// committed, or else the high watermark.
     #[must_use]
     pub fn lso(&self) -> Offset {
-        self.hw
+        self.lso
     }
 
     /// Whether the high watermark may still be below what an earlier leader acknowledged. It must
@@ -267,10 +297,11 @@ impl ReadBound<'_> {
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<Records, ReadError> {
-        let records = self
-            .view
-            .log
-            .read(from, self.up_to, max_bytes, at_least_one)?;
+        let up_to = match self.view.bugs.has(SeededBug::ReadPastLso) {
+            false => self.up_to,
+            true => self.up_to.max(self.view.visible_hw),
+        };
+        let records = self.view.log.read(from, up_to, max_bytes, at_least_one)?;
         // Check a consumer's read against the high watermark, independently of the bound.
         let most = match self.isolation {
             Isolation::Replica => self.up_to,
@@ -279,6 +310,15 @@ impl ReadBound<'_> {
         let within = records.size == 0 || records.next_offset <= most;
         uphold(Invariant::ReadWithinBound, self.view.bugs, within);
         Ok(records)
+    }
+
+    /// The aborted transactions that a consumer of `from..to` must know, if it reads committed ones.
+    #[must_use]
+    pub fn aborted(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
+        match (&self.view.aborted, self.isolation) {
+            (Some(aborted), Isolation::ReadCommitted) => aborted.overlapping(from, to),
+            _ => Vec::new(),
+        }
     }
 
     /// Estimates the readable bytes without IO, capped at `enough`.
@@ -295,7 +335,11 @@ impl ReadBound<'_> {
     /// # Errors
     /// The disk fails.
     pub fn find_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, ReadError> {
-        self.view.log.find_timestamp(timestamp, self.up_to)
+        let up_to = match self.view.bugs.has(SeededBug::TimeSearchPastLso) {
+            false => self.up_to,
+            true => self.up_to.max(self.view.visible_hw),
+        };
+        self.view.log.find_timestamp(timestamp, up_to)
     }
 
     /// The largest timestamp below the bound.

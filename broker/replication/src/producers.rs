@@ -21,8 +21,7 @@
 //! least recently is evicted.
 //!
 //! Deliberately absent: expiry by wall clock (`producer.id.expiration.ms`), which would make
-//! replicas differ and trusts client timestamps, and transactions, which need the transaction
-//! index.
+//! replicas differ and trusts client timestamps. Transactions are a separate fold, in `broker-txn`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -366,6 +365,11 @@ impl ProducerStates {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
+    }
+
+    /// The ids of the known producers.
+    pub fn ids(&self) -> impl Iterator<Item = ProducerId> {
+        self.producers.keys().copied()
     }
 
     /// Returns the state of one producer.

@@ -27,13 +27,16 @@ impl Actor {
             return;
         }
         let hw = self.core.hw();
-        let Some(producer_state) = self.producers().map(|known| known.store(at, hw)) else {
+        let Some(producer_state) = self.producers().map(|known| known.store(at, at, hw)) else {
             return;
         };
         match self.log.advance_log_start(at, producer_state) {
             Ok(()) => {
                 debug!(partition = %self.tp, %at, "the log begins later");
                 self.grew = true;
+                if let Some(producers) = &mut self.producers {
+                    producers.advance_log_start(at);
+                }
                 self.rebuild_partial_producers();
             }
             Err(error) => warn!(partition = %self.tp, %error, "old records are not deleted"),

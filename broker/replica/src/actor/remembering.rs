@@ -60,8 +60,8 @@ impl Actor {
 
     /// Resets the producer state for a log that will start at `at`.
     pub(super) fn reset_producers(&mut self, at: Offset) {
-        let empty = ProducerStates::for_log_starting_at(at).with_bugs(self.bugs());
-        self.producers = Some(Producers::of(empty));
+        let empty = ProducerStates::for_log_starting_at(at);
+        self.producers = Some(Producers::of(empty, self.bugs()));
     }
 
     /// Rebuilds partial producer state once the damage behind it is truncated or deleted.
@@ -79,8 +79,7 @@ impl Actor {
         }
         let (bugs, hw) = (self.bugs(), self.core.hw());
         if bugs.has(SeededBug::ProducerStateNotRebuilt) {
-            let empty = ProducerStates::forgetful().with_bugs(bugs);
-            self.producers = Some(Producers::of(empty));
+            self.producers = Some(Producers::of(ProducerStates::forgetful(), bugs));
         }
         let (end, log) = (self.log.written_end(), self.log.snapshot());
         let Some(producers) = self.producers() else {
@@ -105,7 +104,8 @@ impl Actor {
         producers.commit(hw);
         // Even the headers of corrupt batches may be wrong.
         if !self.log.is_damaged() && producers.is_snapshot_due(hw, force) {
-            match self.log.note_producers(hw, producers.store(hw, hw)) {
+            let snapshot = producers.store(self.log.log_start(), hw, hw);
+            match self.log.note_producers(hw, snapshot) {
                 Ok(()) => producers.written(hw),
                 Err(error) => debug!(partition = %self.tp, %error, "producers are not noted"),
             }

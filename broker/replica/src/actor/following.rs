@@ -1,0 +1,85 @@
+//! The partition actor as a follower: it applies the leader's fetch responses to its log.
+
+use broker_base::types::Offset;
+use broker_log::AppendError;
+use broker_replication::follower::{FetchAnswer, FollowStep, LeaderSaid};
+use bytes::Bytes;
+use tracing::{error, info, warn};
+
+use super::Actor;
+
+impl Actor {
+    /// Applies a leader's fetch response to the log. Returns whether that succeeded.
+    pub(super) fn follow(&mut self, answer: &FetchAnswer, records: &Bytes) -> bool {
+        let step = self.core.follow(answer, &self.log);
+        // A response to a repair fetch implies nothing about the records after the damage.
+        let again = self.log.is_damaged();
+        let done = match step {
+            FollowStep::Ignore => return true,
+            FollowStep::Refuse => {
+                match answer.said {
+                    LeaderSaid::Diverging(_) => error!(
+                        partition = %self.tp, ?answer,
+                        "the leader's log lacks what is committed here: nothing is cut, and this \
+                         replica stays out of sync; when a disk of the leader was replaced, this \
+                         may be the last copy: look at both with dump-log, remove none of them"
+                    ),
+                    _ => warn!(partition = %self.tp, ?answer, "the answer contradicts this log"),
+                }
+                return false;
+            }
+            FollowStep::Keep => Ok(()),
+            FollowStep::Append if again => match self.repair(records) {
+                Ok(true) => Ok(()),
+                Ok(false) => return false,
+                Err(error) => Err(error),
+            },
+            FollowStep::RestartAt(at) if again && at <= self.log.written_end() => {
+                if !self.skip_deleted_damage(at) {
+                    return false;
+                }
+                Ok(())
+            }
+            FollowStep::Append => self.log.append_as_follower(records).map(|_| {
+                self.grew = true;
+                if let Some(producers) = &mut self.producers {
+                    producers.fetched(records);
+                }
+            }),
+            FollowStep::Truncate(to) => self.truncate(to),
+            FollowStep::RestartAt(at) => self.restart_at(at),
+        };
+        if let Err(error) = done {
+            warn!(partition = %self.tp, %error, "the leader's records are not taken over");
+            return false;
+        }
+        let leader_hw = match answer.said {
+            LeaderSaid::Records { leader_hw, .. } if !again => Some(leader_hw),
+            _ => None,
+        };
+        let effects = self.core.followed(leader_hw, &self.log);
+        self.apply_effects(effects);
+        true
+    }
+
+    fn restart_at(&mut self, at: Offset) -> Result<(), AppendError> {
+        info!(partition = %self.tp, %at, "below the leader's log: starting anew");
+        self.log.restart_at(at)?;
+        self.reset_producers(at);
+        self.grew = true;
+        Ok(())
+    }
+
+    pub(super) fn truncate(&mut self, to: Offset) -> Result<(), AppendError> {
+        let end = self.log.written_end();
+        info!(partition = %self.tp, %to, %end, "truncating what the leader does not have");
+        let to = self.log.truncate(to)?;
+        let known = self.producers.as_mut();
+        if !known.is_some_and(|known| known.truncate(to)) {
+            self.rebuild_producers();
+        }
+        self.rebuild_partial_producers();
+        self.grew = true;
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! The partition actor's transaction state: the fold of `broker-txn` at the log end offset and at
+//! the high watermark.
+
+use std::collections::VecDeque;
+
+use broker_base::seeded_bug::BugSet;
+use broker_base::types::{Offset, ProducerIdAndEpoch};
+use broker_records::marker::Marker;
+use broker_txn::aborted::AbortedIndex;
+use broker_txn::partition::PartitionTransactions;
+use bytes::BufMut;
+
+/// A batch that belongs to a transaction.
+#[derive(Clone, Copy)]
+pub(super) enum Entry {
+    Records(ProducerIdAndEpoch),
+    Marker(Marker),
+}
+
+#[derive(Default)]
+pub(super) struct Transactions {
+    /// Validates batches and markers.
+    newest: PartitionTransactions,
+    /// Gives the last stable offset, so a transaction is open until its marker is committed.
+    committed: PartitionTransactions,
+    aborted: AbortedIndex,
+    /// Entries that are in `newest` but not in `committed`, with their base offsets.
+    uncommitted: VecDeque<(Entry, Offset)>,
+    /// The first offset of a transaction whose marker may be among unreadable batches.
+    in_doubt: Option<Offset>,
+}
+
+impl Transactions {
+    /// Parses the output of [`Self::store`]; `None` if it is malformed.
+    pub fn restore(mut stored: &[u8]) -> Option<Self> {
+        let committed = PartitionTransactions::restore(&mut stored)?;
+        Some(Self {
+            newest: committed.clone(),
+            committed,
+            aborted: AbortedIndex::restore(stored)?,
+            ..Self::default()
+        })
+    }
+
+    pub fn with_bugs(self, bugs: BugSet) -> Self {
+        Self {
+            newest: self.newest.with_bugs(bugs),
+            ..self
+        }
+    }
+
+    /// Serializes the committed state below `at`, for a log that starts at `log_start`.
+    pub fn store(&self, log_start: Offset, at: Offset, out: &mut impl BufMut) {
+        self.committed.store(at, out);
+        self.aborted.store(log_start, at, out);
+    }
+
+    /// Whether no transaction is known to have been committed or aborted here, or to be open.
+    pub fn is_empty(&self) -> bool {
+        self.committed.open().is_empty() && self.committed.markers().is_empty()
+    }
+
+    pub fn newest(&self) -> &PartitionTransactions {
+        &self.newest
+    }
+
+    pub fn aborted(&self) -> &AbortedIndex {
+        &self.aborted
+    }
+
+    /// Consumers of committed transactions read only below this offset.
+    pub fn first_unstable_offset(&self) -> Option<Offset> {
+        let open = self.committed.first_unstable_offset();
+        open.into_iter().chain(self.in_doubt).min()
+    }
+
+    pub fn fold(&mut self, entry: Entry, base_offset: Offset) {
+        fold_newest(&mut self.newest, &entry, base_offset);
+        self.uncommitted.push_back((entry, base_offset));
+    }
+
+    /// Records that some batches could not be read. A transaction that begins among them is safe,
+    /// because no consumer can read them either.
+    pub fn skip_unreadable(&mut self) {
+        self.in_doubt = self.in_doubt.or(self.newest.first_unstable_offset());
+    }
+
+    /// Advances the committed state to `hw`.
+    pub fn commit(&mut self, hw: Offset) {
+        while let Some((entry, offset)) = self.uncommitted.front().copied()
+            && offset < hw
+        {
+            match entry {
+                Entry::Records(producer) => self.committed.fold_batch(producer, offset),
+                Entry::Marker(marker) => {
+                    if let Some(aborted) = self.committed.fold_marker(&marker, offset) {
+                        self.aborted.push(aborted);
+                    }
+                }
+            }
+            self.uncommitted.pop_front();
+        }
+    }
+
+    /// Truncates the state to `to`, which reopens a transaction whose marker is cut. Returns false
+    /// if that cuts a committed marker.
+    pub fn truncate(&mut self, to: Offset, bugs: BugSet) -> bool {
+        if self.committed.end() > to {
+            return false;
+        }
+        self.uncommitted.retain(|(_, offset)| *offset < to);
+        self.newest = self.committed.clone().with_bugs(bugs);
+        for (entry, offset) in &self.uncommitted {
+            fold_newest(&mut self.newest, entry, *offset);
+        }
+        true
+    }
+
+    pub fn advance_log_start(&mut self, at: Offset) {
+        self.aborted.advance_start(at);
+    }
+}
+
+fn fold_newest(newest: &mut PartitionTransactions, entry: &Entry, offset: Offset) {
+    match entry {
+        Entry::Records(producer) => newest.fold_batch(*producer, offset),
+        Entry::Marker(marker) => {
+            newest.fold_marker(marker, offset);
+        }
+    }
+}
