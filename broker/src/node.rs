@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_coordinator::transactions::TransactionRouter;
 use broker_security::tls::Tls;
 use broker_security::users_file::{self, Passwords};
 use tokio::sync::watch;
@@ -47,7 +48,8 @@ const AFTER_END: Duration = Duration::from_secs(5);
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for replicas to release their logs.
 const REPLICAS_STOP: Duration = Duration::from_secs(3);
-/// Maximum connections from other brokers, which need one or two each.
+/// Maximum connections from other brokers, which need one or two each to replicate, and up to
+/// twelve for transactions.
 const REPLICATION_CONNECTIONS: usize = 256;
 /// Memory for their requests, separate from the clients' budget. Fetch requests are small.
 const REPLICATION_REQUEST_BYTES: usize = 64 << 20;
@@ -232,6 +234,10 @@ impl Node {
         exec::spawn(
             "groups",
             Router::start_when_needed(Arc::downgrade(&context.groups)),
+        );
+        exec::spawn(
+            "transactions",
+            TransactionRouter::start_when_needed(Arc::downgrade(&context.transactions)),
         );
         let budget = Budget::new(config.max_queued_request_bytes);
         let stop_listeners = watch::Sender::new(false);

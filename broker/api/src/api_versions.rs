@@ -1,7 +1,7 @@
-//! ApiVersions (18): the APIs and versions that this listener serves.
+//! ApiVersions (18): the APIs and versions that this listener serves, and the cluster's features.
 //!
 //! Version notes: the response header is v0 in every version; v3 is flexible and carries the
-//! client's software name and version. A request of an unknown version gets [`unsupported`]
+//! client's software name and version, and the features (KIP-584). A request of an unknown version gets [`unsupported`]
 //! instead: v0 with error 35 and the full list, so that the client can retry (KIP-511).
 
 use std::sync::Arc;
@@ -9,15 +9,21 @@ use std::sync::Arc;
 use broker_base::types::ListenerKind;
 use broker_wire::versions;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::protocol::StrBytes;
 
 use crate::{Context, Pending, Reply, encode, ready};
+
+/// The feature by which clients choose the transaction protocol, and its level (KIP-890).
+const TRANSACTION_VERSION: (&str, i16) = ("transaction.version", 2);
 
 /// Responds with the listener's table of versions.
 #[must_use]
 pub fn handle(
-    _: &Arc<Context>,
+    ctx: &Arc<Context>,
     listener: ListenerKind,
     version: i16,
     request: ApiVersionsRequest,
@@ -30,7 +36,30 @@ pub fn handle(
     } else {
         ResponseError::InvalidRequest.code()
     };
-    ready(encode(&response(listener, error), version))
+    let mut response = response(listener, error);
+    if version >= 3 {
+        add_features(&mut response, ctx.meta.image().transactions_since);
+    }
+    ready(encode(&response, version))
+}
+
+fn add_features(response: &mut ApiVersionsResponse, transactions_since: Option<u64>) {
+    let (name, level) = TRANSACTION_VERSION;
+    let name = StrBytes::from_static_str(name);
+    // Older clients reject a minimum of 0 (KAFKA-17011).
+    let supported = SupportedFeatureKey::default()
+        .with_min_version(1)
+        .with_max_version(level);
+    response
+        .supported_features
+        .push(supported.with_name(name.clone()));
+    if let Some(epoch) = transactions_since {
+        let finalized = FinalizedFeatureKey::default()
+            .with_min_version_level(level)
+            .with_max_version_level(level);
+        response.finalized_features.push(finalized.with_name(name));
+        response.finalized_features_epoch = epoch.cast_signed();
+    }
 }
 
 /// The response to an unsupported version of ApiVersions.

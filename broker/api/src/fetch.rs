@@ -3,7 +3,8 @@
 //! Version notes: 5 adds log start offsets, 7 fetch sessions (KIP-227; we keep none and respond
 //! with session id 0), 9 the consumer's current leader epoch, 12 its last fetched epoch and
 //! diverging epochs (KIP-320). Only followers fetch by topic id (13 and higher), on the replication
-//! listener: see `replica_fetch`. `isolation_level` 1 reads below the last stable offset.
+//! listener: see `replica_fetch`. `isolation_level` 1 reads below the last stable offset, and gets
+//! the aborted transactions among the records, which the consumer skips.
 //!
 //! An offset between the high watermark and the log end offset gets no records and no error: the
 //! high watermark may be stale after a failover, while the consumer's position is valid.
@@ -20,7 +21,8 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest};
 use kafka_protocol::messages::fetch_response::{
-    EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
+    PartitionData,
 };
 use tokio::time::Instant;
 
@@ -85,6 +87,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pendin
             .unwrap_or(0)
             .min(MAX_BYTES),
         budget: ctx.answers.clone(),
+        bugs: ctx.config.bugs,
     };
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
@@ -147,9 +150,16 @@ fn respond(
             result.records.clear();
         }
         shared.push(result.records.clone());
+        let aborted = std::mem::take(&mut result.aborted)
+            .into_iter()
+            .map(|aborted| {
+                AbortedTransaction::default()
+                    .with_producer_id(aborted.producer_id.get().into())
+                    .with_first_offset(aborted.first_offset.get())
+            });
         let mut data = partition_data(part.index, version, result);
         if isolation == Isolation::ReadCommitted {
-            data.aborted_transactions = Some(Vec::new());
+            data.aborted_transactions = Some(aborted.collect());
         }
         if version >= 12 && is_leader_error(data.error_code) {
             data.current_leader = current_leader(ctx, &names[part.topic], part.index);

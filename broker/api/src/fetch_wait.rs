@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{EpochEnd, LeaderEpoch, Offset};
 use broker_log::ReadError;
 use broker_net::budget::ResponseBudget;
 use broker_replica::partition::Partition;
 use broker_replica::view::{Isolation, PartitionView, Seen};
+use broker_txn::aborted::AbortedTransaction;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::error::ParseResponseErrorCode;
@@ -78,6 +80,8 @@ pub(super) struct FetchResult {
     pub log_start: Offset,
     /// Whole batches.
     pub records: Bytes,
+    /// The aborted transactions among them, for a consumer of committed ones.
+    pub aborted: Vec<AbortedTransaction>,
 }
 
 /// The wait and size limits of a fetch.
@@ -90,6 +94,8 @@ pub(super) struct Limits {
     pub max_bytes: usize,
     /// The memory budget that the records are charged to.
     pub budget: ResponseBudget,
+    /// The enabled seeded bugs.
+    pub bugs: BugSet,
 }
 
 /// Checks that `view` can serve the fetch. Otherwise returns the result to send instead.
@@ -105,9 +111,16 @@ fn validate(fetch: &PartitionFetch, view: &PartitionView) -> Result<(), FetchRes
             }
         }
         Fetcher::Consumer {
-            epoch, last_epoch, ..
+            epoch,
+            last_epoch,
+            isolation,
         } => {
             view.check_leader(epoch).map_err(refuse)?;
+            if let Err(error) = view.check_isolation(isolation) {
+                // This makes the partition try again to rebuild its producer state.
+                fetch.partition.damaged_at(view.end());
+                return Err(refuse(error));
+            }
             if let Some(end) = last_epoch.and_then(|last| view.diverged(last, fetch.offset)) {
                 return Err(FetchResult {
                     diverging: Some(end),
@@ -183,11 +196,11 @@ fn views(fetches: &[PartitionFetch]) -> Vec<Arc<PartitionView>> {
 /// Waits for enough data or the deadline. Returns one result per partition.
 pub(super) async fn wait_and_read(fetches: &[PartitionFetch], limits: &Limits) -> Vec<FetchResult> {
     let mut deadline = limits.deadline;
-    let mut lingering = false;
+    let (mut lingering, mut has_waited) = (false, false);
     loop {
         let seen = views(fetches);
         match readiness(fetches, &seen, limits.min_bytes) {
-            Readiness::Enough => return collect(fetches, &seen, limits),
+            Readiness::Enough => return collect(fetches, &seen, limits, has_waited),
             Readiness::Watermark if !lingering => {
                 lingering = true;
                 deadline = deadline.min(Instant::now() + HW_LINGER);
@@ -195,8 +208,9 @@ pub(super) async fn wait_and_read(fetches: &[PartitionFetch], limits: &Limits) -
             Readiness::Watermark | Readiness::Wait => {}
         }
         if Instant::now() >= deadline {
-            return collect(fetches, &seen, limits);
+            return collect(fetches, &seen, limits, has_waited);
         }
+        has_waited = true;
         broker_runtime::exec::between().await;
         // Dropping the previous round's `wake` cancels its registrations.
         let wake = Arc::new(Notify::new());
@@ -225,7 +239,9 @@ fn collect(
     fetches: &[PartitionFetch],
     views: &[Arc<PartitionView>],
     limits: &Limits,
+    has_waited: bool,
 ) -> Vec<FetchResult> {
+    let omits_aborted = has_waited && limits.bugs.has(SeededBug::WokenFetchOmitsAborted);
     let mut reservation = limits.budget.reserve(limits.max_bytes);
     let mut left = limits.max_bytes.min(reservation.bytes());
     let mut first = true;
@@ -242,8 +258,16 @@ fn collect(
             Ok(records) => {
                 left = left.saturating_sub(records.size);
                 first &= records.size == 0;
+                let aborted = match omits_aborted || records.size == 0 {
+                    true => Vec::new(),
+                    false => bound.aborted(fetch.offset, records.next_offset),
+                };
                 let records = reservation.fill(records.into_bytes());
-                FetchResult { records, ..result }
+                FetchResult {
+                    records,
+                    aborted,
+                    ..result
+                }
             }
             Err(error) => FetchResult {
                 error: Some(read_error(&error, fetch, view)),

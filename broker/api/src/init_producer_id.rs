@@ -1,56 +1,38 @@
-//! InitProducerId (22): a producer id for an idempotent producer. The id is always new, with epoch
-//! 0; a producer bumps its epoch locally (KIP-360).
+//! InitProducerId (22). An idempotent producer always gets a new id, with epoch 0, and bumps its
+//! epoch locally (KIP-360). A transactional producer gets its identity from its coordinator.
 //!
-//! Version notes: v2 is flexible, v3 may carry the producer's current id and epoch, which only
-//! matter with a transactional id. Transactional producers are rejected.
+//! Version notes: v2 is flexible. v3 may carry the producer's current id and epoch, which only
+//! matter with a transactional id.
 //!
-//! While this broker's disk is full the error is KAFKA_STORAGE_ERROR, which clients retry.
+//! While this broker's disk is full, an idempotent producer gets KAFKA_STORAGE_ERROR and retries.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use broker_base::types::ProducerIdAndEpoch;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
-use crate::{Context, Pending, encode, ready};
+use crate::{Context, Pending, encode, transaction};
 
-/// Timeout for getting a block of ids from the controller. Clients retry.
-const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Responds with a unique producer id.
+/// Responds with a producer id and epoch.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: InitProducerIdRequest) -> Pending {
-    if let Some(transactional_id) = request.transactional_id {
-        let id = &**transactional_id;
-        tracing::debug!(
-            id,
-            "refused a transactional producer: there are no transactions"
-        );
-        return ready(encode(&refusal(ResponseError::InvalidRequest), version));
-    }
-    if ctx.replicas.disk_is_full() {
-        tracing::debug!("no producer id: the disk is full, and nothing could be produced with it");
-        return ready(encode(&refusal(ResponseError::KafkaStorageError), version));
-    }
     let ctx = ctx.clone();
     Box::pin(async move {
-        let response = match tokio::time::timeout(TIMEOUT, ctx.producer_ids.next()).await {
-            Ok(Ok(id)) => InitProducerIdResponse::default()
-                .with_producer_id(id.get().into())
-                .with_producer_epoch(0),
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "no producer id");
-                refusal(ResponseError::CoordinatorLoadInProgress)
-            }
-            Err(_) => refusal(ResponseError::CoordinatorLoadInProgress),
+        let outcome = match &request.transactional_id {
+            Some(id) => transaction::producer::init(&ctx, version, id, &request).await,
+            None if ctx.replicas.disk_is_full() => Err(ResponseError::KafkaStorageError),
+            None => ctx
+                .producer_ids
+                .allocate()
+                .await
+                .map(|id| ProducerIdAndEpoch::new(id.get(), 0)),
         };
+        let producer = outcome.unwrap_or(ProducerIdAndEpoch::new(-1, -1));
+        let response = InitProducerIdResponse::default()
+            .with_error_code(outcome.err().map_or(0, |error| error.code()))
+            .with_producer_id(producer.id.get().into())
+            .with_producer_epoch(producer.epoch.get());
         encode(&response, version)
     })
-}
-
-fn refusal(error: ResponseError) -> InitProducerIdResponse {
-    InitProducerIdResponse::default()
-        .with_error_code(error.code())
-        .with_producer_id((-1).into())
-        .with_producer_epoch(-1)
 }

@@ -32,6 +32,7 @@ pub mod find_coordinator;
 pub mod first_users;
 pub mod group;
 pub mod init_producer_id;
+mod internal_topics;
 pub mod list_config_resources;
 pub mod list_offsets;
 pub mod list_partition_reassignments;
@@ -47,6 +48,7 @@ mod recently_live;
 pub mod replica_fetch;
 mod resource;
 mod sasl;
+mod transaction;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -56,6 +58,7 @@ use broker_base::types::ListenerKind;
 use broker_config::BrokerConfig;
 use broker_controller::image::MetadataImage;
 use broker_coordinator::router::Router;
+use broker_coordinator::transactions::TransactionRouter;
 use broker_group::Client;
 use broker_meta::handle::MetadataHandle;
 use broker_net::budget::ResponseBudget;
@@ -74,6 +77,7 @@ use crate::body::Body;
 use crate::group::{admin, members, offsets};
 use crate::producer_ids::ProducerIds;
 pub use crate::recently_live::RecentlyLive;
+use crate::transaction::{between_brokers, producer};
 
 /// Memory for records in unsent responses: this much for all consumers, and again for all
 /// followers.
@@ -170,6 +174,34 @@ fn route(
             alter_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
         }
         Api::DescribeClientQuotas => describe_client_quotas::handle(version),
+        Api::AddPartitionsToTxn => {
+            let request = decode(key, version, body)?;
+            match listener {
+                ListenerKind::Client => producer::add_partitions(ctx, version, request),
+                ListenerKind::Replication => between_brokers::verify(ctx, version, request),
+            }
+        }
+        Api::AddOffsetsToTxn => producer::add_offsets(ctx, version, decode(key, version, body)?),
+        Api::EndTxn => producer::end(ctx, version, decode(key, version, body)?),
+        Api::WriteTxnMarkers => {
+            let request = decode(key, version, body)?;
+            match listener {
+                ListenerKind::Client => transaction::admin::abort(ctx, version, request),
+                ListenerKind::Replication => between_brokers::write_markers(ctx, version, request),
+            }
+        }
+        Api::TxnOffsetCommit => {
+            transaction::offsets::commit(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeProducers => {
+            transaction::admin::describe_producers(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeTransactions => {
+            transaction::admin::describe(ctx, version, decode(key, version, body)?)
+        }
+        Api::ListTransactions => {
+            transaction::admin::list(ctx, version, decode(key, version, body)?)
+        }
     })
 }
 
@@ -191,6 +223,8 @@ pub struct Context {
     pub replicas: Arc<ReplicaManager>,
     /// The group coordinators.
     pub groups: Arc<Router>,
+    /// The transaction coordinators.
+    pub transactions: Arc<TransactionRouter>,
     /// The brokers that Metadata responses list.
     pub named: Arc<RecentlyLive>,
     /// Ids for idempotent producers.
@@ -205,7 +239,7 @@ pub struct Context {
 }
 
 impl Context {
-    /// Creates the context, with its group coordinators.
+    /// Creates the context, with its coordinators.
     #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
@@ -213,8 +247,15 @@ impl Context {
         replicas: Arc<ReplicaManager>,
     ) -> Self {
         let producer_ids = ProducerIds::new(config.id, meta.clone());
+        let groups = Router::new(config.clone(), meta.clone(), replicas.clone());
         Self {
-            groups: Router::new(config.clone(), meta.clone(), replicas.clone()),
+            transactions: TransactionRouter::new(
+                config.clone(),
+                meta.clone(),
+                replicas.clone(),
+                groups.clone(),
+            ),
+            groups,
             config,
             meta,
             replicas,

@@ -106,6 +106,9 @@ fn look_up(
         -1
     };
     view.check_leader(known_epoch)?;
+    // The report makes the partition try again to rebuild its producer state.
+    view.check_isolation(isolation)
+        .inspect_err(|_| partition.damaged_at(view.end()))?;
     find(&view, version, isolation, requested.timestamp)
 }
 

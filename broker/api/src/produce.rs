@@ -1,9 +1,9 @@
-//! Produce (key 0): versions 3 to 11.
+//! Produce (key 0): versions 3 to 12.
 //!
 //! Version notes: 0 to 2 carry message formats that are not stored; they are advertised (see
 //! `wire::versions`) but rejected. 5 adds the log start offset to the response, 8 an error message,
-//! 10 the current leader with NOT_LEADER_OR_FOLLOWER (KIP-951). 12 (KIP-890) and 13 (topic ids) are
-//! not served yet.
+//! 10 the current leader with NOT_LEADER_OR_FOLLOWER (KIP-951), 11 TRANSACTION_ABORTABLE. With 12 a
+//! transactional batch adds its partition to the transaction (KIP-890). 13 (topic ids) is not served.
 //!
 //! The first phase validates each batch (CRC, records) and hands it to its partition's actor, in
 //! request order. The actor checks the epoch, ISR and sequences. The second phase waits as `acks`
@@ -13,13 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::Acks;
+use broker_coordinator::transactions::TransactionRouter;
+use broker_coordinator::transactions::peer_requests::Verification;
 use broker_records::admission::Inadmissible;
 use broker_records::batch::ProducedBatch;
 use broker_records::codec::Codec;
 use broker_records::records::UNPACKED_MAX;
-use broker_replica::partition::{ProduceFailure, ProduceOutcome};
+use broker_replica::partition::{Partition, ProduceFailure, ProduceOutcome};
 use broker_replica::routing::{Found, Routing};
 use broker_runtime::clock;
+use broker_txn::coordinator::ID_MAX;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::error::ParseResponseErrorCode;
@@ -32,6 +35,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::transaction::for_abortable_since;
 use crate::{Context, Pending, Reply, encode, proposal, ready};
 
 /// The first version that may carry zstd (KIP-110).
@@ -84,6 +88,8 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pend
     let deadline = Instant::now() + timeout(acks, request.timeout_ms);
     let mut intake = Intake {
         routing: ctx.replicas.routing(),
+        transactions: &ctx.transactions,
+        transactional_id: request.transactional_id.as_ref().map(|id| id.as_str()),
         version,
         acks,
         now: clock::unix_millis(),
@@ -122,8 +128,10 @@ fn timeout(acks: Acks, timeout_ms: i32) -> Duration {
 }
 
 /// State shared by the batches of one request.
-struct Intake {
+struct Intake<'a> {
     routing: Arc<Routing>,
+    transactions: &'a Arc<TransactionRouter>,
+    transactional_id: Option<&'a str>,
     version: i16,
     acks: Acks,
     /// Wall-clock time, in Unix milliseconds.
@@ -132,7 +140,7 @@ struct Intake {
     room: usize,
 }
 
-impl Intake {
+impl Intake<'_> {
     /// Hands one batch to its partition.
     fn start(&mut self, topic: &str, index: i32, records: Bytes) -> Result<Part, ProduceFailure> {
         let failure = |error: ResponseError, what: &str| ProduceFailure {
@@ -156,8 +164,11 @@ impl Intake {
             let code = error.code().err().unwrap_or(ResponseError::InvalidRecord);
             failure(code, &error.to_string())
         })?;
-        if batch.header().is_transactional() {
-            let what = "there are no transactions in this broker yet";
+        let id = self
+            .transactional_id
+            .filter(|id| (1..=ID_MAX).contains(&id.len()));
+        if batch.header().is_transactional() && id.is_none() {
+            let what = "a transactional batch needs a valid transactional id in its request";
             return Err(failure(ResponseError::InvalidTxnState, what));
         }
         if batch.header().compression() == Codec::Zstd as i16 && self.version < ZSTD_SINCE {
@@ -170,11 +181,16 @@ impl Intake {
             .expect("it has a partition")
             .admission;
         let (waiting, rejection) = match admission.admit(&batch, self.now, &mut self.room) {
-            Ok(batch) => (partition.append(batch, self.acks), None),
+            Ok(batch) => (self.append(partition, batch), None),
             Err(refusal) => {
                 let failure = failure(refusal.error, &refusal.reason);
+                let acks = if batch.header().is_transactional() {
+                    Acks::All
+                } else {
+                    self.acks
+                };
                 (
-                    partition.refuse(*batch.header(), failure, self.acks),
+                    partition.refuse(*batch.header(), failure, acks),
                     Some(refusal),
                 )
             }
@@ -185,6 +201,24 @@ impl Intake {
             append_time: admission.append_time,
             rejection,
         })
+    }
+
+    fn append(
+        &self,
+        partition: &Partition,
+        batch: ProducedBatch,
+    ) -> oneshot::Receiver<ProduceOutcome> {
+        let header = batch.header();
+        let Some(id) = self.transactional_id.filter(|_| header.is_transactional()) else {
+            return partition.append(batch, self.acks);
+        };
+        let verification =
+            Verification::new(id, header.producer(), partition.tp(), self.version >= 12);
+        let transactions = self.transactions.clone();
+        partition.append_transactional(
+            batch,
+            async move { transactions.verify(verification).await },
+        )
     }
 }
 
@@ -295,7 +329,8 @@ fn partition_response(version: i16, part: &Part) -> PartitionProduceResponse {
             }
         }
         State::Ended(Err(failure)) => {
-            let response = response.with_error_code(failure.error.code());
+            let error = for_abortable_since(11, version, failure.error);
+            let response = response.with_error_code(error.code());
             if version >= 8 {
                 let message = StrBytes::from_string(failure.message.clone());
                 let rejection = part

@@ -4,13 +4,18 @@
 //! or two incarnations of one broker, never allocate the same id. The rest of a block is discarded
 //! when a broker stops: ids have 63 bits and need not be dense.
 
+use std::time::Duration;
+
 use broker_base::types::{BrokerId, ProducerId};
 use broker_controller::command::{Applied, Command};
 use broker_meta::handle::{MetadataHandle, ProposeError};
 use broker_runtime::locks::{AsyncMutex, Lock};
+use kafka_protocol::ResponseError;
 
 /// Ids reserved at a time, as in Kafka.
 pub const BLOCK_SIZE: i32 = 1000;
+/// Timeout for getting a block of ids from the controller. Clients retry.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This broker's producer id allocator.
 pub struct ProducerIds {
@@ -44,6 +49,14 @@ impl ProducerIds {
         let id = block.start;
         block.start += 1;
         Ok(ProducerId(id))
+    }
+
+    /// Like [`Self::next`], with a timeout and an error that clients retry.
+    pub(crate) async fn allocate(&self) -> Result<ProducerId, ResponseError> {
+        let next = tokio::time::timeout(TIMEOUT, self.next()).await.ok();
+        let failed = |error: &ProposeError| tracing::debug!(%error, "no producer id");
+        next.and_then(|next| next.inspect_err(failed).ok())
+            .ok_or(ResponseError::CoordinatorLoadInProgress)
     }
 
     async fn reserve(&self) -> Result<std::ops::Range<i64>, ProposeError> {

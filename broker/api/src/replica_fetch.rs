@@ -54,6 +54,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pendin
         deadline: Instant::now() + wait.min(WAIT_MAX),
         max_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
         budget: ctx.replica_answers.clone(),
+        bugs: ctx.config.bugs,
     };
     let routing = ctx.replicas.routing();
     let mut parts = Vec::new();

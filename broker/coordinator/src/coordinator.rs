@@ -1,7 +1,8 @@
-//! The group coordinator of one partition of the offsets topic, active while this broker leads it.
+//! The shell that group and transaction coordinators share. One runs for each partition of their
+//! internal topic, and is active while this broker leads it.
 //!
 //! It works in turns: process all queued requests, append their records, wait for the commit, then
-//! respond. On any failure it drops its groups and pending responses and reloads the log, so that
+//! respond. On any failure it drops its state and pending responses and reloads the log, so that
 //! clients never observe uncommitted state.
 
 use std::collections::BTreeMap;
@@ -10,26 +11,19 @@ use std::time::Duration;
 
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::SeededBug;
-use broker_base::types::{Acks, TopicPartition};
+use broker_base::types::{Acks, LeaderEpoch};
 use broker_config::BrokerConfig;
 use broker_controller::image::MetadataImage;
-use broker_group::groups::Groups;
-use broker_group::record::{Key, Record, Subject};
-use broker_group::turn::{Answer, Effects, Ticket, Turn};
-use broker_log::ReadError;
-use broker_meta::handle::MetadataHandle;
-use broker_replica::manager::ReplicaManager;
-use broker_replica::partition::Partition;
-use broker_replica::routing::Found;
-use broker_replica::view::{Isolation, PartitionView};
 use broker_runtime::clock;
-use tokio::sync::{mpsc, oneshot};
+use bytes::Bytes;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
-use crate::journal::Journal;
+use crate::journal::{Journal, JournalKey, Record};
+use crate::log::{Leadership, Log, Replica};
 
-/// Resolution of session and rebalance timeouts.
+/// Resolution of session, rebalance and transaction timeouts.
 const TICK: Duration = Duration::from_millis(100);
 /// Timeout for committing records; Kafka's `offsets.commit.timeout.ms`.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,56 +36,75 @@ const BACKOFF: Duration = Duration::from_secs(1);
 const JOBS_PER_TURN: usize = 1024;
 /// A larger record is committed before the next request is processed.
 const LARGE_RECORD: usize = 16 << 10;
-/// Bytes per read while loading. Other tasks run between reads.
-const READ_BYTES: usize = 1 << 20;
 /// The seeded bug serve-while-loading loads for this long, as if the log were large.
 const SLOW_LOAD: Duration = Duration::from_secs(3);
 
-/// Sends a response.
-pub(super) type Reply = Box<dyn FnOnce() + Send>;
-type Decide<T> = Box<dyn FnOnce(&mut Groups, Ticket, &mut Turn) -> T + Send>;
+/// An effect that must wait for the commit of its turn, such as a response.
+pub(crate) type Effect = Box<dyn FnOnce() + Send>;
 
-/// A request to the coordinator. One that cannot be served is dropped, which its sender notices.
-pub(super) enum Job {
-    /// Gets its response at the end of its turn.
-    Direct(Decide<Reply>),
-    /// Gets its response when its ticket completes, possibly in a later turn.
-    Waiting(Decide<()>, oneshot::Sender<Answer>),
+/// The state that a coordinator keeps in its log.
+pub(crate) trait StateMachine: Send + Sized + 'static {
+    /// The internal topic.
+    const TOPIC: &'static str;
+    type Key: JournalKey;
+    /// A request. One that cannot be served is dropped, which its sender notices.
+    type Job: Send + 'static;
+    /// Whatever it needs besides its records.
+    type Setup: Send + Sync + 'static;
+
+    /// Whether a topic of that name is the coordinators'.
+    fn is_enabled(_: &MetadataImage) -> bool {
+        true
+    }
+
+    /// Rebuilds the state from the latest record of each key, or returns the key of one that it
+    /// cannot parse.
+    fn restore(
+        setup: &Self::Setup,
+        records: &BTreeMap<Self::Key, Bytes>,
+        turn: &Turn<Self::Key>,
+    ) -> Result<Self, Self::Key>;
+
+    fn handle(&mut self, job: Self::Job, turn: &mut Turn<Self::Key>);
+
+    /// Called after the last job of a turn. With `tick`, it checks its timeouts.
+    fn end_turn(&mut self, tick: bool, turn: &mut Turn<Self::Key>);
 }
 
-/// A snapshot of this broker's leadership of the partition.
-struct Leadership {
-    partition: Arc<Partition>,
-    view: Arc<PartitionView>,
-    /// The metadata of this same leader epoch. Every topic with a committed offset is therefore
-    /// known to all later coordinators, which may treat an unknown topic as deleted.
-    image: Arc<MetadataImage>,
+/// The context and the output of the requests that are handled at one instant.
+pub(crate) struct Turn<'a, K> {
+    /// Monotonic time.
+    pub now: Duration,
+    pub unix_millis: i64,
+    pub image: &'a MetadataImage,
+    pub epoch: LeaderEpoch,
+    pub config: &'a BrokerConfig,
+    pub records: Vec<Record<K>>,
+    pub effects: Vec<Effect>,
+    /// A response is right only if this broker is still the coordinator.
+    pub needs_leadership: bool,
 }
 
-struct Loaded {
-    groups: Groups,
-    journal: Journal,
-    waiting: BTreeMap<Ticket, oneshot::Sender<Answer>>,
-    tickets: u64,
+struct Loaded<M: StateMachine> {
+    machine: M,
+    journal: Journal<M::Key>,
     /// Only with the seeded bug serve-while-loading.
     loading_until: Option<Instant>,
 }
 
-pub(super) struct Coordinator {
-    pub tp: TopicPartition,
-    /// Memory limit for its groups, in bytes.
-    pub max_size: usize,
+pub(crate) struct Coordinator<M: StateMachine, L> {
+    pub partition: i32,
+    pub log: L,
+    pub setup: M::Setup,
     pub config: Arc<BrokerConfig>,
-    pub meta: MetadataHandle,
-    pub replicas: Arc<ReplicaManager>,
     pub started: Instant,
 }
 
-impl Coordinator {
+impl<M: StateMachine, L: Log> Coordinator<M, L> {
     /// Runs until the mailbox closes.
-    pub async fn run(self, mut mailbox: mpsc::Receiver<Job>) {
-        let partition = self.tp.partition;
-        let mut loaded = None;
+    pub async fn run(self, mut mailbox: mpsc::Receiver<M::Job>) {
+        let (topic, partition) = (M::TOPIC, self.partition);
+        let mut loaded: Option<Loaded<M>> = None;
         let (mut next_tick, mut backoff_until) = (Instant::now(), Instant::now());
         loop {
             let mut jobs = Vec::new();
@@ -107,24 +120,19 @@ impl Coordinator {
             if Instant::now() < backoff_until {
                 continue;
             }
-            let Some(leadership) = self
-                .await_leadership(loaded.as_ref(), !jobs.is_empty())
-                .await
-            else {
+            let journal = loaded.as_ref().map(|loaded| &loaded.journal);
+            let Some(leadership) = self.await_leadership(journal, !jobs.is_empty()).await else {
                 if loaded.take().is_some() {
-                    info!(partition, "no longer the coordinator");
+                    info!(topic, partition, "no longer the coordinator");
                 }
                 continue;
             };
             match self.load(loaded.take(), &leadership).await {
                 Ok(mut state) => match self.serve(&mut state, &leadership, jobs, tick).await {
                     Ok(()) => loaded = Some(state),
-                    Err(why) => warn!(partition, why, "records of groups were not committed"),
+                    Err(why) => warn!(topic, partition, why, "the coordinator could not commit"),
                 },
-                Err(why) => error!(
-                    partition,
-                    why, "groups are not served: __consumer_offsets cannot be read"
-                ),
+                Err(why) => error!(topic, partition, why, "the coordinator cannot read its log"),
             }
             if loaded.is_none() {
                 backoff_until = Instant::now() + BACKOFF;
@@ -135,74 +143,47 @@ impl Coordinator {
     /// Returns the leadership once its whole log is committed, or already in `loaded`.
     async fn await_leadership(
         &self,
-        loaded: Option<&Loaded>,
+        loaded: Option<&Journal<M::Key>>,
         has_jobs: bool,
-    ) -> Option<Leadership> {
+    ) -> Option<Leadership<L::Replica>> {
         let deadline = Instant::now() + TAKEOVER_TIMEOUT;
-        loop {
-            let image = self.meta.image();
-            let known = image
-                .partition(self.tp)
-                .filter(|known| known.leader == Some(self.config.id))?;
-            if let Found::Here(partition) = self
-                .replicas
-                .routing()
-                .by_id(self.tp.topic, self.tp.partition)
+        while self.log.is_leader() {
+            if let Some(led) = self.log.leadership()
+                && (led.hw == led.end || loaded.is_some_and(|journal| journal.end() == led.end))
             {
-                let view = partition.view();
-                let settled = view.hw == view.end()
-                    || loaded.is_some_and(|loaded| loaded.journal.end() == view.end());
-                let can_commit = view
-                    .leadership
-                    .as_ref()
-                    .is_some_and(|led| led.isr.len() >= led.min_isr);
-                if can_commit && settled && view.epoch == known.leader_epoch {
-                    return Some(Leadership {
-                        partition: partition.clone(),
-                        view,
-                        image,
-                    });
-                }
+                return Some(led);
             }
             if Instant::now() >= deadline || !has_jobs && loaded.is_none() {
-                return None;
+                break;
             }
             sleep(TAKEOVER_POLL).await;
         }
+        None
     }
 
-    /// Loads the groups from the log. The state in memory stays valid, across leader epochs, as
-    /// long as the log end offset matches it.
+    /// Loads the state from the log. The state in memory stays valid, across leader epochs, as long
+    /// as the log end offset matches it.
     async fn load(
         &self,
-        before: Option<Loaded>,
-        leadership: &Leadership,
-    ) -> Result<Loaded, String> {
-        let view = &leadership.view;
+        before: Option<Loaded<M>>,
+        led: &Leadership<L::Replica>,
+    ) -> Result<Loaded<M>, String> {
         let skip_load = self.config.bugs.has(SeededBug::ServeWhileLoading)
             && before.is_none()
-            && view.log_start() < view.end();
+            && led.log_start < led.end;
         if let Some(before) = before
-            && before.journal.end() == view.end()
+            && before.journal.end() == led.end
             && before
                 .loading_until
                 .is_none_or(|until| Instant::now() < until)
         {
             return Ok(before);
         }
-        let from = if skip_load {
-            view.end()
-        } else {
-            view.log_start()
-        };
+        let from = if skip_load { led.end } else { led.log_start };
         let mut journal = Journal::new(from);
-        while journal.end() < view.end() {
+        while journal.end() < led.end {
             let at = journal.end();
-            let read = view.bound(Isolation::Replica).read(at, READ_BYTES, true);
-            if let Err(ReadError::Corrupt { .. } | ReadError::Io { .. }) = read {
-                leadership.partition.damaged_at(at);
-            }
-            journal.replay(read.map_err(|error| error.to_string())?.into_bytes())?;
+            journal.replay(led.replica.read(at)?)?;
             if journal.end() <= at {
                 return Err(format!("nothing is at offset {at}"));
             }
@@ -211,139 +192,97 @@ impl Coordinator {
         uphold(
             Invariant::CoordinatorLoaded,
             self.config.bugs,
-            (from, journal.end()) == (view.log_start(), view.hw),
+            (from, journal.end()) == (led.log_start, led.hw),
         );
-        let groups = Groups::restore(journal.live(), self.max_size, &mut self.turn(leadership));
-        let groups =
-            groups.map_err(|key| format!("the value of {key:?} is of an unknown format"))?;
+        let machine = M::restore(&self.setup, journal.live(), &self.turn(led));
+        let machine =
+            machine.map_err(|key| format!("the value of {key:?} is of an unknown format"))?;
+        let records = journal.live().len();
         info!(
-            partition = self.tp.partition,
-            records = journal.live().len(),
-            "coordinating groups"
+            topic = M::TOPIC,
+            partition = self.partition,
+            records,
+            "now the coordinator"
         );
         Ok(Loaded {
-            groups,
+            machine,
             journal,
-            waiting: BTreeMap::new(),
-            tickets: 0,
             loading_until: skip_load.then(|| Instant::now() + SLOW_LOAD),
         })
     }
 
-    fn turn<'a>(&'a self, leadership: &'a Leadership) -> Turn<'a> {
+    fn turn<'a>(&'a self, led: &'a Leadership<L::Replica>) -> Turn<'a, M::Key> {
         Turn {
             now: self.started.elapsed(),
             unix_millis: clock::unix_millis(),
-            image: &leadership.image,
-            config: &self.config.groups,
-            bugs: self.config.bugs,
-            effects: Effects::default(),
+            image: &led.image,
+            epoch: led.epoch,
+            config: &self.config,
+            records: Vec::new(),
+            effects: Vec::new(),
+            needs_leadership: false,
         }
     }
 
     async fn serve(
         &self,
-        state: &mut Loaded,
-        leadership: &Leadership,
-        jobs: Vec<Job>,
+        state: &mut Loaded<M>,
+        led: &Leadership<L::Replica>,
+        jobs: Vec<M::Job>,
         tick: bool,
     ) -> Result<(), String> {
-        let mut turn = self.turn(leadership);
-        turn.effects.records = state.journal.copies();
-        let mut replies = Vec::new();
+        let mut turn = self.turn(led);
+        turn.records = state.journal.copies();
         for job in jobs {
-            state.tickets += 1;
-            let ticket = Ticket(state.tickets);
-            match job {
-                Job::Direct(decide) => replies.push(decide(&mut state.groups, ticket, &mut turn)),
-                Job::Waiting(decide, reply) => {
-                    state.waiting.insert(ticket, reply);
-                    decide(&mut state.groups, ticket, &mut turn);
-                }
-            }
+            state.machine.handle(job, &mut turn);
             // Each change rewrites a large group in full, so do not let such records pile up.
-            let last = turn
-                .effects
-                .records
-                .last()
-                .and_then(|(_, value)| value.as_ref());
+            let last = turn.records.last().and_then(|(_, value)| value.as_ref());
             if last.is_some_and(|value| value.len() > LARGE_RECORD)
-                || turn.effects.records.len() > 16 * JOBS_PER_TURN
+                || turn.records.len() > 16 * JOBS_PER_TURN
             {
-                self.commit(
-                    &mut state.journal,
-                    leadership,
-                    std::mem::take(&mut turn.effects.records),
-                )
-                .await?;
+                let records = std::mem::take(&mut turn.records);
+                self.commit(&mut state.journal, led, records).await?;
             }
         }
-        if tick {
-            state.groups.tick(&mut turn);
-        }
-        let Effects {
-            mut records,
-            answers,
-            told_offsets,
-        } = turn.effects;
-        let alone = leadership
-            .view
-            .leadership
-            .as_ref()
-            .is_some_and(|led| led.followers.is_empty());
-        if told_offsets && records.is_empty() && !alone {
+        state.machine.end_turn(tick, &mut turn);
+        if turn.needs_leadership && turn.records.is_empty() && led.has_followers {
             // A deposed leader may not know that it is one, but it cannot commit. Committing a
-            // no-op record thus proves that no newer offset was committed elsewhere.
-            let subject = Subject::Offset(String::new(), -1);
-            records.push((
-                Key {
-                    group: String::new(),
-                    subject,
-                },
-                None,
-            ));
+            // no-op record thus proves that nothing newer was committed elsewhere.
+            turn.records.push((M::Key::unused(), None));
         }
-        self.commit(&mut state.journal, leadership, records).await?;
-        replies.into_iter().for_each(|reply| reply());
-        for (ticket, response) in answers {
-            if let Some(reply) = state.waiting.remove(&ticket) {
-                // The client may have disconnected.
-                let _ = reply.send(response);
-            }
-        }
+        self.commit(&mut state.journal, led, turn.records).await?;
+        turn.effects.into_iter().for_each(|effect| effect());
         if let Some(start) = state.journal.compacted() {
             // If this fails, the next compaction deletes these records, too.
-            drop(leadership.partition.delete_records(Some(start)));
+            led.replica.delete_before(start);
         }
         Ok(())
     }
 
     async fn commit(
         &self,
-        journal: &mut Journal,
-        leadership: &Leadership,
-        records: Vec<Record>,
+        journal: &mut Journal<M::Key>,
+        led: &Leadership<L::Replica>,
+        records: Vec<Record<M::Key>>,
     ) -> Result<(), String> {
         let acks = match self.config.bugs.has(SeededBug::OffsetCommitUnreplicated) {
             true => Acks::One,
             false => Acks::All,
         };
         for (at, batch) in journal.write(records, clock::unix_millis()) {
-            let outcome = timeout(
-                COMMIT_TIMEOUT,
-                leadership.partition.append_at(at, batch, acks),
-            )
-            .await;
-            let produced = outcome
-                .map_err(|_| format!("followers have not fetched them within {COMMIT_TIMEOUT:?}"))?
-                .map_err(|_| "this broker gave the partition up".to_owned())?
-                .map_err(|failure| failure.message)?;
+            let outcome = timeout(COMMIT_TIMEOUT, led.replica.append_at(at, batch, acks)).await;
+            let late = |_| format!("followers have not fetched the records in {COMMIT_TIMEOUT:?}");
+            let base_offset = outcome.map_err(late)??;
             uphold(
                 Invariant::OffsetsCommitted,
                 self.config.bugs,
-                produced.base_offset == at,
+                base_offset == at,
             );
         }
         Ok(())
     }
 }
+
+#[cfg(test)]
+#[path = "coordinator_test.rs"]
+mod tests;

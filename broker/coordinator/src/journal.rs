@@ -1,4 +1,4 @@
-//! The coordinator's copy of a partition of the offsets topic: the latest record of each key, and
+//! A coordinator's copy of a partition of its internal topic: the latest record of each key, and
 //! the compaction that removes the others.
 //!
 //! Compaction appends the live records again, some in each turn, and then advances the log start
@@ -6,10 +6,10 @@
 //! unaffected, and an interrupted compaction leaves only duplicates.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::ops::Bound;
 
 use broker_base::types::Offset;
-use broker_group::record::{Key, Record, Subject};
 use broker_records::batch::{HEADER_LEN, ProducedBatch};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::records::{
@@ -21,27 +21,49 @@ const SLACK_BYTES: usize = 256 << 10;
 /// A batch is closed at the first allowed boundary after this many bytes.
 const BATCH_BYTES: usize = 512 << 10;
 
-struct Compaction {
+/// The key of a coordinator's records.
+pub trait JournalKey: Clone + Debug + Ord + Send + Sync + 'static {
+    fn encode(&self) -> Bytes;
+
+    /// Returns `None` if this broker does not write such keys.
+    fn decode(bytes: &[u8]) -> Option<Self>;
+
+    /// Its approximate size in a batch, including record overhead.
+    fn size(&self) -> usize;
+
+    /// Whether the next record must be in the same batch, so that both are committed or neither.
+    fn is_bound_to(&self, _next: &Self) -> bool {
+        false
+    }
+
+    /// A key that never has a value, so that its tombstone changes nothing.
+    fn unused() -> Self;
+}
+
+/// A key with its new value; without one it is a tombstone.
+pub type Record<K> = (K, Option<Bytes>);
+
+struct Compaction<K> {
     /// The log end offset when compaction began; `superseded_bytes` is the log's size then.
     from: Offset,
     superseded_bytes: usize,
     /// The next key to copy, or `None` when all are copied.
-    next: Option<Bound<Key>>,
+    next: Option<Bound<K>>,
 }
 
-pub struct Journal {
-    live: BTreeMap<Key, Bytes>,
+pub struct Journal<K> {
+    live: BTreeMap<K, Bytes>,
     live_bytes: usize,
     log_bytes: usize,
     end: Offset,
-    compaction: Option<Compaction>,
+    compaction: Option<Compaction<K>>,
 }
 
-fn size((key, value): &Record) -> usize {
+fn size<K: JournalKey>((key, value): &Record<K>) -> usize {
     key.size() + value.as_ref().map_or(0, Bytes::len)
 }
 
-impl Journal {
+impl<K: JournalKey> Journal<K> {
     /// Creates an empty journal for a log that starts at `start`.
     pub fn new(start: Offset) -> Self {
         Self {
@@ -53,7 +75,7 @@ impl Journal {
         }
     }
 
-    pub fn live(&self) -> &BTreeMap<Key, Bytes> {
+    pub fn live(&self) -> &BTreeMap<K, Bytes> {
         &self.live
     }
 
@@ -70,9 +92,9 @@ impl Journal {
         {
             self.log_bytes += HEADER_LEN;
             for record in batch.records {
-                let key = record.key.as_deref().and_then(Key::decode);
+                let key = record.key.as_deref().and_then(K::decode);
                 let key = key.ok_or_else(|| {
-                    format!("the record at offset {} is not of a group", record.offset)
+                    format!("the record at offset {} has an unknown key", record.offset)
                 })?;
                 // Copy the value: a slice would keep the whole read buffer in memory.
                 self.apply((key, record.value.as_deref().map(Bytes::copy_from_slice)));
@@ -82,7 +104,7 @@ impl Journal {
         Ok(())
     }
 
-    fn apply(&mut self, record: Record) {
+    fn apply(&mut self, record: Record<K>) {
         self.log_bytes += size(&record);
         let (key, value) = record;
         self.live_bytes -= self
@@ -96,17 +118,16 @@ impl Journal {
     }
 
     /// Applies records that are about to be appended, and returns their batches, each with its
-    /// expected base offset. One request's changes to a group's members stay in one batch.
+    /// expected base offset.
     pub fn write(
         &mut self,
-        records: Vec<Record>,
+        records: Vec<Record<K>>,
         unix_millis: i64,
     ) -> Vec<(Offset, ProducedBatch)> {
         let mut bytes = 0;
-        let together = |last: &Record, (next, _): &Record| {
+        let together = |last: &Record<K>, (next, _): &Record<K>| {
             bytes += size(last);
-            let bound = last.0.group == next.group && !matches!(next.subject, Subject::Offset(..));
-            let together = bound || bytes < BATCH_BYTES;
+            let together = last.0.is_bound_to(next) || bytes < BATCH_BYTES;
             if !together {
                 bytes = 0;
             }
@@ -126,7 +147,7 @@ impl Journal {
 
     /// Returns the next live records to rewrite, if a compaction is due or in progress. They must
     /// be written before any other records.
-    pub fn copies(&mut self) -> Vec<Record> {
+    pub fn copies(&mut self) -> Vec<Record<K>> {
         if self.compaction.is_none() && self.log_bytes > 2 * self.live_bytes + SLACK_BYTES {
             self.compaction = Some(Compaction {
                 from: self.end,
@@ -161,8 +182,8 @@ impl Journal {
     }
 }
 
-fn encode(records: &[Record], timestamp: i64) -> ProducedBatch {
-    let one = |((key, value), at): (&Record, i32)| records::Record {
+fn encode<K: JournalKey>(records: &[Record<K>], timestamp: i64) -> ProducedBatch {
+    let one = |((key, value), at): (&Record<K>, i32)| records::Record {
         transactional: false,
         control: false,
         delete_horizon: false,
@@ -184,12 +205,13 @@ fn encode(records: &[Record], timestamp: i64) -> ProducedBatch {
         compression: Compression::None,
     };
     let mut bytes = BytesMut::new();
-    RecordBatchEncoder::encode(&mut bytes, &records, &options).expect("groups are bounded");
+    RecordBatchEncoder::encode(&mut bytes, &records, &options).expect("records are bounded");
     ProducedBatch::validate(bytes.freeze(), usize::MAX).expect("one whole batch was encoded")
 }
 
 #[cfg(test)]
 mod tests {
+    use broker_group::record::{Key, Subject};
     use rand::{Rng, SeedableRng};
 
     use super::*;

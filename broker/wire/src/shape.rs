@@ -13,6 +13,7 @@ mod groups;
 use kafka_protocol::messages::ApiKey;
 
 mod admin;
+mod transactions;
 
 /// The maximum total of array elements and tagged fields in one request. A decoded element takes a
 /// few hundred bytes.
@@ -317,7 +318,7 @@ macro_rules! apis {
 // The table of APIs: key, versions served to clients, and request shape. ApiVersions lists them in
 // this order.
 apis! {
-    Produce: 3..=11, PRODUCE;
+    Produce: 3..=12, PRODUCE;
     Fetch: 4..=12, FETCH;
     ListOffsets: 1..=10, LIST_OFFSETS;
     Metadata: 0..=12, METADATA;
@@ -337,7 +338,7 @@ apis! {
     ApiVersions: 0..=3, API_VERSIONS;
     CreateTopics: 2..=7, CREATE_TOPICS;
     DeleteRecords: 0..=2, DELETE_RECORDS;
-    InitProducerId: 0..=4, INIT_PRODUCER_ID;
+    InitProducerId: 0..=5, INIT_PRODUCER_ID;
     OffsetForLeaderEpoch: 2..=4, OFFSET_FOR_LEADER_EPOCH;
     DescribeConfigs: 1..=4, DESCRIBE_CONFIGS;
     DescribeCluster: 0..=2, DESCRIBE_CLUSTER;
@@ -358,6 +359,14 @@ apis! {
     DescribeUserScramCredentials: 0..=0, admin::DESCRIBE_USER_SCRAM_CREDENTIALS;
     AlterUserScramCredentials: 0..=0, admin::ALTER_USER_SCRAM_CREDENTIALS;
     DescribeClientQuotas: 0..=1, admin::DESCRIBE_CLIENT_QUOTAS;
+    AddPartitionsToTxn: 0..=3, transactions::ADD_PARTITIONS_TO_TXN;
+    AddOffsetsToTxn: 0..=4, transactions::ADD_OFFSETS_TO_TXN;
+    EndTxn: 0..=5, transactions::END_TXN;
+    WriteTxnMarkers: 1..=1, transactions::WRITE_TXN_MARKERS;
+    TxnOffsetCommit: 0..=5, transactions::TXN_OFFSET_COMMIT;
+    DescribeProducers: 0..=0, transactions::DESCRIBE_PRODUCERS;
+    DescribeTransactions: 0..=0, transactions::DESCRIBE_TRANSACTIONS;
+    ListTransactions: 0..=1, transactions::LIST_TRANSACTIONS;
 }
 
 /// Whether a shape is known: every API in the table of versions has one.

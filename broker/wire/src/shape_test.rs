@@ -14,6 +14,8 @@ use crate::versions::ApiVersionRange;
 mod admin_samples;
 #[path = "shape/groups_test.rs"]
 mod of_groups;
+#[path = "shape/transactions_test.rs"]
+mod of_transactions;
 
 fn text(text: &'static str) -> StrBytes {
     StrBytes::from_static_str(text)

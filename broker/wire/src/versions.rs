@@ -46,8 +46,13 @@ pub const CLIENT: &[ApiVersionRange] = &{
 };
 
 /// The APIs of the replication listener: Fetch by topic id (13+), with the replica's epoch (15+)
-/// and the high watermark that it knows (18).
-pub const REPLICATION: &[ApiVersionRange] = &[api(Api::Fetch, 15, 18), api(Api::ApiVersions, 0, 3)];
+/// and the high watermark that it knows (18); the verification of transactions; and their markers.
+pub const REPLICATION: &[ApiVersionRange] = &[
+    api(Api::Fetch, 15, 18),
+    api(Api::ApiVersions, 0, 3),
+    api(Api::AddPartitionsToTxn, 4, 4),
+    api(Api::WriteTxnMarkers, 1, 1),
+];
 
 /// The table of a listener.
 #[must_use]

@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use broker_group::groups::Outcome;
 
 /// Maximum concurrent coordinator calls per request.
-const MAX_CONCURRENT: usize = 64;
+pub(crate) const MAX_CONCURRENT: usize = 64;
 
-fn code<T>(outcome: &Outcome<T>) -> i16 {
+pub(crate) fn code<T>(outcome: &Outcome<T>) -> i16 {
     outcome.as_ref().err().map_or(0, |error| error.code())
 }
 
 /// Removes duplicates, keeping the order, so that repeating an item cannot inflate the response.
-fn distinct<T: Ord + Clone>(mut items: Vec<T>) -> Vec<T> {
+pub(crate) fn distinct<T: Ord + Clone>(mut items: Vec<T>) -> Vec<T> {
     let mut seen = BTreeSet::new();
     items.retain(|item| seen.insert(item.clone()));
     items

@@ -7,6 +7,7 @@ use broker_group::Identity;
 use broker_group::offsets::{Named, Position};
 use broker_group::turn::text;
 use futures_util::{StreamExt, stream};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -30,7 +31,7 @@ use crate::{Context, Pending, encode};
 
 /// The name is copied for each partition, so an overlong one is truncated to a length that is still
 /// invalid.
-fn named(topic: &str, partition: i32) -> Named {
+pub(crate) fn named(topic: &str, partition: i32) -> Named {
     (topic.chars().take(256).collect(), partition)
 }
 
@@ -87,10 +88,12 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest
 }
 
 /// OffsetFetch. v2 can request all partitions and has a top-level error; v8 batches groups, v9 adds
-/// member epochs. Without transactions every offset is stable (v7).
+/// member epochs. With `require_stable` (v7), an offset that an open transaction may change gets
+/// UNSTABLE_OFFSET_COMMIT (KIP-447).
 #[must_use]
 pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) -> Pending {
     let ctx = ctx.clone();
+    let stable = request.require_stable;
     Box::pin(async move {
         if version >= 8 {
             let mut seen = BTreeSet::new();
@@ -98,7 +101,7 @@ pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) 
                 .groups
                 .retain(|group| seen.insert(group.group_id.clone()));
             let groups =
-                stream::iter(request.groups).map(|group| fetch_group(&ctx, version, group));
+                stream::iter(request.groups).map(|group| fetch_group(&ctx, version, stable, group));
             let groups = groups.buffered(MAX_CONCURRENT).collect().await;
             return encode(&OffsetFetchResponse::default().with_groups(groups), version);
         }
@@ -113,7 +116,7 @@ pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) 
         let group = OffsetFetchRequestGroup::default()
             .with_group_id(request.group_id)
             .with_topics(topics);
-        let group = fetch_group(&ctx, version, group).await;
+        let group = fetch_group(&ctx, version, stable, group).await;
         let topics = group.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|one| {
                 OffsetFetchResponsePartition::default()
@@ -121,7 +124,7 @@ pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) 
                     .with_committed_offset(one.committed_offset)
                     .with_committed_leader_epoch(one.committed_leader_epoch)
                     .with_metadata(one.metadata)
-                    .with_error_code(group.error_code)
+                    .with_error_code(one.error_code)
             });
             OffsetFetchResponseTopic::default()
                 .with_name(topic.name)
@@ -137,6 +140,7 @@ pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) 
 async fn fetch_group(
     ctx: &Context,
     version: i16,
+    require_stable: bool,
     group: OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
     let wanted = group.topics.as_ref().map(|topics| {
@@ -163,24 +167,38 @@ async fn fetch_group(
                 instance: None,
                 generation: group.member_epoch,
             };
-            groups.fetch(&group.group_id, identity, wanted, turn)
+            let found = groups.fetch(&group.group_id, identity, wanted, turn)?;
+            let stable = found.into_iter().map(|(named, position)| {
+                match require_stable && groups.is_unstable(&group.group_id, &named) {
+                    true => (named, Err(ResponseError::UnstableOffsetCommit)),
+                    false => (named, Ok(position)),
+                }
+            });
+            Ok(stable.collect::<Vec<_>>())
         });
     let found = found.await.flatten();
     let response = OffsetFetchResponseGroup::default()
         .with_group_id(id)
         .with_error_code(code(&found));
-    let found = found.unwrap_or_else(|_| refused.into_iter().map(|named| (named, None)).collect());
+    let found = found.unwrap_or_else(|error| {
+        refused
+            .into_iter()
+            .map(|named| (named, Err(error)))
+            .collect()
+    });
     let topics = found
         .chunk_by(|((one, _), _), ((next, _), _)| one == next)
         .map(|topic| {
             let partitions = topic.iter().map(|((_, partition), position)| {
                 let one = OffsetFetchResponsePartitions::default().with_partition_index(*partition);
                 match position {
-                    Some(position) => one
+                    Ok(Some(position)) => one
                         .with_committed_offset(position.offset)
                         .with_committed_leader_epoch(position.leader_epoch)
                         .with_metadata(Some(text(&position.metadata))),
-                    None => one.with_committed_offset(-1),
+                    Ok(None) | Err(_) => one
+                        .with_committed_offset(-1)
+                        .with_error_code(code(position)),
                 }
             });
             let ((name, _), _) = &topic[0];

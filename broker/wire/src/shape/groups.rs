@@ -4,7 +4,7 @@ use super::Field::{Blob, Structs, Text, Values};
 use super::{Field, INT8, INT32, INT64, Shape, UUID, always, between, since};
 
 const NAMED_BYTES: Field = Structs(&[always(Text), always(Blob)]);
-const PARTITIONS: Field = Structs(&[always(Text), always(Values(&INT32))]);
+pub(super) const PARTITIONS: Field = Structs(&[always(Text), always(Values(&INT32))]);
 
 pub(super) const OFFSET_COMMIT: Shape = Shape {
     flexible_since: 8,

@@ -79,7 +79,7 @@ pub fn sample(key: ApiKey, version: i16) -> Bytes {
             &ConsumerGroupDescribeRequest::default().with_group_ids(ids),
             version,
         ),
-        other => panic!("{other:?} is served but has no sample"),
+        other => super::of_transactions::sample(other, version),
     }
 }
 
@@ -102,7 +102,7 @@ pub fn decoded_length(key: ApiKey, version: i16, body: &Bytes) -> Option<usize> 
         ApiKey::ConsumerGroupDescribe => {
             ConsumerGroupDescribeRequest::decode(rest, version).is_ok()
         }
-        other => panic!("{other:?}"),
+        other => super::of_transactions::decodes(other, version, rest),
     };
     decoded.then(|| body.len() - rest.len())
 }
