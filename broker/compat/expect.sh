@@ -10,3 +10,13 @@ expect() {
   [[ $said =~ $pattern ]] || { printf 'FAILED: %s\nwanted: %s\ngot: %s\n' "$what" "$pattern" "$said"; exit 1; }
   echo "ok: $what"
 }
+
+# eventually WHAT PATTERN COMMAND...: the same, within a minute.
+eventually() {
+  local deadline=$((SECONDS + 60))
+  until (expect "$@" >/dev/null); do
+    ((SECONDS < deadline)) || { expect "$@"; return; }
+    sleep 0.2
+  done
+  echo "ok: $1"
+}
