@@ -21,6 +21,7 @@ pub mod script;
 pub mod select;
 mod short_text;
 mod subset;
+pub mod transactions;
 mod value;
 mod write;
 
@@ -275,7 +276,8 @@ impl History {
     /// Whether the run had a consumer group alongside manually assigned consumers.
     #[must_use]
     pub fn has_members(&self) -> bool {
-        self.config.get("members").and_then(Json::as_u64) > Some(0)
+        let has = |name: &str| self.config.get(name).and_then(Json::as_u64) > Some(0);
+        has("members") || has("processors")
     }
 
     /// The topic state that an operation requested or observed.
@@ -301,12 +303,12 @@ impl History {
         })
     }
 
-    /// Whether the client aborted the transaction deliberately, rather than after an error.
+    /// Whether the client aborted the transaction deliberately, or provoked its failure.
     #[must_use]
     pub fn aborted_on_purpose(&self, op: &Op) -> bool {
         let error = self.detail(op).and_then(|detail| detail.error.as_ref());
         let code = error.and_then(|error| error.get("code")?.as_str());
-        op.outcome == Outcome::Fail && code == Some("_ABORTED")
+        op.outcome != Outcome::Ok && code == Some("_ABORTED")
     }
 
     /// Whether the run's settings enable compaction. Topic configs override broker configs.

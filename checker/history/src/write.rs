@@ -95,6 +95,10 @@ impl History {
             if op.outcome != Outcome::Open {
                 event.remove("error");
                 event.remove("rebalance-log");
+                event.remove(crate::transactions::UNANSWERED);
+                if detail.producer_told_late {
+                    event.remove("producer");
+                }
             }
         }
         Json::Object(event)

@@ -171,6 +171,7 @@ fn extra_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u
             | b"transactional-id"
             | b"producer"
             | b"epoch-bumped"
+            | b"unanswered"
     );
     if carries_messages && !known {
         return scanner.skip();
