@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 
 use checker_history::observation::RECOVERED;
+use checker_history::transactions::{BY_TIME, UNANSWERED};
 use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, RunKind};
 
 use crate::anomalies;
 use crate::evidence::retention::Retention;
+use crate::evidence::timeouts;
 use crate::facts::{Dialect, Facts, Message};
 use crate::findings::Findings;
 use crate::kind::Kind;
@@ -55,6 +57,10 @@ impl Need {
                 transactions.any(|op| sends_and_polls(history, op))
             }
             Need::OffsetsInTransactions => any_detail(|detail| !detail.sent_offsets.is_empty()),
+            Need::TransactionTimeout => history.transaction_timeout().is_some(),
+            Need::UnansweredRequests => any_detail(|it| it.other.contains_key(UNANSWERED)),
+            Need::SearchesByTime => any_detail(|it| it.other.contains_key(BY_TIME)),
+            Need::SteadyClocks => timeouts::has_steady_clocks(history),
             Need::ProducerEpochs => any_detail(|detail| detail.producer.is_some()),
             Need::Commits => {
                 let mut ops = history.group_offsets.iter().map(|one| history.op(one.op));

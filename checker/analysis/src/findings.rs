@@ -27,7 +27,8 @@ pub struct About {
     /// For missing messages: an ok poll had returned it before.
     pub was_read: bool,
     /// The type's usual excuse is known not to apply: a consumer's position moved without a
-    /// rebalance, a cycle has no ww edge, or a lost message left a hole.
+    /// rebalance, a cycle has no ww edge, a lost message left a hole, or no EndTxn request can have
+    /// been late.
     pub inexcusable: bool,
     /// A transaction sent it.
     pub transactional: bool,

@@ -77,6 +77,10 @@ macro_rules! every_anomaly {
                 ExistsStrongSi = STRONG_SI, ExistsPlSs = PL_SS;
             // Last, so that the released variants keep their discriminants.
             writes_blocked: WritesBlocked;
+            unprocessed_input: UnprocessedInput;
+            search_past_lso: SearchPastLso;
+            wrongly_fenced: WronglyFenced;
+            hanging_transaction: HangingTransaction;
         }
     };
 }

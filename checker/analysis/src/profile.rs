@@ -153,7 +153,10 @@ impl Profile {
             return format!("{why} ({source})");
         }
         let excuse = match clause.allowed {
-            Allowed::BeforeKip890 => "permitted by the protocol only before KIP-890",
+            Allowed::BeforeKip890 => {
+                "permitted by the protocol only before KIP-890, after an EndTxn request that got no \
+                 response"
+            }
             other => other.says(),
         };
         format!("{why} ({source}); {excuse}")
@@ -333,7 +336,9 @@ impl Judge for AppliedProfile {
             Allowed::Unread => !read,
             Allowed::UnlessStrictReads => !self.strict_reads,
             Allowed::BeforeKip890 => {
-                self.before_kip_890 && about.is_some_and(|about| about.transactional)
+                // A message that was read was committed, and no EndTxn can undo that.
+                let is_explained = |it: About| it.transactional && !it.inexcusable && !it.was_read;
+                self.before_kip_890 && about.is_some_and(is_explained)
             }
         }
     }
@@ -471,14 +476,14 @@ mod tests {
                 r#"{{"process":"sampler","type":"ok","f":"config","value":{{"transaction-version":{version}}}}}"#
             )
         };
-        let aborted = "
-            0 ok txn x=1@0
+        let aborted = r#"
+            {"process":0,"type":"ok","f":"txn","value":[["send","x",[0,1]]],"unanswered":["EndTxn"]}
             0 ok txn x=2@2
             0 ok txn x=3@4
             1 ok poll x:1@0,3@4
             2 ok poll x:1@0
             2 ok poll x:3@4
-        ";
+        "#;
         let forbidden_at = |of: u8| forbidden("txn", &format!("{}{aborted}", version(of)));
         assert_eq!(forbidden_at(1), ["lost-write"; 0]);
         assert_eq!(
@@ -499,6 +504,23 @@ mod tests {
         let same_leader = same_leader.replace("epoch=1", "epoch=0");
         let found = forbidden("one-copy", &same_leader);
         assert!(found.contains(&"nonmonotonic-poll"), "{found:?}");
+    }
+
+    #[test]
+    fn only_an_unanswered_end_txn_of_the_same_epoch_excuses_an_aborted_read() {
+        let found = |unanswered: &str, epoch: u8| {
+            let text = format!(
+                r#"{{"process":"sampler","type":"ok","f":"config","value":{{"transaction-version":1}}}}
+                {{"process":0,"type":"ok","f":"txn","value":[["send","x",[0,1]]],"producer":[7,0],"unanswered":[{unanswered}]}}
+                {{"process":0,"type":"fail","f":"txn","value":[["send","x",[2,2]]],"producer":[7,{epoch}]}}
+                1 ok poll x:1@0,2@2"#
+            );
+            forbidden("txn", &text)
+        };
+        assert_eq!(found(r#""EndTxn""#, 0), [""; 0]);
+        assert_eq!(found(r#""EndTxn""#, 1), ["G1a"]);
+        assert_eq!(found(r#""Produce""#, 0), ["G1a"]);
+        assert_eq!(found("", 0), ["G1a"]);
     }
 
     #[test]

@@ -147,7 +147,7 @@ impl Searches {
             find(context, findings);
         }
         if !self.groups.is_empty() {
-            let offsets = GroupOffsets::collect(facts.history);
+            let offsets = GroupOffsets::collect(facts);
             for find in &self.groups {
                 find(context, &offsets, findings);
             }

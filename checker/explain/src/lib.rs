@@ -7,6 +7,7 @@
 mod cells;
 mod cycle;
 mod epochs;
+mod fencing;
 mod from_file;
 mod lists;
 mod observed;
@@ -290,6 +291,9 @@ impl Inputs<'_, '_> {
             Some(Picture::Topic) => Some(topics::picture(history, kind, detail)),
             Some(Picture::Recovery) => observed::picture(history, kind, detail)
                 .or_else(|| recovery::picture(history, detail)),
+            Some(Picture::Offsets) if kind == Kind::WronglyFenced => {
+                fencing::picture(history, kind, detail)
+            }
             Some(Picture::Offsets | Picture::WrongMessage) => None,
             None => lists::picture(history, kind, detail, named),
         };

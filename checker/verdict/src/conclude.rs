@@ -20,6 +20,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::faults::faults;
 use crate::missing_results::{fix_hint, missing_results};
+use crate::phrase::phrase;
 use crate::sentence::{self, Summary};
 use crate::unfinished::{truncated_history, unfinished};
 use crate::{
@@ -120,7 +121,10 @@ pub fn conclude(
         }
         _ => Vec::new(),
     };
+    let late_end_txn = of_late_end_txn(applied, findings);
+    let late_end_txn = Vec::from_iter(late_end_txn.map(|(kind, it)| phrase(kind, it.total)));
     let summary = Summary {
+        late_end_txn: &late_end_txn,
         verdict,
         findings,
         counts: &counts,
@@ -197,16 +201,24 @@ fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, St
     let forbidden = findings
         .forbidden()
         .map(|(kind, _)| (kind.name().to_owned(), text(kind, false)));
-    let allowed = findings
-        .allowed()
-        .filter(|&(kind, _)| applied.profile.clause(kind).allowed == Allowed::BeforeKip890);
-    let permitted = allowed.map(|(kind, _)| {
+    let permitted = of_late_end_txn(applied, findings).map(|(kind, _)| {
         (
             kind.name().to_owned(),
             format!("{PROTOCOL}: {}", text(kind, true)),
         )
     });
     permitted.chain(forbidden).collect()
+}
+
+/// The findings that are allowed because a late EndTxn request explains them.
+fn of_late_end_txn<'f>(
+    applied: &'f AppliedProfile,
+    findings: &'f Findings,
+) -> impl Iterator<Item = (Kind, &'f Found)> {
+    findings.allowed().filter(|&(kind, _)| {
+        applied.profile.clause(kind).allowed == Allowed::BeforeKip890
+            && !applied.may_be_compacted(kind)
+    })
 }
 
 /// Picks the highest-ranking conclusion that applies.
@@ -522,7 +534,7 @@ fn excuse(history: &History, applied: &AppliedProfile, findings: &Findings) -> O
     }
     let old = name == "safe" && profile::before_kip_890(history);
     (old && excused(Allowed::BeforeKip890, "txn").is_some()).then(|| {
-        "transaction-version is below 2, where the protocol itself may tear transactions. \
+        "transaction-version is below 2, where a late EndTxn request may tear transactions. \
          `--profile txn` reports those cases separately."
             .to_owned()
     })

@@ -20,6 +20,8 @@ pub(super) struct Summary<'a, 'j> {
     pub because: &'a [String],
     /// Each partition has one replica.
     pub unreplicated: bool,
+    /// The allowed findings that a late EndTxn request explains, as phrases.
+    pub late_end_txn: &'a [String],
 }
 
 /// Builds the sentence.
@@ -30,6 +32,13 @@ pub(super) fn sentence(summary: &Summary) -> String {
             "{}; {}.",
             text.trim_end_matches('.'),
             summary.because.join("; ")
+        );
+    }
+    if !summary.late_end_txn.is_empty() && summary.verdict == Conclusion::Valid {
+        text += &format!(
+            " The run met a known flaw of transaction version 1, in which a late EndTxn request \
+             ends the next transaction (KAFKA-17754, closed by KIP-890): {}.",
+            joined(summary.late_end_txn)
         );
     }
     if summary.unreplicated && summary.verdict == Conclusion::Valid {
@@ -205,6 +214,7 @@ fn valid(summary: &Summary) -> String {
     }
     let allowed = allowed(summary);
     match allowed.is_empty() {
+        _ if !summary.late_end_txn.is_empty() => text + ".",
         true => text + "; nothing was lost, duplicated, reordered or invented.",
         false => text + &format!("; allowed by these settings: {}.", joined(&allowed)),
     }

@@ -62,7 +62,8 @@ pub static SETTINGS: [Setting; 16] = [
     setting("excerpt", "an anomaly type", |_, it| it.is_string()),
 ];
 
-static LATER_SETTINGS: [Setting; 2] = [
+static LATER_SETTINGS: [Setting; 3] = [
+    setting("transaction-timeout-ms", "a number", |_, it| it.is_u64()),
     setting("profile", "the name of a profile", |_, it| {
         it.as_str().is_some_and(|name| Profile::named(name).is_ok())
     }),

@@ -12,6 +12,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
+use crate::evidence::presence::blaming;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_of};
@@ -86,8 +87,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                     && !auto_committed(offsets, (group, key), (proof, observed))
             });
             let Some(higher) = higher else { continue };
-            let by_transaction = facts.history.op(higher.op).transactional;
-            let about = About::from(key).transactional(by_transaction);
+            let about = blaming(facts, About::from(key), &[higher.op]);
             findings.add(Kind::CommittedOffsetRegression, about, || {
                 Details::new(facts.history)
                     .key(key)

@@ -12,6 +12,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::group_offsets::GroupOffsets;
+use crate::evidence::presence::blaming;
 use crate::facts::NONE;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -115,7 +116,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         .collect();
     twice.sort_by_key(|((_, key, offset, number), by)| (by[1], *key, *offset, *number));
     for ((group, key, offset, number), by) in twice {
-        let about = About::from(key).transactional(true);
+        let about = blaming(facts, About::from(key), &by);
         findings.add(Kind::DoubleConsume, about, || {
             Details::new(history)
                 .key(key)

@@ -13,7 +13,7 @@ use serde_json::{Map, Value as Json};
 use crate::definition::{
     Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search, Tag,
 };
-use crate::evidence::presence::by_transaction;
+use crate::evidence::presence::blaming;
 use crate::facts::{Dialect, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -90,7 +90,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 if aborted(message)
                     && (facts.dialect == Dialect::Jepsen || reported.insert((run.key, number)))
                 {
-                    let about = About::from(run.key).transactional(by_transaction(facts, message));
+                    let about = blaming(facts, About::from(run.key), message.writer().as_slice());
                     findings.add(Kind::G1a, about, || {
                         Details::new(facts.history)
                             .key(run.key)

@@ -7,13 +7,12 @@
 //! success: a run that ended earlier, or an idle key, may have been about to recover. A deliberate
 //! abort is not an attempt.
 
-use std::time::Duration;
-
 use checker_base::text::duration;
 use checker_history::{FaultStage, Function, History, KeyId, Op, Outcome, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::timeouts;
 use crate::facts::{Facts, acknowledged};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -54,9 +53,6 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// The recovery limit if neither the options nor the run specify one.
-const DEFAULT_LIMIT: Duration = Duration::from_secs(30);
-
 /// A send to a key that had not completed when the last fault was healed.
 struct Attempt {
     key: KeyId,
@@ -89,14 +85,10 @@ impl Key {
 /// Finds keys that did not recover.
 fn find(context: &Context, findings: &mut Findings) {
     let facts = context.facts;
-    let limit = context.options.recovery_limit;
     let Some(healed) = last_verified(facts.history) else {
         return;
     };
-    let own = facts.history.config.get("recovery-limit-seconds");
-    let own = own.and_then(|limit| Duration::try_from_secs_f64(limit.as_f64()?).ok());
-    let limit = limit.or(own).unwrap_or(DEFAULT_LIMIT);
-    let limit = i64::try_from(limit.as_nanos()).unwrap_or(i64::MAX);
+    let limit = timeouts::recovery_limit(facts.history, context.options);
     let mut keys = vec![Key::default(); facts.keys.len()];
     let earlier = |known: Option<i64>, time: i64| Some(known.map_or(time, |known| known.min(time)));
     each_attempt(facts, healed, |attempt| {

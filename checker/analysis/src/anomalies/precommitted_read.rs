@@ -7,6 +7,7 @@ use checker_history::{KeyId, Op, RunKind, Value};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::presence::blaming;
 use crate::facts::{Facts, NONE, clojure};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -66,7 +67,7 @@ fn find(context: &Context, findings: &mut Findings) {
     let facts = context.facts;
     for (id, op) in facts.data_ops() {
         if let Some((key, value)) = own_read(facts, op) {
-            let about = About::from(key).transactional(op.transactional);
+            let about = blaming(facts, About::from(key), &[id]);
             findings.add(Kind::PrecommittedRead, about, || {
                 Details::new(facts.history)
                     .op("op", Some(id))

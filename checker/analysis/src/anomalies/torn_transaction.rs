@@ -16,6 +16,7 @@ use super::vanished::{covers_whole_log, in_range};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
+use crate::evidence::presence::blaming;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::{Facts, NONE};
@@ -231,7 +232,7 @@ fn report(
     missing: &[(Sent, OpId)],
 ) {
     let (first, full_read) = missing[0];
-    let about = About::from(first.key).transactional(true);
+    let about = blaming(facts, About::from(first.key), &[id]);
     findings.add(Kind::TornTransaction, about, || {
         let history = facts.history;
         let shown = |sent: &Sent| {

@@ -17,7 +17,7 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
-use super::late_requests::LateRequests;
+use super::late_requests::{InTransit, LateRequests};
 use crate::facts::Facts;
 
 /// One commit attempt, fetched offset or resume position.
@@ -57,6 +57,12 @@ pub(crate) enum Source {
 }
 
 impl Entry {
+    /// The same commit as a request that may arrive at any later time.
+    fn late_copy(mut self) -> Entry {
+        (self.source, self.completed, self.proven) = (Source::Attempt, u32::MAX, false);
+        self
+    }
+
     /// Whether this entry may have committed its offset between the two moments.
     pub fn may_commit(&self, from: u32, to: u32) -> bool {
         self.source == Source::Attempt && self.completed > from && self.invoked < to
@@ -74,18 +80,21 @@ pub(crate) struct Delivery {
     pub next: i64,
     /// The consumer.
     pub process: ProcessId,
+    /// The operation that polled.
+    pub op: OpId,
 }
 
 impl Delivery {
     /// A marker without records: a rebalance assigned or revoked the key, which resets the
     /// consumer's position.
-    fn rebalance(op: &Op) -> Delivery {
+    fn rebalance(id: OpId, op: &Op) -> Delivery {
         let known = Some(op.invoked.seq).filter(|&invoked| invoked > 0);
         Delivery {
             invoked: known.unwrap_or(op.completed.seq),
             first: -1,
             next: -1,
             process: op.process,
+            op: id,
         }
     }
 
@@ -117,7 +126,8 @@ pub(crate) struct GroupOffsets<'h> {
 
 impl<'h> GroupOffsets<'h> {
     /// Collects the entries and deliveries of all groups.
-    pub fn collect(history: &'h History) -> GroupOffsets<'h> {
+    pub fn collect(facts: &Facts<'h>) -> GroupOffsets<'h> {
+        let history = facts.history;
         let mut all = GroupOffsets {
             manual_commit: history.auto_commits() == Some(false),
             auto_commit: history.auto_commits() == Some(true),
@@ -131,6 +141,7 @@ impl<'h> GroupOffsets<'h> {
         let mut recorded = history.group_offsets.iter().peekable();
         let groups = groups_of_processes(history);
         let mut resumed = Resumed::default();
+        let late_offsets = InTransit::of(history, "TxnOffsetCommit", "txn-offset-commit");
         for (id, op) in history.iter() {
             match op.function {
                 Function::CommitOffsets | Function::FetchOffsets => {
@@ -140,7 +151,7 @@ impl<'h> GroupOffsets<'h> {
                         recorded.next_if(|recorded| recorded.op == id),
                     );
                 }
-                Function::Txn => all.note_sent(history, (id, op)),
+                Function::Txn => all.note_sent(facts, (id, op), &late_offsets),
                 _ => {}
             }
             let own = history.detail(op);
@@ -148,7 +159,7 @@ impl<'h> GroupOffsets<'h> {
             let Some(group) = own.or(groups[op.process.at()]) else {
                 continue;
             };
-            all.note_deliveries(history, op, group);
+            all.note_deliveries(history, (id, op), group);
             resumed.scan(history, op, |(source, reached), key, offset, since| {
                 let mut entry = entry(id, op, offset, source);
                 (entry.invoked, entry.proven, entry.reached) = (since, false, reached);
@@ -192,16 +203,21 @@ impl<'h> GroupOffsets<'h> {
             let entry = entry(id, op, offset.unwrap_or(-1), source);
             self.add((&recorded.group, key), entry);
             if source != Source::Fetched && self.late_commits.may_affect(op) {
-                let mut copy = entry;
-                (copy.source, copy.completed, copy.proven) = (Source::Attempt, u32::MAX, false);
-                self.add((&recorded.group, key), copy);
+                self.add((&recorded.group, key), entry.late_copy());
             }
         }
     }
 
     /// Records the offsets that a transaction commits with its messages.
-    fn note_sent(&mut self, history: &'h History, (id, op): (OpId, &Op)) {
-        let source = source(op);
+    /// In transaction version 1, a late EndTxn may commit those of a transaction that its client
+    /// aborted, and a late TxnOffsetCommit may add them to a later transaction.
+    fn note_sent(&mut self, facts: &Facts<'h>, (id, op): (OpId, &Op), late_offsets: &InTransit) {
+        let history = facts.history;
+        let source = match facts.is_excused(id) {
+            true => Source::Attempt,
+            false => source(op),
+        };
+        let may_be_late = facts.excuses_aborts && late_offsets.is_left_by(history, op);
         let Some(detail) = history.detail(op) else {
             return;
         };
@@ -213,10 +229,13 @@ impl<'h> GroupOffsets<'h> {
             let mut entry = entry(id, op, offset, source);
             entry.proven &= !history.reads_uncommitted();
             self.add((group, key), entry);
+            if may_be_late {
+                self.add((group, key), entry.late_copy());
+            }
         }
     }
 
-    fn note_deliveries(&mut self, history: &History, op: &Op, group: &'h str) {
+    fn note_deliveries(&mut self, history: &History, (id, op): (OpId, &Op), group: &'h str) {
         if !op.function.is_data() {
             return;
         }
@@ -234,7 +253,7 @@ impl<'h> GroupOffsets<'h> {
         let moved = history.detail(op).map(|detail| &detail.rebalanced);
         for &key in moved.into_iter().flatten() {
             if let Some(polls) = self.delivered.get_mut(&(group, key)) {
-                polls.push(Delivery::rebalance(op));
+                polls.push(Delivery::rebalance(id, op));
             }
         }
         for run in polls() {
@@ -249,6 +268,7 @@ impl<'h> GroupOffsets<'h> {
                         first: first.max(0),
                         next: last.saturating_add(1),
                         process: op.process,
+                        op: id,
                     });
             }
         }

@@ -4,16 +4,25 @@
 use checker_history::{FaultStage, History, NemesisStep, Op};
 
 /// The periods of such faults, as event numbers.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct LateRequests(Vec<(u32, u32)>);
 
 impl LateRequests {
     /// Collects the faults of `request`, which is named as in a schedule.
     pub fn of(history: &History, request: &str) -> Self {
+        Self::of_faults(history, request, &["delay-request", "duplicate-request"])
+    }
+
+    /// Like [`Self::of`], but only the duplicates. Their sender gets its response as usual, so it
+    /// cannot know that a copy is under way.
+    pub fn duplicates(history: &History, request: &str) -> Self {
+        Self::of_faults(history, request, &["duplicate-request"])
+    }
+
+    fn of_faults(history: &History, request: &str, faults: &[&str]) -> Self {
         let steps = |stage| history.nemesis.iter().filter(move |it| it.step == stage);
         let resends = |step: &&NemesisStep| {
-            ["delay-request", "duplicate-request"].contains(&step.fault.as_str())
-                && step.value["wire"]["request"] == request
+            faults.contains(&step.fault.as_str()) && step.value["wire"]["request"] == request
         };
         let period = |asked: &NemesisStep| {
             let healed = steps(FaultStage::Healed).find(|step| step.id == asked.id);
@@ -31,6 +40,26 @@ impl LateRequests {
     pub fn may_affect(&self, op: &Op) -> bool {
         let mut periods = self.0.iter();
         periods.any(|&(from, to)| op.invoked.seq < to && op.completed.seq > from)
+    }
+}
+
+/// The transactions that may have left a request of one API under way.
+pub(crate) struct InTransit {
+    api: &'static str,
+    duplicates: LateRequests,
+}
+
+impl InTransit {
+    /// `api` is Kafka's name of the request, and `request` its name in a schedule.
+    pub fn of(history: &History, api: &'static str, request: &str) -> Self {
+        let duplicates = LateRequests::duplicates(history, request);
+        Self { api, duplicates }
+    }
+
+    /// Whether one of the transaction's requests got no response, or may have been duplicated.
+    pub fn is_left_by(&self, history: &History, op: &Op) -> bool {
+        let mut unanswered = history.unanswered(op).into_iter().flatten();
+        op.transactional && (unanswered.any(|it| it == self.api) || self.duplicates.may_affect(op))
     }
 }
 

@@ -4,6 +4,7 @@
 pub mod full_reads;
 pub mod group_offsets;
 pub mod jumps;
+pub mod late_end_txn;
 pub mod late_requests;
 pub mod losses;
 pub mod observed;
@@ -13,5 +14,6 @@ pub mod rebalances;
 pub mod reported_watermarks;
 pub mod retention;
 pub mod terms;
+pub mod timeouts;
 pub mod topics;
 pub mod watermarks;

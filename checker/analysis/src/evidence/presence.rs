@@ -1,15 +1,18 @@
 //! Where and since when a message is known to have been in its log.
 
-use checker_history::KeyId;
+use checker_history::{KeyId, OpId};
 
 use super::full_reads::read_is_proof;
 use crate::facts::{Facts, KeyFacts, Message, NONE};
 use crate::findings::About;
 
-/// Whether a transaction sent the message.
-pub(crate) fn by_transaction(facts: &Facts, message: &Message) -> bool {
-    let writer = message.writer().map(|writer| facts.history.op(writer));
-    writer.is_some_and(|writer| writer.transactional)
+/// Adds what a profile needs to know about the operations that a finding blames: whether they are
+/// transactions, and whether a late EndTxn may have ended one of them.
+pub(crate) fn blaming(facts: &Facts, about: About, ops: &[OpId]) -> About {
+    let is_excused = ops.iter().any(|&op| facts.is_excused(op));
+    about
+        .transactional(ops.iter().any(|&op| facts.history.op(op).transactional))
+        .inexcusable(about.inexcusable || facts.excuses_aborts && !is_excused)
 }
 
 /// The properties of a missing message that a profile needs.
@@ -32,10 +35,10 @@ pub(crate) fn about(facts: &Facts, key: KeyId, message: &Message) -> About {
         && !facts.has_gaps(key)
         && alone(message.index);
     let writer = message.writer().map(|writer| facts.history.op(writer));
-    About::message(key, message.read_ok())
+    let about = About::message(key, message.read_ok())
         .stored(writer.map_or(u32::MAX, |writer| writer.completed.seq))
-        .transactional(by_transaction(facts, message))
-        .inexcusable(is_hole)
+        .inexcusable(is_hole);
+    blaming(facts, about, message.writer().as_slice())
 }
 
 /// The unique offset of a message that is known to have been in the log.

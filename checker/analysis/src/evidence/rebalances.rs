@@ -105,9 +105,7 @@ impl<'h> Rebalances<'h> {
         if seeks || first < 0 || disturbed.any(|at| between.contains(at)) {
             return false;
         }
-        let offsets = self
-            .offsets
-            .get_or_init(|| GroupOffsets::collect(facts.history));
+        let offsets = self.offsets.get_or_init(|| GroupOffsets::collect(facts));
         let moment = (self.began[moved], to.completed.seq);
         offsets.lead_elsewhere(facts, (from.process, step.key), moment, first)
     }

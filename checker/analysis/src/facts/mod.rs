@@ -199,6 +199,8 @@ pub struct Facts<'h> {
     committed: Vec<bool>,
     /// By key, see [`Facts::in_transactions`].
     transactional: OnceLock<Vec<bool>>,
+    /// See [`Facts::is_excused`].
+    endangered: OnceLock<rustc_hash::FxHashSet<OpId>>,
     /// By key, see [`Facts::last_read`].
     last_read: OnceLock<Vec<Option<u32>>>,
 }
@@ -233,6 +235,7 @@ impl<'h> Facts<'h> {
             message_of,
             committed: Vec::new(),
             transactional: OnceLock::new(),
+            endangered: OnceLock::new(),
             last_read: OnceLock::new(),
         };
         facts.committed = facts.judge_all(shards);
@@ -261,6 +264,12 @@ impl<'h> Facts<'h> {
             keys
         });
         keys[key.at()]
+    }
+
+    /// Whether the profile excuses this transaction, because a late EndTxn may have ended it.
+    pub(crate) fn is_excused(&self, op: OpId) -> bool {
+        let endangered = || crate::evidence::late_end_txn::endangered(self.history);
+        self.excuses_aborts && self.endangered.get_or_init(endangered).contains(&op)
     }
 
     /// The last index of a key at which a message was read; `None` if none was. Duplicated messages

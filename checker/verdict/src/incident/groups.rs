@@ -300,7 +300,8 @@ fn offsets(kind: Kind, details: &Json, of_message: Option<i64>) -> Option<(i64, 
         Kind::StaleWatermark | Kind::VisibleAboveWatermark => {
             field("high-watermark").zip(field("offset"))
         }
-        Kind::ReadPastLso => field("lso").zip(field("offset")),
+        Kind::ReadPastLso | Kind::SearchPastLso => field("lso").zip(field("offset")),
+        Kind::HangingTransaction => field("lso").map(|it| (it, it)),
         Kind::WatermarkRegression => field("to").zip(field("from").map(|it| it.saturating_sub(1))),
         // A group's offsets say nothing about the records that are there.
         Kind::CommittedOffsetOverrun | Kind::ZombieCommit => None,

@@ -119,6 +119,9 @@ fn what(lead: &Member, (at_least, count): (&str, u64), name: Option<&str>) -> Ve
         (Kind::VisibleAboveWatermark, Some(name), _) => Some(format!(
             "a consumer read above the high watermark of {name}"
         )),
+        (Kind::HangingTransaction, Some(name), _) => Some(format!(
+            "a hanging transaction blocked read_committed consumers of {name}"
+        )),
         (Kind::WritesBlocked, ..) => Some("no write was acknowledged for too long".to_owned()),
         (Kind::NotWhole, ..) => Some("the cluster did not fully recover".to_owned()),
         (Kind::BrokerExit, _, Some(it)) => Some(format!("broker {it} exited by itself")),

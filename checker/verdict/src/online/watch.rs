@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use checker_analysis::facts::acknowledged;
-use checker_analysis::{About, Judge, Kind};
+use checker_analysis::profile::AppliedProfile;
+use checker_analysis::{About, Judge as _, Kind};
 use checker_history::build::Builder;
 use checker_history::{Function, History, KeyId, Op, Outcome, ProcessId, Record, RunKind, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -39,8 +40,11 @@ impl Alarm {
         self.sentence.clone().unwrap_or_else(of_message)
     }
 
-    pub(super) fn judge(&mut self, judge: &impl Judge) {
-        self.allowed = judge.allows(self.kind, Some(About::from(self.about)));
+    pub(super) fn judge(&mut self, applied: &AppliedProfile) {
+        // Only a full check, whose alarms have a sentence, can rule out a late EndTxn request.
+        let may_be_excused = applied.excuses_aborts() && self.sentence.is_none();
+        let about = About::from(self.about).transactional(may_be_excused);
+        self.allowed = applied.allows(self.kind, Some(about));
     }
 }
 

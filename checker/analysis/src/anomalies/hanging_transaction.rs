@@ -1,0 +1,231 @@
+//! `hanging-transaction`: a transaction stayed open long after its timeout.
+//!
+//! Every record below a high watermark belongs to a transaction that had begun by then, and the
+//! coordinator aborts a transaction when its timeout expires (KIP-98). So the last stable offset
+//! must reach that high watermark within the timeout and the recovery limit. Only the time after
+//! the last fault counts, and a restart of all brokers starts it again. In a topic that others
+//! write to as well, timeouts are unknown. There is one finding per key.
+
+use checker_base::text::duration;
+use checker_history::{FaultStage, History};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::timeouts;
+use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::samples;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "hanging-transaction",
+    title: "Hanging transactions",
+    meaning: "A transaction held the last stable offset back long after its timeout, with no \
+              fault in effect.",
+    cause: "The partition accepted records of a transaction that the coordinator does not know, \
+            or a transaction marker was never written.",
+    sketch: "high watermark 9  ·  timeout  ·  last stable offset 7",
+    rank: 325,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "the coordinator aborts a transaction whose timeout has expired",
+        source::KIP_98,
+    ),
+    exceptions: &[rule(
+        Allowed::Always,
+        "the transaction's state or its marker may have been on the lost disk",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[Tag::Liveness],
+    needs: &[
+        Need::Transactions,
+        Need::TransactionTimeout,
+        Need::SteadyClocks,
+        Need::LastStableOffset,
+    ],
+    counted: Counted::Each(
+        "partition had a hanging transaction",
+        "partitions had hanging transactions",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Alone(find),
+    recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    let timeout = timeouts::transaction_timeout(history);
+    let timeout = timeout.filter(|_| !history.config.contains_key("topic"));
+    let Some((timeout, healed)) = timeout.zip(healed_at(history)) else {
+        return;
+    };
+    let limit = timeout.saturating_add(timeouts::recovery_limit(history, context.options));
+    for (key, responses) in context.watermarks.iter() {
+        let Some((first, last)) = stuck(history, responses, healed, limit) else {
+            continue;
+        };
+        findings.add(Kind::HangingTransaction, key, || {
+            Details::new(history)
+                .key(key)
+                .json("lso", last.sample.last_stable)
+                .json("high-watermark", first.sample.high_watermark)
+                .json("waited", waited(history, first, last))
+                .json("timeout", timeout)
+                .json("asked", last.sample.asked)
+                .ops("ops", &[first.sample.op, last.sample.op])
+                .finish()
+        });
+    }
+}
+
+/// The event of the nemesis's last step; `None` if a fault was never healed.
+fn healed_at(history: &History) -> Option<u32> {
+    let steps = || history.nemesis.iter();
+    let ends = [
+        FaultStage::Healed,
+        FaultStage::Verified,
+        FaultStage::Skipped,
+    ];
+    let has_ended = |id: &str| steps().any(|it| it.id == id && ends.contains(&it.step));
+    let last = steps().map(|it| it.at.seq).max();
+    steps()
+        .all(|it| has_ended(&it.id) && !it.failed)
+        .then(|| last.unwrap_or(0))
+}
+
+/// The time from one response to the request of another; negative if either is not dated.
+fn waited(history: &History, first: &ListOffsetsResponse, last: &ListOffsetsResponse) -> i64 {
+    let from = history.op(first.sample.op).completed.time;
+    let to = history.op(last.sample.op).invoked.time;
+    if from < 0 { -1 } else { to - from }
+}
+
+/// Two responses of leaders, at least `limit` apart, with one last stable offset that is below the
+/// high watermark of the first.
+fn stuck<'r>(
+    history: &History,
+    responses: &'r KeyResponses,
+    healed: u32,
+    limit: i64,
+) -> Option<(&'r ListOffsetsResponse, &'r ListOffsetsResponse)> {
+    let restarts = Vec::from_iter(history.restarts());
+    let (mut first, mut term) = (None::<&ListOffsetsResponse>, None);
+    for response in &responses.answers {
+        term = term.max(response.term);
+        let sample = &response.sample;
+        let is_of_leader = response.term == term && !response.is_of_follower();
+        let ends = sample.last_stable.zip(sample.high_watermark);
+        let Some((stable, end)) = ends.filter(|_| is_of_leader && response.invoked >= healed)
+        else {
+            continue;
+        };
+        first = first.filter(|first| {
+            let is_between = |&(from, to): &(u32, Option<u32>)| {
+                from < response.completed && to.is_none_or(|to| to > first.invoked)
+            };
+            first.sample.last_stable == Some(stable) && !restarts.iter().any(is_between)
+        });
+        match first {
+            Some(first) if waited(history, first, response) >= limit => {
+                return Some((first, response));
+            }
+            None if stable < end => first = Some(response),
+            _ => {}
+        }
+    }
+    None
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let [first, last] = raw.ops(finding, "ops")[..] else {
+        return Err("it names two ListOffsets requests");
+    };
+    let (stable, end) = (integer(finding, "lso"), integer(finding, "high-watermark"));
+    claim(
+        samples(raw, first, finding).any(|it| it.high_watermark == end),
+        "the first returned that high watermark",
+    )?;
+    claim(
+        stable < end && samples(raw, last, finding).any(|it| it.last_stable == stable),
+        "the second returned a last stable offset below it",
+    )?;
+    claim(
+        Some(last.invoked.time - first.completed.time) >= integer(finding, "timeout"),
+        "the timeout lies between them",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let time = |name: &str| duration(witness[name].as_i64().unwrap_or(0));
+    format!(
+        "the last stable offset of {} stayed at {} for {}, below the high watermark {}, although \
+         transactions time out after {} ({}).",
+        is("key"),
+        is("lso"),
+        time("waited"),
+        is("high-watermark"),
+        time("timeout"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::own;
+
+    /// Counts the findings if the last stable offset is 0 at the start, and `stable` a minute
+    /// later.
+    fn found(timeout_ms: u32, between: &[Json], stable: i64) -> u64 {
+        let event = |seconds: i64, f: &str, value: Json| {
+            let time = seconds * 1_000_000_000;
+            json!({"time": time, "process": "sampler", "type": "ok", "f": f, "value": value})
+        };
+        let sample = |seconds, stable| {
+            let offsets = json!({"x": {"lso": stable, "high-watermark": 9, "epoch": 0}});
+            let mut invocation = event(seconds, "list-offsets", Json::Null);
+            invocation["type"] = json!("invoke");
+            [invocation, event(seconds, "list-offsets", offsets)]
+        };
+        let config = event(0, "config", json!({"transaction-timeout-ms": timeout_ms}));
+        let events = [&[config][..], &sample(1, 0), between, &sample(61, stable)].concat();
+        let lines = Vec::from_iter(events.iter().map(Json::to_string));
+        own(&lines.join("\n")).total(Kind::HangingTransaction)
+    }
+
+    #[test]
+    fn a_transaction_hangs_only_after_its_timeout_and_the_recovery_limit() {
+        assert_eq!(found(10_000, &[], 0), 1);
+        assert_eq!(found(40_000, &[], 0), 0);
+        assert_eq!(found(10_000, &[], 9), 0);
+    }
+
+    #[test]
+    fn a_fault_or_a_restart_starts_the_time_again() {
+        let time = 2_000_000_000_i64;
+        let step = |step| {
+            let value = json!({"fault": "kill", "id": 1, "step": step, "targets": [1]});
+            json!({"time": time, "process": "nemesis", "type": "info", "f": "kill", "value": value})
+        };
+        assert_eq!(found(10_000, &[step("asked"), step("healed")], 0), 0);
+        assert_eq!(found(10_000, &[step("asked")], 0), 0);
+        let restart = json!({"time": time, "process": "sampler", "type": "ok", "f": "phase", "value": "restart"});
+        assert_eq!(found(10_000, &[restart], 0), 0);
+    }
+}

@@ -1,0 +1,105 @@
+//! `search-past-lso`: a read_committed search by time returned an offset at or above the last
+//! stable offset.
+//!
+//! Such a ListOffsets request sees only records below the last stable offset (KIP-98), which never
+//! decreases. So the last stable offset that the same broker returns next must be above the result.
+//! An offset that the high watermark does not cover either says nothing about transactions. There
+//! is one finding for each key and last stable offset.
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::samples;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::wording::field;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "search-past-lso",
+    title: "Searches past the last stable offset",
+    meaning: "A read_committed search by time returned an offset at or above the last stable \
+              offset.",
+    cause: "ListOffsets searches up to the high watermark, whatever the isolation level.",
+    sketch: "found 9  ·  last stable offset 7",
+    rank: 136,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a read_committed search by time finds only messages below the last stable offset",
+        source::KIP_98,
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[],
+    needs: &[
+        Need::Transactions,
+        Need::LastStableOffset,
+        Need::SearchesByTime,
+    ],
+    counted: Counted::Each(
+        "search by time went past the last stable offset",
+        "searches by time went past the last stable offset",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Alone(find),
+    recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    for (key, responses) in context.watermarks.iter() {
+        let mut reported = None;
+        for sample in responses.answers.iter().map(|response| &response.sample) {
+            let Some((stable, end)) = sample.last_stable.zip(sample.high_watermark) else {
+                continue;
+            };
+            let found = history.found_by_time(sample);
+            let found = found.filter(|offset| (stable..end).contains(offset));
+            if found.is_none() || reported == Some(stable) || context.ends.lag(key) {
+                continue;
+            }
+            reported = Some(stable);
+            findings.add(Kind::SearchPastLso, key, || {
+                Details::new(history)
+                    .key(key)
+                    .json("offset", found)
+                    .json("lso", stable)
+                    .json("asked", sample.asked)
+                    .op("op", Some(sample.op))
+                    .finish()
+            });
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let request = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
+    let (offset, stable) = (integer(finding, "offset"), integer(finding, "lso"));
+    let mut returned = samples(raw, request, finding);
+    claim(
+        returned.any(|it| raw.history.found_by_time(it) == offset && it.last_stable == stable),
+        "it returned that offset and that last stable offset",
+    )?;
+    claim(stable <= offset, "the last stable offset does not cover it")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "a read_committed search by time returned offset {} of {}, and the same broker then \
+         returned last stable offset {} (operation {}).",
+        is("offset"),
+        is("key"),
+        is("lso"),
+        is("op")
+    )
+}

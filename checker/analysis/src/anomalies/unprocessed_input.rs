@@ -1,0 +1,257 @@
+//! `unprocessed-input`: a group's committed offset passed a message that only aborted transactions
+//! had consumed.
+//!
+//! A transaction commits its group's offsets and its output together, or neither (KIP-447). So a
+//! message that an aborted transaction polled is polled again, until one commits. A transaction is
+//! aborted if none of its output was read, and it either failed or a final read covered an offset
+//! of its output. Offsets that were committed without polling, as by an operator, skip messages on
+//! purpose. A message that the group never polled is `committed-offset-overrun`.
+
+use std::collections::BTreeMap;
+
+use checker_history::{Function, KeyId, OpId, Outcome, RunKind, Value};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
+use crate::evidence::presence::blaming;
+use crate::facts::NONE;
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::groups::offsets_of;
+use crate::lookup::logs::among;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, message, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "unprocessed-input",
+    title: "Unprocessed input",
+    meaning: "A group's committed offset passed a message, although every transaction that \
+              consumed it was aborted.",
+    cause: "The offsets of a transaction were committed, and its output was not.",
+    sketch: "txn consumes A, aborts  ·  committed past A",
+    rank: 222,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a transaction's offsets are committed only together with its output",
+        source::KIP_447,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::Always,
+            "the output may have been on the lost disk",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed EndTxn of an earlier transaction may end part of a later one",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+    ],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[Tag::Compaction],
+    needs: &[
+        Need::Transactions,
+        Need::OffsetsInTransactions,
+        Need::ReadCommitted,
+    ],
+    counted: Counted::Each(
+        "message was passed without being processed",
+        "messages were passed without being processed",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Groups(find),
+    recheck,
+};
+
+fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
+    let (facts, history) = (context.facts, context.facts.history);
+    if history.reads_uncommitted() {
+        return;
+    }
+    for (group, key, entries) in offsets.iter() {
+        let known_until = offsets.unknown_polls(group);
+        let Some((from, highest)) = consumed_range(context, key, entries, known_until) else {
+            continue;
+        };
+        if offsets.unknown_between(0, highest.completed) || offsets.auto_commit_enabled() {
+            continue;
+        }
+        let unprocessed = only_aborted(context, key, offsets.delivered(group, key));
+        for (&offset, (value, ops)) in unprocessed.range(from..highest.offset.max(from)) {
+            // A late TxnOffsetCommit may have added their offsets to a later transaction.
+            let is_late = |it: &Entry| {
+                let is_certain = history.op(it.op).outcome == Outcome::Fail;
+                it.completed == u32::MAX && is_certain && ops.contains(&it.op)
+            };
+            let about = blaming(facts, About::from(key), ops);
+            let about = about.inexcusable(about.inexcusable && !entries.iter().any(is_late));
+            findings.add(Kind::UnprocessedInput, about, || {
+                Details::new(history)
+                    .key(key)
+                    .value(*value)
+                    .json("offset", offset)
+                    .json("group", group)
+                    .json("committed", highest.offset)
+                    .ops("ops", ops)
+                    .op("op", Some(highest.op))
+                    .finish()
+            });
+        }
+    }
+}
+
+/// The offset from which transactions alone moved the group, and the highest committed offset.
+fn consumed_range<'e>(
+    context: &Context,
+    key: KeyId,
+    entries: &'e [Entry],
+    known_until: u32,
+) -> Option<(i64, &'e Entry)> {
+    let history = context.facts.history;
+    let has_consumed = |entry: &Entry| {
+        let op = history.op(entry.op);
+        let mut polls = history.runs_of(op, RunKind::Poll);
+        op.function == Function::Txn && polls.any(|run| run.key == key)
+    };
+    entries.iter().find(|it| has_consumed(it))?;
+    let proofs = entries.iter();
+    let proofs = proofs.filter(|it| it.proven && it.offset >= 0 && it.completed < known_until);
+    let lowest = proofs.clone().map(|it| it.offset).min();
+    let highest = proofs.rev().max_by_key(|it| it.offset)?;
+    let others = entries.iter();
+    let others = others.filter(|it| it.source == Source::Attempt && !has_consumed(it));
+    let deleted = context.watermarks.of(key).deleted_below(highest.completed);
+    let from = others.map(|it| it.offset).max().max(lowest).max(deleted)?;
+    Some((from, highest))
+}
+
+/// By offset, each message that only aborted transactions polled, with those transactions.
+fn only_aborted(
+    context: &Context,
+    key: KeyId,
+    polls: &[Delivery],
+) -> BTreeMap<i64, (Value, Vec<OpId>)> {
+    let history = context.facts.history;
+    let polls = polls.iter().filter(|poll| !poll.is_rebalance());
+    let (aborted, others): (Vec<&Delivery>, Vec<_>) =
+        polls.partition(|poll| is_aborted(context, poll.op));
+    let mut messages: BTreeMap<i64, (Value, Vec<OpId>)> = BTreeMap::new();
+    for poll in aborted {
+        let runs = history.runs_of(history.op(poll.op), RunKind::Poll);
+        let runs = runs.filter(|run| run.key == key);
+        let records = runs.flat_map(|run| context.facts.messages_of(run));
+        for (record, _) in records.filter(|&(_, number)| number != NONE) {
+            let entry = messages.entry(record.offset);
+            let (_, ops) = entry.or_insert((record.value, Vec::new()));
+            if ops.last() != Some(&poll.op) {
+                ops.push(poll.op);
+            }
+        }
+    }
+    for poll in others {
+        while let Some((&offset, _)) = messages.range(poll.first..poll.next).next() {
+            messages.remove(&offset);
+        }
+    }
+    messages
+}
+
+fn is_aborted(context: &Context, id: OpId) -> bool {
+    let (facts, history) = (context.facts, context.facts.history);
+    let op = history.op(id);
+    if op.function != Function::Txn || op.outcome == Outcome::Ok {
+        return false;
+    }
+    let mut is_passed = false;
+    for run in history.runs_of(op, RunKind::Send) {
+        for (record, number) in facts.messages_of(run).filter(|&(_, it)| it != NONE) {
+            if facts.key(run.key).messages[number as usize].read() {
+                return false;
+            }
+            let mut reads = history.drains.iter().filter(|it| it.key == run.key);
+            is_passed |= reads.any(|read| {
+                let completed = history.op(read.op).completed.seq;
+                let deleted = context.watermarks.of(run.key).deleted_below(completed);
+                (read.from.max(deleted.unwrap_or(0))..read.to).contains(&record.offset)
+            });
+        }
+    }
+    // An indeterminate transaction may be visible in another part of the history.
+    op.outcome == Outcome::Fail || is_passed && !history.partial
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let ops = raw.ops(finding, "ops");
+    let is_undone = |op| among(raw, Some(op), &seen.polls) && op.outcome != Outcome::Ok;
+    claim(
+        !ops.is_empty() && ops.iter().copied().all(is_undone),
+        "transactions that did not complete ok polled it",
+    )?;
+    let proof = raw.op(finding, "op").ok_or("an offset was committed")?;
+    let committed = integer(finding, "committed");
+    claim(
+        proof.outcome == Outcome::Ok && offsets_of(raw, proof, finding).contains(&committed),
+        "that offset was committed",
+    )?;
+    claim(integer(finding, "offset") < committed, "it is past it")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "{} was consumed only by aborted transactions ({}), but group {} is at offset {} \
+         (operation {}).",
+        message(witness),
+        operations_of(witness),
+        is("group"),
+        is("committed"),
+        is("op")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::own;
+
+    /// Counts the findings if a transaction with this outcome consumed offset 0, and the group is
+    /// at offset 1 after `more`.
+    fn found(outcome: &str, more: &str) -> u64 {
+        let findings = own(&format!(
+            r#"9 ok send x=1@0
+            {{"process":1,"type":"ok","f":"commit-offsets","value":{{"group":"g","offsets":{{"x":0}}}}}}
+            {{"process":2,"type":"{outcome}","f":"txn","value":[["poll",{{"x":[[0,1]]}}],["send","y",[0,5]],["offsets","g",{{"x":1}}]]}}
+            {more}
+            {{"process":1,"type":"ok","f":"fetch-offsets","value":{{"group":"g","offsets":{{"x":1}}}}}}"#
+        ));
+        findings.total(Kind::UnprocessedInput)
+    }
+
+    #[test]
+    fn an_indeterminate_transaction_is_aborted_if_a_final_read_passed_its_output() {
+        let read = |polled| format!("3> drain\n3 ok poll y:{polled}\n3< ok drain y=0..2");
+        assert_eq!(found("info", &read("")), 1);
+        assert_eq!(found("info", &read("5@0")), 0);
+        assert_eq!(found("info", ""), 0);
+    }
+
+    #[test]
+    fn an_operator_may_skip_a_message() {
+        let skip = r#"{"process":1,"type":"ok","f":"commit-offsets","value":{"group":"g","offsets":{"x":1}}}"#;
+        assert_eq!(found("fail", ""), 1);
+        assert_eq!(found("fail", skip), 0);
+    }
+}

@@ -1,0 +1,247 @@
+//! `wrongly-fenced`: a transactional producer was fenced without a reason.
+//!
+//! A coordinator fences a producer only for an InitProducerId request with its transactional id, or
+//! because its transaction timed out (KIP-98, KIP-360). Both must be ruled out:
+//!
+//! * No other process may have initialised the id since this producer began to. A `txn` may
+//!   initialise it unless its invocation names the `producer`.
+//! * No InitProducerId request for the id can be under way, because none went unanswered.
+//! * The transaction took less than half its timeout, which leaves room for clocks that drift. In
+//!   transaction version 1 a late request can open a transaction, so its time counts from the
+//!   producer's first request that may have been late.
+//!
+//! Only clients that record `unanswered` are checked.
+
+use checker_base::text::duration;
+use checker_history::{History, Op, OpId, Outcome};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::late_requests::InTransit;
+use crate::evidence::timeouts;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::field;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "wrongly-fenced",
+    title: "Wrongly fenced producers",
+    meaning: "A producer was fenced, although it had no successor and its transaction had not \
+              timed out.",
+    cause: "The coordinator lost the producer's id or epoch in a failover, or took a retry for a \
+            request from an older epoch.",
+    sketch: "only producer  ·  PRODUCER_FENCED",
+    rank: 165,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a producer is fenced only by its successor, or when its transaction times out",
+        source::KIP_98,
+    ),
+    exceptions: &[rule(
+        Allowed::Always,
+        "the producer's epoch may have been on the lost disk",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[Tag::Keyless],
+    needs: &[
+        Need::Transactions,
+        Need::TransactionTimeout,
+        Need::SteadyClocks,
+        Need::UnansweredRequests,
+    ],
+    counted: Counted::Each(
+        "producer was fenced without a reason",
+        "producers were fenced without a reason",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// The errors that say that a producer's id or epoch is no longer the current one.
+const FENCED: [&str; 3] = [
+    "PRODUCER_FENCED",
+    "INVALID_PRODUCER_EPOCH",
+    "INVALID_PRODUCER_ID_MAPPING",
+];
+
+fn error_code<'h>(history: &'h History, op: &Op) -> Option<&'h str> {
+    history.detail(op)?.error.as_ref()?.get("code")?.as_str()
+}
+
+fn may_initialise(history: &History, op: &Op) -> bool {
+    let detail = history.detail(op);
+    detail.is_none_or(|it| it.producer.is_none() || it.producer_told_late)
+}
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    let Some(timeout) = timeouts::transaction_timeout(history) else {
+        return;
+    };
+    let mut by_id: FxHashMap<&str, Vec<&Op>> = FxHashMap::default();
+    let mut fenced: Vec<(OpId, &str, &str)> = Vec::new();
+    for (id, op) in history.iter().filter(|(_, op)| op.transactional) {
+        let detail = history.detail(op);
+        let Some(name) = detail.and_then(|it| it.transactional_id.as_deref()) else {
+            continue;
+        };
+        by_id.entry(name).or_default().push(op);
+        let code = error_code(history, op).filter(|code| FENCED.contains(code));
+        let is_checked = op.outcome != Outcome::Ok && history.unanswered(op).is_some();
+        fenced.extend(code.filter(|_| is_checked).map(|code| (id, name, code)));
+    }
+    let reasons = Reasons::of(history);
+    for (id, name, code) in fenced {
+        let age = reasons.age_if_alone(history.op(id), &by_id[name]);
+        let Some(age) = age.filter(|age| (0..timeout / 2).contains(age)) else {
+            continue;
+        };
+        findings.add_whole(Kind::WronglyFenced, 1, || {
+            Details::new(history)
+                .json("transactional-id", name)
+                .json("error", code)
+                .json("age", age)
+                .json("timeout", timeout)
+                .op("op", Some(id))
+                .finish()
+        });
+    }
+}
+
+/// What can fence a producer for a good reason.
+struct Reasons<'h> {
+    history: &'h History,
+    inits: InTransit,
+    /// The requests that can open a transaction late.
+    openers: Vec<InTransit>,
+}
+
+impl<'h> Reasons<'h> {
+    fn of(history: &'h History) -> Self {
+        let version = history.config.get("transaction-version");
+        let openers = [
+            ("AddPartitionsToTxn", "add-partitions-to-txn"),
+            ("AddOffsetsToTxn", "add-offsets-to-txn"),
+        ];
+        let openers = openers.into_iter();
+        let openers = openers.filter(|_| version.and_then(Json::as_u64) != Some(2));
+        Self {
+            history,
+            inits: InTransit::of(history, "InitProducerId", "init-producer-id"),
+            openers: Vec::from_iter(openers.map(|it| InTransit::of(history, it.0, it.1))),
+        }
+    }
+
+    /// For how long the coordinator may have known the transaction `fenced`; `None` if its producer
+    /// may have had a successor. `all` are the operations with its transactional id.
+    fn age_if_alone(&self, fenced: &Op, all: &[&Op]) -> Option<i64> {
+        let history = self.history;
+        let earlier = all.iter().copied();
+        let earlier = earlier.filter(|op| op.invoked.seq <= fenced.completed.seq);
+        let own = earlier.clone().filter(|op| op.process == fenced.process);
+        let init = own.clone().rfind(|op| may_initialise(history, op))?;
+        let may_fence = |op: &Op| {
+            let is_rival = op.process != fenced.process && !op.precedes(init);
+            is_rival && may_initialise(history, op) || self.inits.is_left_by(history, op)
+        };
+        if earlier.clone().any(may_fence) {
+            return None;
+        }
+        let may_open = |op: &&Op| self.openers.iter().any(|it| it.is_left_by(history, op));
+        let opener = own.filter(|op| !op.precedes(init)).find(may_open);
+        let began = opener.unwrap_or(fenced).invoked;
+        let is_dated = began.time >= 0 && began.seq < fenced.completed.seq;
+        is_dated.then(|| fenced.completed.time - began.time)
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let op = raw.op(finding, "op").ok_or("it names a transaction")?;
+    let detail = raw.history.detail(op).ok_or("it has an error")?;
+    let code = detail.error.as_ref().map(|error| &error["code"]);
+    claim(
+        op.outcome != Outcome::Ok && code.is_some_and(|it| it == text(finding, "error")),
+        "it failed with that error",
+    )?;
+    claim(
+        detail.transactional_id.as_deref() == Some(text(finding, "transactional-id")),
+        "it has that transactional id",
+    )?;
+    claim(
+        Some(op.completed.time - op.invoked.time) < integer(finding, "timeout"),
+        "it ended before its timeout",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let time = |name: &str| duration(witness[name].as_i64().unwrap_or(0));
+    format!(
+        "the only producer with the transactional id {} got {} (operation {}), {} into a \
+         transaction that times out after {}.",
+        is("transactional-id"),
+        is("error"),
+        is("op"),
+        time("age"),
+        time("timeout")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::own;
+
+    /// A transaction between two times in seconds. It initialises its producer at the time 0.
+    fn txn(process: i64, (from, to): (i64, i64), unanswered: &[&str], code: &str) -> [Json; 2] {
+        let event = |kind: &str, seconds: i64| {
+            json!({"time": seconds * 1_000_000_000, "process": process, "type": kind, "f": "txn",
+                "value": [], "transactional-id": "t", "producer": [7, process]})
+        };
+        let kind = if code.is_empty() { "ok" } else { "fail" };
+        let (mut invocation, mut completion) = (event("invoke", from), event(kind, to));
+        if from == 0 || process > 0 {
+            invocation["producer"] = Json::Null;
+        }
+        completion["unanswered"] = json!(unanswered);
+        completion["error"] = json!({"code": code});
+        [invocation, completion]
+    }
+
+    fn found(version: u8, transactions: &[[Json; 2]]) -> u64 {
+        let settings = json!({"transaction-timeout-ms": 10_000, "transaction-version": version});
+        let config = json!({"time": 0, "process": "sampler", "type": "ok", "f": "config", "value": settings});
+        let events = [&config].into_iter().chain(transactions.iter().flatten());
+        let lines = Vec::from_iter(events.map(Json::to_string));
+        own(&lines.join("\n")).total(Kind::WronglyFenced)
+    }
+
+    #[test]
+    fn a_successor_a_timeout_or_a_late_request_explains_fencing() {
+        let first = |unanswered| txn(0, (0, 1), unanswered, "");
+        let fenced = |to| txn(0, (20, to), &[], "PRODUCER_FENCED");
+        assert_eq!(found(1, &[first(&[]), fenced(21)]), 1);
+        assert_eq!(found(1, &[first(&[]), fenced(26)]), 0);
+        let successor = txn(1, (2, 3), &[], "");
+        assert_eq!(found(1, &[first(&[]), successor, fenced(21)]), 0);
+        assert_eq!(found(2, &[first(&["InitProducerId"]), fenced(21)]), 0);
+        assert_eq!(found(1, &[first(&["AddPartitionsToTxn"]), fenced(21)]), 0);
+        assert_eq!(found(2, &[first(&["EndTxn"]), fenced(21)]), 1);
+    }
+}
