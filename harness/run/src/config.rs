@@ -12,6 +12,7 @@ use harness_cluster::runtime::docker::ComposeDriver;
 use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
+use harness_kafka::kafka::TransactionVersion;
 use harness_kafka::secure::{Access, concealed};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
@@ -220,19 +221,40 @@ impl Config {
             let level = self.workload.isolation_level();
             tuning.push(("isolation.level".to_owned(), level.to_owned()));
         }
-        ClientSettings {
+        let settings = ClientSettings {
             bootstrap: bootstrap.to_owned(),
             acks: self.workload.acks,
             idempotence: self.workload.idempotence,
             delivery_timeout: self.workload.delivery_timeout,
             tuning,
-            library: match self.is_simulated() {
-                true => Library::Own,
-                false => Library::Librdkafka,
-            },
+            library: self.library(),
             manners: self.clients.options.clone(),
             who: ClientIdentity::default(),
+        };
+        match self.is_simulated() {
+            true => settings,
+            false => settings.for_real_cluster(),
         }
+    }
+
+    fn library(&self) -> Library {
+        match self.is_simulated() || self.workload.asks_for_own_client() {
+            true => Library::Own,
+            false => Library::Librdkafka,
+        }
+    }
+
+    /// The version of the run's transactions, unless the cluster decides it.
+    #[must_use]
+    pub fn transaction_version(&self) -> Option<TransactionVersion> {
+        let usual = match self.library() {
+            Library::Librdkafka => Some(TransactionVersion::V1),
+            // Oddities may hide the newest versions of requests.
+            Library::Own if !self.cluster.odd.is_empty() => Some(TransactionVersion::V1),
+            Library::Own => self.is_simulated().then_some(TransactionVersion::V2),
+        };
+        let version = self.workload.transaction_version().or(usual);
+        version.filter(|_| self.workload.transactions)
     }
 
     /// The checker's profile: the guarantees that these settings give.

@@ -11,7 +11,8 @@ use crate::config::Config;
 pub(crate) fn main_topics(config: &Config, name: impl Fn(&str) -> String) -> Vec<String> {
     let (word, count) = match config.workload.workload {
         Workload::LargeBatch => ("large", config.workload.repeat),
-        _ => ("batch", 1),
+        // Processors write to a second topic.
+        _ => ("batch", 1 + u32::from(config.workload.processors() > 0)),
     };
     (0..count)
         .map(|number| format!("{}.{number}", name(word)))

@@ -36,7 +36,9 @@ const WITHIN: Duration = Duration::from_secs(10);
 pub struct Features {
     pub idempotence: bool,
     pub transactions: bool,
+    pub transaction_version_2: bool,
     pub groups: bool,
+    pub consumer_protocol: bool,
     pub create_topics: bool,
     pub alter_topics: bool,
     pub delete_records: bool,
@@ -93,9 +95,14 @@ impl ReusedCluster {
             let (_, address) = testbed.direct.addresses().next().context("no broker")?;
             let conn = testbed.direct.open(address, WITHIN).await?;
             let any = i16::MAX;
+            let transactions = conn.version_of::<api::EndTxnRequest>(any).is_ok();
+            let heartbeat = conn.version_of::<api::ConsumerGroupHeartbeatRequest>(any);
             Ok(Features {
                 idempotence: conn.version_of::<api::InitProducerIdRequest>(any).is_ok(),
-                transactions: conn.version_of::<api::EndTxnRequest>(any).is_ok(),
+                transactions,
+                transaction_version_2: transactions
+                    && (testbed.direct.await_transaction_version_2(WITHIN / 3)).await,
+                consumer_protocol: heartbeat.is_ok(),
                 groups: conn.version_of::<api::JoinGroupRequest>(any).is_ok(),
                 create_topics: conn.version_of::<api::CreateTopicsRequest>(any).is_ok(),
                 alter_topics: (conn.version_of::<api::IncrementalAlterConfigsRequest>(any)).is_ok(),

@@ -6,12 +6,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use checker::analysis::retention::UNKNOWN;
+use checker::history::transactions::TIMEOUT_MS;
 use serde_json::{Value as Json, json};
 
 use harness_base::history::{FINAL_PHASE, OnlineChecker, Recorder};
 use harness_cluster::target::Setting;
 use harness_kafka::secure::concealed;
-use harness_workload::workloads::{SLOW_CONSUMERS, Workload};
+use harness_workload::workloads::{SLOW_CONSUMERS, TRANSACTION_VERSION, Workload};
 
 use crate::config::{Config, MIN_ISR};
 use crate::phases::NO_RESTART;
@@ -106,6 +107,11 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     }
     for (name, value) in &spec.flags.0 {
         all[name] = value.clone();
+    }
+    if spec.transactions {
+        let version = config.transaction_version();
+        all[TRANSACTION_VERSION.name] = json!(version.map(|it| it.level()));
+        all[TIMEOUT_MS] = json!(spec.transaction_timeout().as_millis());
     }
     if !cluster.odd.is_empty() {
         all["odd"] = cluster.odd.iter().map(|odd| odd.name()).collect();

@@ -10,6 +10,12 @@ use super::settings::Given;
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
     workloads::TOPIC,
+    workloads::TRANSACTION_VERSION,
+    workloads::TRANSACTION_KINDS,
+    workloads::TRANSACTION_TIMEOUT,
+    workloads::PROCESSORS,
+    workloads::GROUP_PROTOCOL,
+    workloads::CLIENT_LIBRARY,
     workloads::NEW_PRODUCER_EVERY,
     super::requests_flag::REQUESTS,
     workloads::DELETE_RECORDS,

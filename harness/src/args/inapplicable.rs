@@ -48,6 +48,14 @@ impl RunArgs {
             "new-producer-every" if large_batch => {
                 "--workload large-batch starts a new producer for each batch anyway"
             }
+            "transaction-version" | "transaction-kinds" | "transaction-timeout" | "processors"
+                if !self.transactions =>
+            {
+                "it needs --transactions"
+            }
+            "group-protocol" if !self.has_group() && self.protocols().processors() == 0 => {
+                "it needs a consumer group (--members, --sub-via subscribe or --processors)"
+            }
             _ => return None,
         })
     }

@@ -10,7 +10,7 @@ use crate::schedule_file::Limits;
 impl RunArgs {
     /// Whether each client runs in a slot, where it can be replaced.
     pub(super) fn has_places(&self) -> bool {
-        self.workload != Workload::LargeBatch
+        self.workload != Workload::LargeBatch && !self.has_own_client_on_real_cluster()
     }
 
     /// The coordinators that the workload uses, and that faults can therefore target.
@@ -28,15 +28,8 @@ impl RunArgs {
     pub fn limits(&self) -> Limits {
         let no_group = (!self.has_group())
             .then_some("this run has no consumer group; add --members 2 or --sub-via subscribe");
-        let no_transactions = match self.is_our_broker() {
-            true => Some(
-                "the broker under test has no transactions, and so no transaction coordinator; use \
-                 --target kafka",
-            ),
-            false => {
-                (!self.transactions).then_some("this run has no transactions; add --transactions")
-            }
-        };
+        let no_transactions =
+            (!self.transactions).then_some("this run has no transactions; add --transactions");
         Limits {
             no_group,
             no_transactions,

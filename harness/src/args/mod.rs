@@ -13,6 +13,7 @@ mod inapplicable;
 mod limits;
 mod names;
 mod odd_list;
+mod protocols;
 mod requests;
 mod requests_flag;
 mod resolve;

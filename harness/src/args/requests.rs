@@ -38,12 +38,21 @@ impl RunArgs {
     pub(crate) fn requests_of_clients(&self) -> Vec<Request> {
         use Request::{AddPartitionsToTxn, EndTxn, Fetch, ListOffsets, Metadata, Produce};
         let mut requests = vec![Produce, Fetch, ListOffsets, Metadata];
-        if self.has_group() {
-            requests.extend([Request::OffsetCommit, Request::Heartbeat]);
-        }
-        if self.transactions {
-            requests.extend([AddPartitionsToTxn, EndTxn]);
-        }
+        let spec = self.protocols();
+        let (processes, adds) = (spec.processors() > 0, self.may_add_partitions());
+        let heartbeat = match spec.uses_consumer_protocol() {
+            true => Request::ConsumerGroupHeartbeat,
+            false => Request::Heartbeat,
+        };
+        let optional = [
+            (Request::OffsetCommit, self.has_group()),
+            (heartbeat, self.has_group() || processes),
+            (AddPartitionsToTxn, adds),
+            (EndTxn, self.transactions),
+            (Request::AddOffsetsToTxn, adds && processes),
+            (Request::TxnOffsetCommit, processes),
+        ];
+        requests.extend((optional.into_iter()).filter_map(|(it, is_sent)| is_sent.then_some(it)));
         requests
     }
 

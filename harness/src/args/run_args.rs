@@ -88,8 +88,7 @@ pub struct RunArgs {
     #[arg(long, default_value_t = 2, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=256))]
     pub consumers: u32,
-    /// Send each batch as a transaction, and abort one in ten on purpose. Needs a broker with
-    /// transactions: --target kafka, --bootstrap, --driver or --compose.
+    /// Send each batch as a transaction, and abort one in ten on purpose.
     #[arg(long)]
     pub transactions: bool,
     /// How consumers get their partitions.

@@ -62,13 +62,6 @@ impl RunArgs {
         if self.change_topics && self.workload == Workload::LargeBatch {
             return Err("--change-topics needs a workload other than large-batch".to_owned());
         }
-        if self.transactions && self.is_our_broker() {
-            return Err(
-                "--transactions needs a broker with transactions, and the reference broker has \
-                 none; use --target kafka or an external cluster"
-                    .to_owned(),
-            );
-        }
         if self.transactions && (!self.idempotence() || self.workload == Workload::LargeBatch) {
             return Err(
                 "--transactions needs acks=all, idempotence, and a workload other than large-batch"
@@ -81,9 +74,11 @@ impl RunArgs {
         let wanted = self.nemesis().0;
         let of_places = wanted.iter().find(|kind| kind.needs_client_ids());
         if let (Some(kind), false) = (of_places, self.has_places()) {
-            return Err(format!(
-                "--nemesis {kind} needs a workload with several clients, not large-batch"
-            ));
+            let needs = match self.workload {
+                Workload::LargeBatch => "a workload with several clients, not large-batch",
+                _ => "librdkafka's clients, not --client-library own or --transaction-version 2",
+            };
+            return Err(format!("--nemesis {kind} needs {needs}"));
         }
         if self.slow_consumers > self.consumers {
             let (slow, all) = (self.slow_consumers, self.consumers);
@@ -201,6 +196,7 @@ impl RunArgs {
         self.validate_layout()?;
         self.validate_external()?;
         self.validate_existing_topic()?;
+        self.validate_protocols()?;
         self.validate_clients()?;
         if self.keep && self.runtime().kind().is_some_and(|kind| !kind.can_keep()) {
             return Err(

@@ -71,6 +71,8 @@ const SECTIONS: [Section; 6] = [
         ],
         others: &[
             "batch", "rate", "size", "producers", "trickles", "consumers", "transactions",
+            "transaction-version", "transaction-kinds", "transaction-timeout", "processors",
+            "group-protocol", "client-library",
             "sub-via", "members", "hot", "no-idempotence", "repeat", "delivery-timeout", "pipeline",
             "new-producer-every", "delete-records", "change-topics", "slow-consumers",
         ],

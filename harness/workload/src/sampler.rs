@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use checker::history::transactions::BY_TIME;
 use serde_json::{Map, Value as Json, json};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -25,6 +26,8 @@ const EVERY: Duration = Duration::from_millis(200);
 /// A broker that does not respond within this time is skipped for [`BACKOFF`].
 const WITHIN: Duration = Duration::from_millis(500);
 const BACKOFF: Duration = Duration::from_millis(1000);
+/// A search by time looks this far back, where open transactions have their records.
+const SEARCHED_MS: i64 = 100;
 const METRICS_EVERY: Duration = Duration::from_millis(1000);
 
 /// Samples the offsets of one topic's partitions.
@@ -53,7 +56,18 @@ pub type Ends = Arc<Mutex<BTreeMap<i32, End>>>;
 impl Sampler {
     /// Samples in the background until `stop` turns true.
     #[must_use]
-    pub fn spawn(self, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
+    pub fn spawn(self, stop: watch::Receiver<bool>) -> JoinHandle<()> {
+        self.spawn_with(false, stop)
+    }
+
+    /// Like [`Sampler::spawn`]. Each sample begins with a read_committed search for a recent time,
+    /// which must not find a record of a transaction that is still open.
+    #[must_use]
+    pub fn spawn_searching(self, stop: watch::Receiver<bool>) -> JoinHandle<()> {
+        self.spawn_with(true, stop)
+    }
+
+    fn spawn_with(self, searches: bool, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
         tokio::spawn(async move {
             let mut skipped_until: BTreeMap<i32, Instant> = BTreeMap::new();
             while !*stop.borrow() {
@@ -65,7 +79,7 @@ impl Sampler {
                     {
                         continue;
                     }
-                    if self.sample(id, WITHIN).await.is_none() {
+                    if self.query(id, searches, WITHIN).await.is_none() {
                         skipped_until.insert(id, Instant::now() + BACKOFF);
                     }
                 }
@@ -84,10 +98,23 @@ impl Sampler {
         id: i32,
         within: Duration,
     ) -> Option<BTreeMap<i32, PartitionOffsets>> {
+        self.query(id, false, within).await
+    }
+
+    async fn query(
+        &self,
+        id: i32,
+        searches: bool,
+        within: Duration,
+    ) -> Option<BTreeMap<i32, PartitionOffsets>> {
         let event = |kind, value| Event::new(Process::Sampler, kind, "list-offsets", value);
         let _turn = self.brokers.turn.lock().await;
         self.recorder
             .record(event(Kind::Invoke, Value::Json(Json::Null)));
+        let found = match searches {
+            true => self.search(id, within).await,
+            false => Map::new(),
+        };
         let response = self
             .brokers
             .offsets(id, &self.topic, self.partitions, within)
@@ -97,6 +124,9 @@ impl Sampler {
                 let value = self.response_value(id, &offsets);
                 let mut ok = event(Kind::Ok, Value::Json(value));
                 ok.beside.insert("asked".to_owned(), json!(id));
+                if !found.is_empty() {
+                    ok.beside.insert(BY_TIME.to_owned(), found.into());
+                }
                 let refused = refusals(&offsets);
                 if !refused.is_empty() {
                     ok.beside.insert("refused".to_owned(), json!(refused));
@@ -112,6 +142,16 @@ impl Sampler {
                 None
             }
         }
+    }
+
+    /// By key, the first offset of the last [`SEARCHED_MS`]. A failed search finds nothing.
+    async fn search(&self, id: i32, within: Duration) -> Map<String, Json> {
+        let millis = broker::clock::unix_millis() - SEARCHED_MS;
+        let partitions = (&*self.topic, self.partitions);
+        let found = self.brokers.search_by_time(id, partitions, millis, within);
+        let found = found.await.unwrap_or_default().into_iter();
+        let named = |(partition, offset)| (format!("{}-{partition}", self.topic), json!(offset));
+        found.map(named).collect()
     }
 
     /// Updates the newest samples, ignoring those of deposed leaders.

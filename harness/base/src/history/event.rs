@@ -138,6 +138,20 @@ impl Event {
 }
 
 impl Value {
+    /// Joins lists of micro-ops into the value of one transaction.
+    #[must_use]
+    pub fn concat(lists: &[Value]) -> Self {
+        let mut micro_ops = Vec::new();
+        for list in lists {
+            let mut text = Vec::new();
+            list.write(&mut text);
+            let inside = text.get(1..text.len().saturating_sub(1));
+            let inside = inside.filter(|inside| !inside.is_empty());
+            micro_ops.extend(inside.map(|it| String::from_utf8_lossy(it).into_owned()));
+        }
+        Self::Text(format!("[{}]", micro_ops.join(",")))
+    }
+
     fn write(&self, into: &mut Vec<u8>) {
         match self {
             Value::Sending(topic, batch) => write_sends(into, topic, batch, false),
@@ -281,6 +295,18 @@ mod tests {
         );
         let begins = Event::new(Process::Client(4), Kind::Invoke, "poll", Value::Polling);
         assert_eq!(line(&begins)["value"], json!([["poll"]]));
+    }
+
+    #[test]
+    fn a_transaction_joins_its_micro_ops() {
+        let lists = [
+            Value::Polling,
+            Value::Sending("t".into(), Vec::new()),
+            Value::Json(json!([["offsets", "g", {"t-0": 4}]])),
+        ];
+        let event = Event::new(Process::Client(0), Kind::Ok, "txn", Value::concat(&lists));
+        let expected = json!([["poll"], ["offsets", "g", {"t-0": 4}]]);
+        assert_eq!(line(&event)["value"], expected);
     }
 
     #[test]

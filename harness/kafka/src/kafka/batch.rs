@@ -10,6 +10,10 @@ const UNCOUNTED: usize = 12;
 const CHECKSUM: std::ops::Range<usize> = 17..21;
 /// The only message format still in use.
 const MAGIC: u8 = 2;
+/// The position of the low byte of the attributes, and two of its bits.
+const ATTRIBUTES: usize = 22;
+const TRANSACTIONAL: u8 = 1 << 4;
+const CONTROL: u8 = 1 << 5;
 
 /// One complete record batch.
 pub struct Batch(Bytes);
@@ -48,6 +52,18 @@ impl Batch {
     #[must_use]
     pub fn leader_epoch(&self) -> i32 {
         i32::from_be_bytes(self.at(12))
+    }
+
+    /// Whether it belongs to a transaction.
+    #[must_use]
+    pub fn is_transactional(&self) -> bool {
+        self.0[ATTRIBUTES] & TRANSACTIONAL != 0
+    }
+
+    /// Whether it holds a control record, such as a transaction marker, instead of messages.
+    #[must_use]
+    pub fn is_control(&self) -> bool {
+        self.0[ATTRIBUTES] & CONTROL != 0
     }
 
     #[must_use]

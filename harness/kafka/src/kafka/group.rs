@@ -8,7 +8,9 @@ use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName};
+use kafka_protocol::messages::{
+    EndTxnRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName,
+};
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::conn::{Conn, RequestError};
@@ -18,6 +20,8 @@ use super::errors::name_of;
 const COMMIT_VERSION_MAX: i16 = 9;
 /// Later versions are batched.
 const FETCH_VERSION_MAX: i16 = 7;
+/// The first version of OffsetFetch with `require_stable`.
+const STABLE_FETCH_VERSION: i16 = 7;
 
 /// Why a request to a coordinator failed.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +77,9 @@ pub struct Coordinator {
     pub(super) topic: TopicName,
     /// The timeout of requests that do not wait for other members.
     pub(super) within: Duration,
+    /// `group` is a transactional id, and this is its transaction coordinator.
+    pub(super) is_of_transactions: bool,
+    requires_stable: bool,
 }
 
 impl Coordinator {
@@ -89,16 +96,54 @@ impl Coordinator {
             group: GroupId(group.to_owned().into()),
             topic: TopicName(topic.to_owned().into()),
             within,
+            is_of_transactions: false,
+            requires_stable: false,
         }
+    }
+
+    /// Makes [`Self::committed`] fail with UNSTABLE_OFFSET_COMMIT while a transaction's offsets are
+    /// pending (KIP-447).
+    #[must_use]
+    pub fn requiring_stable(mut self, requires_stable: bool) -> Self {
+        self.requires_stable = requires_stable;
+        self
+    }
+
+    /// Finds the coordinator and connects to it, unless it is connected. After this, a request
+    /// that gets no response is known to have been sent.
+    pub async fn connect(&mut self) -> Result<(), GroupError> {
+        let conn = self.take_connection().await?;
+        self.conn = Some(conn);
+        Ok(())
+    }
+
+    async fn take_connection(&mut self) -> Result<Conn, GroupError> {
+        match self.conn.take() {
+            Some(conn) => Ok(conn),
+            None => self.find().await,
+        }
+    }
+
+    /// Whether the coordinator supports this version of `R`.
+    async fn supports<R: Request>(&mut self, version: i16) -> Result<bool, GroupError> {
+        let conn = self.take_connection().await?;
+        let newest = self.conn.insert(conn).version_of::<R>(version)?;
+        Ok(newest == version)
     }
 
     async fn find(&mut self) -> Result<Conn, GroupError> {
         let address = &self.bootstrap[self.turn % self.bootstrap.len()];
         self.turn += 1;
         let mut conn = Conn::open(address, self.within).await?;
-        // A broker without groups may report COORDINATOR_NOT_AVAILABLE forever.
-        conn.version_of::<OffsetFetchRequest>(FETCH_VERSION_MAX)?;
-        match locate(&mut conn, CoordinatorKey::Group(&self.group), self.within).await? {
+        // A broker without such a coordinator may report COORDINATOR_NOT_AVAILABLE forever.
+        let key = if self.is_of_transactions {
+            conn.version_of::<EndTxnRequest>(i16::MAX)?;
+            CoordinatorKey::Transactions(&self.group)
+        } else {
+            conn.version_of::<OffsetFetchRequest>(FETCH_VERSION_MAX)?;
+            CoordinatorKey::Group(&self.group)
+        };
+        match locate(&mut conn, key, self.within).await? {
             Some(found) if found.address == *address => Ok(conn),
             Some(found) => Ok(Conn::open(&found.address, self.within).await?),
             None => Err(GroupError::NoCoordinator),
@@ -112,10 +157,7 @@ impl Coordinator {
         version_max: i16,
         within: Duration,
     ) -> Result<R::Response, GroupError> {
-        let mut conn = match self.conn.take() {
-            Some(conn) => conn,
-            None => self.find().await?,
-        };
+        let mut conn = self.take_connection().await?;
         let version = conn.version_of::<R>(version_max)?;
         let response = conn.request(what, request, version, within).await?;
         self.conn = Some(conn);
@@ -175,7 +217,10 @@ impl Coordinator {
         let topic = OffsetFetchRequestTopic::default()
             .with_name(self.topic.clone())
             .with_partition_indexes(partitions.to_vec());
+        let stable = self.requires_stable
+            && (self.supports::<OffsetFetchRequest>(STABLE_FETCH_VERSION)).await?;
         let request = OffsetFetchRequest::default()
+            .with_require_stable(stable)
             .with_group_id(self.group.clone())
             .with_topics(Some(vec![topic]));
         let response = self

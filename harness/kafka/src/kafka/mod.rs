@@ -9,6 +9,7 @@ mod admin;
 mod batch;
 mod clock;
 mod conn;
+mod consumer_group;
 mod coordinator;
 mod errors;
 mod group;
@@ -20,6 +21,7 @@ mod quorum;
 mod quota;
 mod record;
 mod settings;
+mod transactions;
 
 pub use admin::{
     BrokerView, ClusterView, CreateTopic, PartitionView, create_topic, delete_topic, delete_topics,
@@ -28,6 +30,7 @@ pub use admin::{
 pub use batch::{Batch, Sequence};
 pub use clock::{create_clocks, time_of_day};
 pub use conn::{Conn, RequestError};
+pub use consumer_group::ConsumerAssignment;
 pub use coordinator::{CoordinatorKey, find_coordinator};
 pub use errors::name_of;
 pub use group::{Coordinator, GroupError, Membership};
@@ -37,6 +40,7 @@ pub use pool::{Brokers, most_common, newest};
 pub use quorum::{DescribeQuorumUnsupported, QuorumLeader, quorum_leader};
 pub use record::batch_of;
 pub use settings::{alter_setting, setting_of};
+pub use transactions::{TransactionCoordinator, TransactionVersion};
 
 #[doc(hidden)]
 #[deprecated = "renamed to the name that it stands for"]

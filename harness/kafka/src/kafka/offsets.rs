@@ -127,6 +127,27 @@ pub async fn offset_at(
     }
 }
 
+/// Searches each partition for its first record from `millis` on, as a read_committed consumer.
+/// Returns the offsets that were found.
+pub(super) async fn search_by_time(
+    conn: &mut Conn,
+    (topic, partitions): (&str, i32),
+    millis: i64,
+    within: Duration,
+) -> Result<BTreeMap<i32, i64>, RequestError> {
+    let version = conn.version_of::<ListOffsetsRequest>(VERSION_MAX)?;
+    if version < WITH_ISOLATION {
+        return Ok(BTreeMap::new());
+    }
+    let request = request(topic, 0..partitions, millis, READ_COMMITTED);
+    let response = conn
+        .request("ListOffsets", &request, version, within)
+        .await?;
+    let results = response.topics.into_iter().flat_map(|it| it.partitions);
+    let found = results.filter(|it| it.error_code == 0 && it.offset >= 0);
+    Ok(found.map(|it| (it.partition_index, it.offset)).collect())
+}
+
 /// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {

@@ -221,6 +221,38 @@ impl Brokers {
         Ok(offsets)
     }
 
+    /// By partition, the offset that one broker finds for the time `millis` at read_committed.
+    pub async fn search_by_time(
+        &self,
+        id: i32,
+        partitions: (&str, i32),
+        millis: i64,
+        within: Duration,
+    ) -> Result<BTreeMap<i32, i64>, RequestError> {
+        let conn = &mut *self.opened(self.slot(id)?, within).await?;
+        super::offsets::search_by_time(conn, partitions, millis, within).await
+    }
+
+    /// Whether every broker reports transaction version 2, at the latest after `within`. Brokers
+    /// that have just started learn their features a moment later.
+    pub async fn await_transaction_version_2(&self, within: Duration) -> bool {
+        const STEP: Duration = Duration::from_secs(2);
+        let deadline = tokio::time::Instant::now() + within;
+        for slot in self.slots.values() {
+            let version = || async {
+                let conn = &mut *self.opened(slot, STEP).await?;
+                conn.transaction_version(STEP).await
+            };
+            while !matches!(version().await, Ok(super::TransactionVersion::V2)) {
+                if tokio::time::Instant::now() >= deadline {
+                    return false;
+                }
+                tokio::time::sleep(STEP / 20).await;
+            }
+        }
+        true
+    }
+
     /// A topic's settings of these names, from the first broker that reports any.
     pub async fn topic_settings(
         &self,

@@ -6,7 +6,6 @@ use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOC
 use harness_base::history::{self, Kind, Process, Recorder, Value};
 use harness_cluster::runtime::NoCluster;
 use harness_workload::workload::Clients;
-use harness_workload::workloads::SubVia;
 use nemesis::executor::ExecutedFault;
 use nemesis::{ClientControl, Execution, Executor, FaultKind, Journal, NemesisError, Step};
 use serde_json::json;
@@ -67,7 +66,7 @@ impl Run<'_> {
         let (session, testbed, backend) = (self.session, self.testbed, self.backend);
         let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone());
         let workload = &self.config.workload;
-        let has_group = workload.members > 0 || workload.sub_via == SubVia::Subscribe;
+        let has_group = workload.has_group() || workload.processors() > 0;
         let roles = roles.with_internal_topics(has_group, workload.transactions);
         let roles = roles.of(clients, testbed.client_access.access.connector.clone());
         let failover = FailoverWatch::new(self.config, session.config_event.recorded());

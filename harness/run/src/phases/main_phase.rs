@@ -59,7 +59,7 @@ impl Run<'_> {
         self.enter("healed")?;
         self.join(producers, &workload.producers).await;
         self.reach(Stage::Stop, workload).await?;
-        if self.recover(0).await {
+        if self.recover(0).await && self.await_end_of_transactions(0).await {
             self.reach(Stage::Recovered, workload).await?;
         }
         workload.consumers.stop();

@@ -8,6 +8,7 @@ mod failures;
 mod faults;
 mod final_reads;
 mod main_phase;
+mod protocols;
 mod replicas;
 
 use std::sync::atomic::Ordering;
@@ -38,6 +39,9 @@ pub use final_reads::NO_RESTART;
 
 /// How often the loop polls a condition.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
+
+/// The place among the run's topics of the one to which processors write.
+const OUTPUT: usize = 1;
 
 /// What a run has before it has a cluster.
 pub(crate) struct Session<'a> {
@@ -117,7 +121,7 @@ struct Run<'a> {
     config: &'a Config,
     testbed: &'a Testbed,
     backend: &'a dyn Backend,
-    /// The clients of each topic. Only `large-batch` has more than one.
+    /// The clients of each topic. Only `large-batch` and processors have more than one.
     topics: Vec<Clients>,
     /// For each topic, the writes that test whether it has recovered.
     probes: Vec<Plan>,
@@ -146,7 +150,10 @@ impl Run<'_> {
         let (stop, stopped) = watch::channel(false);
         let recorder = &self.session.recorder;
         let background = self.backend.spawn_background(recorder, stopped.clone());
-        let sampler = self.sampler(0).spawn(stopped);
+        let sampler = match workload.spec.transactions {
+            true => self.sampler(0).spawn_searching(stopped),
+            false => self.sampler(0).spawn(stopped),
+        };
         let result = self.test(&workload).await;
         stop.send_replace(true);
         sampler.await?;
@@ -171,6 +178,9 @@ impl Run<'_> {
             _ => self.main_phase(workload).await?,
         }
         self.reach(Stage::Finish, workload).await?;
+        if workload.spec.processors() > 0 && !self.nothing_to_read && self.recover(OUTPUT).await {
+            self.await_end_of_transactions(OUTPUT).await;
+        }
         self.final_reads(workload).await?;
         let topics = self.topics_to_audit().await;
         self.reach(Stage::Teardown, workload).await?;
@@ -180,18 +190,22 @@ impl Run<'_> {
     /// Creates the topics, and begins the history with the settings in force.
     async fn create_topics(&mut self) -> anyhow::Result<Context> {
         let (config, session) = (self.config, self.session);
+        let spec = self.settle_protocols().await?;
         for name in self.backend.claim_topics()? {
             let topic = self
                 .testbed
                 .provide_topic(&name, config, &session.shutdown)
                 .await?;
-            let spec = self.plan_spec(self.topics.len(), topic.partitions);
-            self.probes.push(Plan::new(&spec, spec.writers - 1));
+            let plans = self.plan_spec(self.topics.len(), topic.partitions);
+            self.probes.push(Plan::new(&plans, plans.writers - 1));
             if let Some(first) = self.topics.first() {
                 self.topics.push(first.on_topic(topic.name));
                 continue;
             }
             let mut settings = session.config_event.planned.clone();
+            if let Some(version) = spec.transaction_version() {
+                settings[workloads::TRANSACTION_VERSION.name] = json!(version.level());
+            }
             let notes = self.backend.query_settings(&mut settings, &topic).await;
             session.config_event.record(settings);
             for note in notes {
@@ -208,14 +222,9 @@ impl Run<'_> {
         let clients = self.topics[0].clone().in_subprocesses(self.client_slots());
         let (brokers, shutdown) = (self.testbed.brokers.clone(), session.shutdown.clone());
         let interrupted = move || shutdown.is_requested();
-        let spec = &config.workload;
-        Ok(Context::new(
-            spec,
-            config.seed,
-            clients,
-            brokers,
-            interrupted,
-        ))
+        let output = self.topics.get(OUTPUT).filter(|_| spec.processors() > 0);
+        let context = Context::new(&spec, config.seed, clients, brokers, interrupted);
+        Ok(context.with_output(output.cloned()))
     }
 
     /// Calls every activity.

@@ -170,10 +170,12 @@ impl<'a> Simulation<'a> {
         }
         cluster.set_proxies(proxies);
         cluster.start_all();
-        // Members of a group are late whenever it rebalances.
+        // Members of a group are late whenever it rebalances, and open transactions hold back
+        // everyone.
         let is_calm = schedule.faults.is_empty()
             && config.ambush.is_none()
             && odd.is_empty()
+            && !config.workload.transactions
             && config.workload.sub_via == SubVia::Assign;
         Ok(Self {
             config,
@@ -196,7 +198,9 @@ impl Backend for Simulation<'_> {
     }
 
     fn claim_topics(&self) -> anyhow::Result<Vec<String>> {
-        Ok(vec![format!("sim-{:06x}", self.identity() & 0xFF_FFFF)])
+        let name = format!("sim-{:06x}", self.identity() & 0xFF_FFFF);
+        let output = (self.config.workload.processors() > 0).then(|| format!("{name}.output"));
+        Ok([name].into_iter().chain(output).collect())
     }
 
     fn spawn_background(&self, _: &Recorder, stop: Stop) -> JoinHandle<()> {

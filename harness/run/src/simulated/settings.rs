@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::settings::{RETENTION, planned};
 use crate::testbed::LAG_MAX_MS;
 use harness_cluster::target::DurabilityName;
+use harness_workload::clients::own::SESSION;
 
 /// Small WAL files, so that they roll in every run.
 const WAL_ROLL_BYTES: u64 = 128 << 10;
@@ -23,6 +24,8 @@ const RETENTION_CHECK: Duration = Duration::from_secs(1);
 pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
     let mut usual = BrokerConfig::default();
     usual.groups.initial_rebalance_delay = Duration::ZERO;
+    usual.groups.consumer_session_timeout = SESSION;
+    usual.groups.consumer_heartbeat_interval = SESSION / 6;
     let mut brokers = BrokerConfig {
         wal_roll_bytes: WAL_ROLL_BYTES,
         log_checkpoint_bytes: CHECKPOINT_BYTES,

@@ -24,8 +24,13 @@ pub fn broker_args(config: &Config) -> Vec<String> {
             format!("--seed={}", config.seed),
         ]);
         // Members should consume and commit before the first fault.
-        if config.workload.has_group() {
+        if config.workload.has_group() || config.workload.processors() > 0 {
             arguments.push("--group-initial-rebalance-delay-ms=0".to_owned());
+        }
+        // The same as the members of the classic protocol ask for.
+        if config.workload.uses_consumer_protocol() {
+            arguments.push("--group-consumer-session-timeout-ms=6000".to_owned());
+            arguments.push("--group-consumer-heartbeat-interval-ms=1000".to_owned());
         }
         arguments.extend((cluster.seeded_bug).map(|bug| format!("--seeded-bug={}", bug.name())));
     }

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use rdkafka::bindings::{RD_KAFKA_EVENT_ERROR, RD_KAFKA_EVENT_FETCH, RD_KAFKA_EVENT_REBALANCE};
 use rdkafka::client::ClientContext;
 use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, Rebalance};
+use rdkafka::consumer::{
+    BaseConsumer, Consumer as _, ConsumerContext, ConsumerGroupMetadata, Rebalance,
+};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::types::{RDKafkaErrorCode as Code, RDKafkaRespErr};
 use rdkafka::{Offset, TopicPartitionList};
@@ -134,15 +136,24 @@ impl GroupReader {
     /// Commits the next offsets to read, synchronously. librdkafka retries after a lost response
     /// and reports only the last, so only a commit that was sent once can definitely fail.
     pub fn commit(&self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
-        let mut list = TopicPartitionList::new();
-        for (partition, offset) in next {
-            let added = list.add_partition_offset(&self.topic, *partition, Offset::Offset(*offset));
-            // Nothing was sent, but no member ever reads at such an offset anyway.
-            added.map_err(|_| NotCommitted::open(Code::InvalidArgument))?;
-        }
+        // Nothing was sent, but no member ever reads at such an offset anyway.
+        let list = (self.list(next)).map_err(|_| NotCommitted::open(Code::InvalidArgument))?;
         self.log.count(COMMIT);
         let committed = native::commit(self.consumer.client(), &list);
         committed.map_err(|code| NotCommitted::after(self.log.count(COMMIT), code))
+    }
+
+    pub(super) fn list(&self, next: &[(i32, i64)]) -> KafkaResult<TopicPartitionList> {
+        let mut list = TopicPartitionList::new();
+        for (partition, offset) in next {
+            list.add_partition_offset(&self.topic, *partition, Offset::Offset(*offset))?;
+        }
+        Ok(list)
+    }
+
+    /// The member id and generation, for a transaction that commits its offsets.
+    pub(super) fn metadata(&self) -> Option<ConsumerGroupMetadata> {
+        self.consumer.group_metadata()
     }
 
     /// Returns as soon as something is delivered, at the latest after `within`, with the changes of

@@ -1,5 +1,5 @@
-//! One interface over the client libraries: our own in a simulation, librdkafka everywhere else, in
-//! this process or in subprocesses. The workload is the same code for all of them.
+//! One interface over the client libraries: our own, and librdkafka in this process or in
+//! subprocesses. The workload is the same code for all of them.
 //!
 //! librdkafka's calls block their thread, so a future over them is ready at its first poll
 //! ([`expect_ready`]), and concurrent work needs its own thread ([`run_concurrently`]).
@@ -24,7 +24,7 @@ pub enum Producer {
     Apart(Box<SubprocessClient>),
 }
 
-const NO_TRANSACTIONS: &str = "our own client has no transactions";
+const NO_TRANSACTIONS: &str = "this producer has no transactional id";
 
 impl Producer {
     /// Fails if librdkafka rejects the configuration.
@@ -42,7 +42,8 @@ impl Producer {
         }
     }
 
-    /// See [`BatchProducer::transactional`].
+    #[doc(hidden)]
+    #[deprecated = "use `TransactionalProducer`"]
     pub fn transactional(settings: &ClientSettings, id: &str) -> Result<Self, String> {
         if let Some(slot) = &settings.who.place {
             let producer = SubprocessClient::producer(slot, settings, Some(id))?;
@@ -59,7 +60,8 @@ impl Producer {
         matches!(self, Self::Apart(producer) if producer.is_gone())
     }
 
-    /// See [`BatchProducer::begin`].
+    #[doc(hidden)]
+    #[deprecated = "use `TransactionalProducer`"]
     pub fn begin(&mut self) -> Result<(), String> {
         match self {
             Self::Librdkafka(producer) => producer.begin().map_err(|error| error.to_string()),
@@ -68,7 +70,8 @@ impl Producer {
         }
     }
 
-    /// See [`BatchProducer::commit`].
+    #[doc(hidden)]
+    #[deprecated = "use `TransactionalProducer`"]
     pub fn commit(&mut self) -> (Kind, bool, Option<String>) {
         match self {
             Self::Librdkafka(producer) => producer.commit(),
@@ -77,7 +80,8 @@ impl Producer {
         }
     }
 
-    /// See [`BatchProducer::abort`].
+    #[doc(hidden)]
+    #[deprecated = "use `TransactionalProducer`"]
     pub fn abort(&mut self) -> Result<(), String> {
         match self {
             Self::Librdkafka(producer) => producer.abort().map_err(|error| error.to_string()),

@@ -6,9 +6,9 @@
 //!   and reports the partition of every error.
 //! * [`GroupReader`] is a member of a group, and reports assignments and revocations.
 //!
-//! Each is used by one thread at a time, and blocks it. [`Producer`], [`Reader`] and [`Member`] are
-//! either these, or the same in a [`subprocess`] that can be killed and paused, or our [`own`]
-//! clients, which a simulation needs.
+//! Each is used by one thread at a time, and blocks it. [`Producer`], [`TransactionalProducer`],
+//! [`Reader`] and [`Member`] are either these, or the same in a [`subprocess`] that can be killed
+//! and paused, or our [`own`] clients.
 
 mod group;
 mod library;
@@ -24,6 +24,8 @@ mod request_log;
 mod settings;
 pub mod subprocess;
 mod throttle;
+mod transaction_log;
+mod transactional;
 
 pub use group::{AssignmentChange, GroupReader, NotCommitted};
 pub use library::{Member, Producer, Reader, expect_ready, run_concurrently};
@@ -33,8 +35,10 @@ pub use producer::{BatchProducer, Outgoing};
 pub use proof::WriteKind;
 pub(crate) use reader::FOREIGN;
 pub use reader::{LogReader, ReadError, ReadProblem, Received};
+pub(crate) use settings::TRANSACTION_SLACK;
 pub use settings::{Acks, ClientIdentity, ClientSettings, Library};
 pub use subprocess::{ClientSlot, ClientSlots};
+pub use transactional::{Ended, TransactionError, TransactionalProducer};
 
 #[doc(hidden)]
 #[deprecated = "renamed to the name that it stands for"]

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use rdkafka::TopicPartitionList;
 use rdkafka::bindings::{
-    RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE, rd_kafka_destroy_flags, rd_kafka_event_destroy,
+    RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE, rd_kafka_commit_transaction, rd_kafka_destroy_flags,
+    rd_kafka_error_destroy, rd_kafka_error_is_retriable, rd_kafka_error_name,
+    rd_kafka_error_string, rd_kafka_error_txn_requires_abort, rd_kafka_event_destroy,
     rd_kafka_event_error_string, rd_kafka_event_log, rd_kafka_event_message_array,
     rd_kafka_event_message_count, rd_kafka_event_t, rd_kafka_event_topic_partition,
     rd_kafka_event_topic_partition_list, rd_kafka_event_type, rd_kafka_message_status,
@@ -47,6 +49,39 @@ pub(super) fn commit<C: ClientContext>(
     match unsafe { rd_kafka_commit(client.native_ptr(), offsets.ptr(), 0) } {
         0 => Ok(()),
         number => Err(code_of(number)),
+    }
+}
+
+/// Why a transaction was not committed.
+pub(super) struct CommitError {
+    /// librdkafka's name of the error, which may be one that the crate does not know.
+    pub name: String,
+    pub reason: String,
+    pub is_retriable: bool,
+    pub requires_abort: bool,
+}
+
+/// Commits a producer's transaction. The crate's method first polls the main queue for up to
+/// 100 ms, which would take events away from their listener.
+pub(super) fn commit_transaction<C: ClientContext>(
+    client: &Client<C>,
+    within: Duration,
+) -> Result<(), CommitError> {
+    let within = c_int::try_from(within.as_millis()).unwrap_or(c_int::MAX);
+    // SAFETY: the client is alive. An error is ours, and is copied before it is released.
+    unsafe {
+        let native = rd_kafka_commit_transaction(client.native_ptr(), within);
+        if native.is_null() {
+            return Ok(());
+        }
+        let error = CommitError {
+            name: text(rd_kafka_error_name(native)).into_owned(),
+            reason: text(rd_kafka_error_string(native)).into_owned(),
+            is_retriable: rd_kafka_error_is_retriable(native) != 0,
+            requires_abort: rd_kafka_error_txn_requires_abort(native) != 0,
+        };
+        rd_kafka_error_destroy(native);
+        Err(error)
     }
 }
 

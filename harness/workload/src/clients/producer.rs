@@ -3,19 +3,22 @@
 //! Invariant: every message of a completed batch has exactly one outcome. A message without a
 //! report, because the client gave up, is [`DeliveryOutcome::Unknown`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaError};
+use rdkafka::consumer::ConsumerGroupMetadata;
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::producer::{
     BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext, PurgeConfig,
 };
 use rdkafka::types::RDKafkaErrorCode;
-use rdkafka::{ClientConfig, ClientContext};
+use rdkafka::{ClientConfig, ClientContext, TopicPartitionList};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::native;
 use super::reports::{Listener, Reports};
 use super::{BatchOutcome, ClientSettings, DeliveryOutcome, WriteKind, code_name, conclude};
 use harness_base::history::Kind;
@@ -115,24 +118,43 @@ impl BatchProducer {
     pub fn commit(&self) -> (Kind, bool, Option<String>) {
         let deadline = Instant::now() + self.delivery_timeout;
         loop {
-            let error = match self.inner.commit_transaction(self.delivery_timeout) {
-                Ok(()) => return (Kind::Ok, true, None),
-                Err(error) => error,
+            let committed = native::commit_transaction(self.inner.client(), self.delivery_timeout);
+            let Err(error) = committed else {
+                return (Kind::Ok, true, None);
             };
-            let why = Some(error.to_string());
-            match &error {
-                KafkaError::Transaction(e) if e.txn_requires_abort() => {
-                    let aborted = self.abort().is_ok();
-                    let kind = match aborted && proves_refusal(e) {
-                        true => Kind::Fail,
-                        false => Kind::Info,
-                    };
-                    return (kind, aborted, why);
-                }
-                KafkaError::Transaction(e) if e.is_retriable() && Instant::now() < deadline => {}
-                _ => return (Kind::Info, false, why),
+            let why = Some(error.reason);
+            if error.requires_abort {
+                let aborted = self.abort().is_ok();
+                let kind = match aborted && proves_refusal(&error.name) {
+                    true => Kind::Fail,
+                    false => Kind::Info,
+                };
+                return (kind, aborted, why);
+            }
+            if !error.is_retriable || Instant::now() >= deadline {
+                return (Kind::Info, false, why);
             }
         }
+    }
+
+    /// Adds a member's next offsets to the transaction.
+    pub(super) fn send_offsets(
+        &self,
+        next: &TopicPartitionList,
+        member: &ConsumerGroupMetadata,
+    ) -> KafkaResult<()> {
+        self.inner
+            .send_offsets_to_transaction(next, member, self.delivery_timeout)
+    }
+
+    /// The producer id and epoch, once librdkafka has logged them.
+    pub(super) fn identity(&self) -> Option<(i64, i16)> {
+        self.reports.identity()
+    }
+
+    /// The APIs of the requests to coordinators that went unanswered since the last call.
+    pub(super) fn take_unanswered(&self, is_discarded: bool) -> BTreeSet<String> {
+        self.reports.take_unanswered(is_discarded)
     }
 
     /// Aborts the transaction. If no coordinator confirms that, the transaction will time out.
@@ -149,6 +171,30 @@ impl BatchProducer {
         batch: &[Outgoing],
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
+        self.send_then((topic, run), batch, give_up, |_| ()).0
+    }
+
+    /// Aborts the transaction `after` its messages were enqueued, without waiting for them.
+    pub(super) fn send_and_abort(
+        &mut self,
+        to: (&str, u64),
+        batch: &[Outgoing],
+        after: Duration,
+    ) -> (BatchOutcome, KafkaResult<()>) {
+        self.send_then(to, batch, &|| false, |producer| {
+            std::thread::sleep(after);
+            producer.abort()
+        })
+    }
+
+    /// Calls `meanwhile` between enqueueing the messages and waiting for their reports.
+    fn send_then<T>(
+        &mut self,
+        (topic, run): (&str, u64),
+        batch: &[Outgoing],
+        give_up: &(dyn Fn() -> bool + Send + Sync),
+        meanwhile: impl FnOnce(&Self) -> T,
+    ) -> (BatchOutcome, T) {
         let mut outcomes: Vec<Reported> = vec![None; batch.len()];
         // Caveats left over from an earlier batch must not apply to this one.
         self.reports.take_caveats();
@@ -169,6 +215,7 @@ impl BatchProducer {
                 open -= self.collect(&mut outcomes);
             }
         }
+        let result = meanwhile(self);
         self.await_reports(&mut outcomes, open, give_up);
         self.first_ticket += batch.len();
         let unreported = DeliveryOutcome::Unknown(RDKafkaErrorCode::MessageTimedOut);
@@ -184,11 +231,12 @@ impl BatchProducer {
                 heard.map_or(unreported, |(delivery, _)| delivery),
             )
         });
-        BatchOutcome {
+        let outcome = BatchOutcome {
             heard,
             epoch_bumped: caveats.epoch_bumped,
             ..conclude(outcomes.collect())
-        }
+        };
+        (outcome, result)
     }
 
     /// Hands one message to librdkafka, and waits for room in its queue if need be.
@@ -261,8 +309,7 @@ impl BatchProducer {
 }
 
 /// Compares by name, because the crate cannot represent a code that librdkafka does not know.
-fn proves_refusal(error: &RDKafkaError) -> bool {
-    let name = error.name();
+fn proves_refusal(name: &str) -> bool {
     let mut proofs = WriteKind::Transaction.refusals().iter();
     proofs.any(|code| code_name(*code) == name)
 }

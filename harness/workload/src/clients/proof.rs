@@ -62,6 +62,8 @@ const COMMIT: &[Code] = &[
     Code::IllegalGeneration,
     Code::UnknownMemberId,
     Code::RebalanceInProgress,
+    Code::FencedMemberEpoch,
+    Code::StaleMemberEpoch,
     // There was nothing to commit.
     Code::NoOffset,
 ];

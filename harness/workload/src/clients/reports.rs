@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use super::native::{Event, Message, Queue};
 use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
+use super::transaction_log::TransactionLog;
 use super::{DeliveryOutcome, WriteKind, code_text};
 
 /// How often the listener checks whether to stop.
@@ -46,6 +47,7 @@ struct Pending {
     reports: Vec<Report>,
     offsets: Offsets,
     caveats: Caveats,
+    transactions: TransactionLog,
 }
 
 /// What the log has revealed since the batch began that the reports omit.
@@ -123,10 +125,16 @@ impl Offsets {
 }
 
 impl Reports {
-    /// Makes librdkafka log the result of each batch, in addition to errors.
+    /// Makes librdkafka log the result of each batch, and a transactional producer's requests,
+    /// unless the configuration says what to log.
     pub fn listen(config: &mut ClientConfig) {
+        let usual = match config.get("transactional.id") {
+            Some(_) => "msg,eos,protocol",
+            None => "msg,eos",
+        };
+        let contexts = config.get("debug").unwrap_or(usual).to_owned();
         config
-            .set("debug", "msg,eos")
+            .set("debug", contexts)
             .set("statistics.interval.ms", STATISTICS_INTERVAL_MS)
             .set_log_level(RDKafkaLogLevel::Debug);
     }
@@ -157,6 +165,16 @@ impl Reports {
         std::mem::take(&mut self.pending().caveats)
     }
 
+    /// The producer id and epoch, if they have been logged.
+    pub fn identity(&self) -> Option<(i64, i16)> {
+        self.pending().transactions.identity
+    }
+
+    /// See [`TransactionLog::take_unanswered`].
+    pub fn take_unanswered(&self, is_discarded: bool) -> BTreeSet<String> {
+        self.pending().transactions.take_unanswered(is_discarded)
+    }
+
     fn handle(&self, event: &Event) {
         if let Some(statistics) = event.statistics() {
             return self.throttle.read(&statistics);
@@ -164,6 +182,7 @@ impl Reports {
         let mut pending = self.pending();
         if let Some((facility, line)) = event.line() {
             pending.caveats.handle(&facility, &line);
+            pending.transactions.read(&facility, &line);
             tracing::debug!("librdkafka: {line}");
         }
         let now = Instant::now();

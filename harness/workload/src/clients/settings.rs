@@ -89,7 +89,12 @@ pub struct ClientSettings {
 /// A leader that cannot commit holds a request for this long; then the client refreshes metadata.
 const REQUEST_TIMEOUT_MS: &str = "3000";
 /// The coordinator must not time out a transaction before the client times out its messages.
-const TRANSACTION_SLACK: Duration = Duration::from_secs(10);
+pub(crate) const TRANSACTION_SLACK: Duration = Duration::from_secs(10);
+const TRANSACTION_TIMEOUT: &str = "transaction.timeout.ms";
+const GROUP_PROTOCOL: &str = "group.protocol";
+const SESSION_TIMEOUT: &str = "session.timeout.ms";
+/// Kafka's default minimum, so that members are evicted within a fault.
+const SESSION_TIMEOUT_MS: &str = "6000";
 /// librdkafka's default of `message.max.bytes`.
 const MESSAGE_MAX_BYTES: u64 = 1_000_000;
 /// librdkafka wants `receive.message.max.bytes` to exceed `fetch.max.bytes` by this.
@@ -102,6 +107,51 @@ fn number(config: &ClientConfig, name: &str) -> Option<u64> {
 }
 
 impl ClientSettings {
+    fn tuning_of(&self, name: &str) -> Option<&str> {
+        let last = self.tuning.iter().rfind(|(tuned, _)| tuned == name);
+        last.map(|(_, value)| value.as_str())
+    }
+
+    fn tune(&mut self, name: &str, value: impl ToString) {
+        self.tuning.push((name.to_owned(), value.to_string()));
+    }
+
+    /// Makes our own clients fit a real cluster, which refuses the short sessions of simulations.
+    #[must_use]
+    pub fn for_real_cluster(mut self) -> Self {
+        if self.library == Library::Own {
+            self.tune(SESSION_TIMEOUT, SESSION_TIMEOUT_MS);
+        }
+        self
+    }
+
+    /// Makes a member use the consumer protocol (KIP-848).
+    pub(crate) fn use_consumer_protocol(&mut self) {
+        self.tune(GROUP_PROTOCOL, "consumer");
+    }
+
+    pub(crate) fn uses_consumer_protocol(&self) -> bool {
+        self.tuning_of(GROUP_PROTOCOL) == Some("consumer")
+    }
+
+    /// The session timeout of our own members.
+    pub(crate) fn session_timeout(&self) -> Duration {
+        let millis = self.tuning_of(SESSION_TIMEOUT);
+        let millis = millis.and_then(|it| it.parse().ok());
+        millis.map_or(super::own::SESSION, Duration::from_millis)
+    }
+
+    pub(crate) fn set_transaction_timeout(&mut self, timeout: Duration) {
+        self.tune(TRANSACTION_TIMEOUT, timeout.as_millis());
+    }
+
+    pub(crate) fn transaction_timeout(&self) -> Duration {
+        let millis = self.tuning_of(TRANSACTION_TIMEOUT);
+        let millis = millis.and_then(|it| it.parse().ok());
+        let usual = self.delivery_timeout + TRANSACTION_SLACK;
+        millis.map_or(usual, Duration::from_millis)
+    }
+
     fn common(&self) -> ClientConfig {
         let name = self.who.client.map(|client| client.to_string());
         let mut config = ClientConfig::new();
@@ -153,13 +203,18 @@ impl ClientSettings {
     }
 
     pub(super) fn transactional(&self, id: &str) -> ClientConfig {
-        let timeout = (self.delivery_timeout + TRANSACTION_SLACK).as_millis();
+        let timeout = u64::try_from(self.transaction_timeout().as_millis()).unwrap_or(u64::MAX);
         let mut config = self.producer();
         config
             .set("transactional.id", id)
-            .set("transaction.timeout.ms", timeout.to_string());
-        let socket = number(&config, "socket.timeout.ms");
-        self.adapt(&mut config, "transaction.timeout.ms", socket, u64::max);
+            .set(TRANSACTION_TIMEOUT, timeout.to_string());
+        // librdkafka wants these to expire first. The history states the transaction timeout, so it
+        // is they that give way, even if the user set them.
+        for name in ["socket.timeout.ms", "message.timeout.ms"] {
+            if number(&config, name) > Some(timeout) {
+                config.set(name, timeout.to_string());
+            }
+        }
         config
     }
 
@@ -224,11 +279,13 @@ impl ClientSettings {
     #[must_use]
     pub fn member(&self, group: &str) -> ClientConfig {
         let mut config = self.reader();
-        config
-            .set("group.id", group)
-            // Kafka's default minimum, so that members are evicted within a fault.
-            .set("session.timeout.ms", "6000")
-            .set("heartbeat.interval.ms", "1000");
+        config.set("group.id", group);
+        // In the consumer protocol these are settings of the brokers.
+        if !self.uses_consumer_protocol() {
+            config
+                .set(SESSION_TIMEOUT, SESSION_TIMEOUT_MS)
+                .set("heartbeat.interval.ms", "1000");
+        }
         config
     }
 

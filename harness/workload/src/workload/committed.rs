@@ -35,7 +35,7 @@ pub(super) fn value(clients: &Clients, offsets: &[(i32, impl serde::Serialize)])
         .iter()
         .map(|(partition, offset)| (clients.key(*partition), offset))
         .collect();
-    Value::Json(json!({"group": group_of(clients.stem()), "offsets": offsets}))
+    Value::Json(json!({"group": clients.group_name(), "offsets": offsets}))
 }
 
 /// Commits the start offset of every partition. Fails if the group cannot be reached.
@@ -45,7 +45,7 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
     let refused = |error| {
         format!(
             "group {} cannot commit offsets: {error}; does the cluster have a group coordinator?",
-            group_of(clients.stem())
+            clients.group_name()
         )
     };
     let mut coordinator = coordinator(clients);
@@ -82,7 +82,7 @@ pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> R
         None => Ok(()),
         Some(error) => Err(format!(
             "the offsets of group {} cannot be read: {error}",
-            group_of(clients.stem())
+            clients.group_name()
         )),
     }
 }
@@ -109,10 +109,17 @@ pub(super) async fn fetch(
 fn coordinator(clients: &Clients) -> Coordinator {
     Coordinator::new(
         &clients.settings.bootstrap,
-        &group_of(clients.stem()),
+        &clients.group_name(),
         &clients.topic,
         REQUEST_TIMEOUT,
     )
+    .requiring_stable(clients.commits_in_transactions())
+}
+
+/// Fetches the group's offsets once, without recording that.
+pub(crate) async fn peek(clients: &Clients) -> Fetched {
+    let partitions = Vec::from_iter(0..clients.partitions);
+    coordinator(clients).committed(&partitions).await
 }
 
 async fn fetch_with_retries(

@@ -76,6 +76,8 @@ pub struct Clients {
     /// By partition, the offset below which records may have been deleted on request.
     deleted_to: Arc<Vec<AtomicI64>>,
     control: Arc<Control>,
+    /// The name of their group, unless it is the run's main one.
+    other_group: Option<String>,
     pub(super) shared: Option<Arc<super::shared_topic::SharedTopic>>,
 }
 
@@ -135,6 +137,7 @@ impl Clients {
             acknowledged_to: from_zero(partitions),
             deleted_to: from_zero(partitions),
             control: Arc::new(Control::default()),
+            other_group: None,
             shared: None,
         }
     }
@@ -160,6 +163,29 @@ impl Clients {
             control: Arc::new(Control::default()),
             ..self.clone()
         }
+    }
+
+    /// A copy that shares the stop signal of `other`.
+    pub(crate) fn stopping_with(self, other: &Self) -> Self {
+        let control = other.control.clone();
+        Self { control, ..self }
+    }
+
+    /// A copy for the members of another group, which commits its offsets in transactions.
+    pub(crate) fn in_group(&self, name: String) -> Self {
+        Self {
+            other_group: Some(name),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn group_name(&self) -> String {
+        let main = || super::committed::group_of(self.stem());
+        self.other_group.clone().unwrap_or_else(main)
+    }
+
+    pub(super) fn commits_in_transactions(&self) -> bool {
+        self.other_group.is_some()
     }
 
     /// Runs each client in a subprocess, if there are slots.

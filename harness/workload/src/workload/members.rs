@@ -38,7 +38,7 @@ pub struct MemberChurn {
 }
 
 #[derive(Clone, Copy)]
-enum Disruption {
+pub(super) enum Disruption {
     Leave,
     Crash,
     Pause,
@@ -52,7 +52,7 @@ impl MemberChurn {
         Self { rng, next }
     }
 
-    fn due(&mut self) -> Option<Disruption> {
+    pub(super) fn due(&mut self) -> Option<Disruption> {
         if Instant::now() < self.next {
             return None;
         }
@@ -93,11 +93,7 @@ async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberCh
         return;
     };
     while !clients.stopping() {
-        if let Member::Own(member) = &mut reader
-            && member.needs_offsets()
-        {
-            committed::fetch(clients, process, member.resume()).await;
-        }
+        resume(clients, process, &mut reader).await;
         let (next, ends) = poll(clients, process, &mut reader).await;
         // Between the poll and its commit, where a disruption matters most.
         match churn
@@ -107,7 +103,7 @@ async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberCh
         {
             Some(Disruption::Leave) => break,
             Some(Disruption::Crash) => return clients.record_crash(process),
-            Some(Disruption::Pause) => _ = clients.wait(SESSION * 2).await,
+            Some(Disruption::Pause) => outlast_session(clients).await,
             None => {}
         }
         // An indeterminate commit ends a process of the history.
@@ -123,23 +119,41 @@ async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberCh
     reader.leave().await;
 }
 
+/// Does nothing until the coordinator has surely removed the member.
+pub(super) async fn outlast_session(clients: &Clients) {
+    clients.wait(clients.settings.session_timeout() * 2).await;
+}
+
+/// Fetches the offsets of new partitions, as one recorded operation, if the member is our own.
+pub(super) async fn resume(clients: &Clients, process: Process, reader: &mut Member) {
+    if let Member::Own(member) = reader
+        && member.needs_offsets()
+    {
+        committed::fetch(clients, process, member.resume()).await;
+    }
+}
+
 /// Joins the group, as one recorded operation.
-fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
+pub(super) fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
     let keys: Vec<String> = (0..clients.partitions).map(|p| clients.key(p)).collect();
     let event = |kind| {
         let event = Event::new(process, kind, "subscribe", Value::Json(json!(keys)));
         in_group(clients, None, event)
     };
-    let (topic, group) = (&clients.topic, group_of(clients.stem()));
+    let (topic, group) = (&clients.topic, clients.group_name());
     let (partitions, run) = (clients.partitions, clients.run);
     let join = || Member::join(&clients.settings, &group, topic, partitions, run);
     record_start(clients, event, join)
 }
 
 /// Adds the group to an event, and the member id and generation if they are known.
-fn in_group(clients: &Clients, membership: Option<&Membership>, mut event: Event) -> Event {
+pub(super) fn in_group(
+    clients: &Clients,
+    membership: Option<&Membership>,
+    mut event: Event,
+) -> Event {
     let mut add = |name: &str, value| event.beside.insert(name.to_owned(), value);
-    add("group", json!(group_of(clients.stem())));
+    add("group", json!(clients.group_name()));
     if let Some(membership) = membership {
         add("member", json!(membership.member.as_str()));
         add("generation", json!(membership.generation));
@@ -171,14 +185,23 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
             next.insert(partition, kept);
         }
     }
-    let mut event = in_group(clients, reader.membership(), event);
+    let event = in_group(clients, reader.membership(), event);
+    (clients.recorder).record(with_rebalances(clients, &moved, event));
+    (next.into_iter().collect(), ends)
+}
+
+/// Adds the changes of assignment to the event that completes a poll.
+pub(super) fn with_rebalances(
+    clients: &Clients,
+    moved: &[AssignmentChange],
+    mut event: Event,
+) -> Event {
     if !moved.is_empty() {
         let log = moved.iter().map(|moved| rebalance_json(clients, moved));
         let log: Vec<Json> = log.collect();
         event.beside.insert("rebalance-log".to_owned(), json!(log));
     }
-    clients.recorder.record(event);
-    (next.into_iter().collect(), ends)
+    event
 }
 
 fn rebalance_json(clients: &Clients, moved: &AssignmentChange) -> Json {

@@ -3,6 +3,7 @@
 //! * [`plan`] and [`pace`]: which messages, and when they are due; pure functions of the seed.
 //! * [`producers`], [`consumers`]: the clients of the main phase, a thread each ([`threads`]).
 //! * [`members`]: consumers in a group; [`committed`]: its offsets, initialized and read back.
+//! * [`transactions`]: transactional producers; `processors`: consume-transform-produce.
 //! * [`topics`]: side topics that are created, altered and deleted.
 //! * [`shared`]: an existing topic, in which clients ignore foreign records.
 //! * [`drain`]: full reads by fresh consumers.
@@ -20,12 +21,14 @@ pub mod members;
 pub mod pace;
 pub mod plan;
 pub mod probe;
+pub(crate) mod processors;
 pub mod producers;
 pub mod shared;
 mod shared_topic;
 pub mod threads;
 pub mod throttling;
 pub mod topics;
+mod transaction;
 pub mod transactions;
 
 pub use context::{Clients, Stats};

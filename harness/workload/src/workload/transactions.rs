@@ -1,33 +1,62 @@
 //! Producers whose batches are transactions (`--transactions`), recorded as `txn`: a batch is
-//! visible entirely or not at all. One in ten, drawn from the seed, is aborted on purpose.
-//!
-//! A transaction definitely failed if its commit was never requested. A commit that was requested
-//! and not confirmed is indeterminate, even if the client then demanded an abort.
+//! visible entirely or not at all. One in ten, drawn from the seed, is aborted on purpose, and
+//! `--transaction-kinds` adds further variants.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use nemesis::Client;
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
-use serde_json::json;
 use tokio::time::Instant;
 
+use super::consumers::{POLL, assign, polled};
 use super::pace::Pace;
 use super::plan::Plan;
-use super::producers::{invoked, offsets};
-use super::throttling::Api;
+use super::transaction::{Completed, Session, Transaction};
 use super::{Clients, threads};
-use crate::clients::{DeliveryOutcome, Outgoing, Producer, expect_ready};
-use harness_base::history::{Event, Kind, Process, Value};
+use crate::clients::{Outgoing, Reader, expect_ready};
+use harness_base::history::{Kind, Process};
 use harness_base::seed::{self, Use};
+use harness_kafka::kafka::TransactionVersion;
 
 /// Backoff after a transaction that left its producer unusable.
 const BACKOFF: Duration = Duration::from_millis(250);
 /// One in this many transactions is aborted on purpose.
 const ABORTED: u32 = 10;
+/// Apart from the numbers of the streams that decide on aborts.
+const FIRST_STREAM: u32 = 1 << 16;
+/// An abort races with the sends for up to this long: about one round trip with replication.
+const IN_FLIGHT_MICROS: u64 = 10_000;
+/// A coordinator looks for expired transactions only now and then.
+const EXPIRY_CHECK: Duration = Duration::from_secs(2);
+
+/// What a transaction does besides sending its batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Variant {
+    /// It polls first.
+    Poll,
+    /// It is aborted while its sends are in flight.
+    AbortInFlight,
+    /// Its producer idles beyond the transaction timeout, and then goes on.
+    TimeOut,
+    /// A successor takes the transactional id, and its producer goes on.
+    Fence,
+}
+
+impl Variant {
+    /// One in this many transactions is of this variant.
+    fn rarity(self) -> u32 {
+        match self {
+            Self::Poll => 3,
+            Self::AbortInFlight => 10,
+            Self::TimeOut => 40,
+            Self::Fence => 20,
+        }
+    }
+}
 
 /// The state of one transactional producer.
 pub struct Writer {
@@ -38,6 +67,11 @@ pub struct Writer {
     next: u32,
     /// One of them was committed.
     begun: bool,
+    version: TransactionVersion,
+    variants: Vec<Variant>,
+    choices: ChaCha8Rng,
+    /// When it last began a transaction that was to time out.
+    idled_at: Option<Instant>,
 }
 
 impl Writer {
@@ -51,6 +85,18 @@ impl Writer {
             aborts: seed::stream(seed, Use::Aborts, number),
             next: 0,
             begun: false,
+            version: TransactionVersion::V1,
+            variants: Vec::new(),
+            choices: seed::stream(seed, Use::Aborts, FIRST_STREAM + number),
+            idled_at: None,
+        }
+    }
+
+    pub(crate) fn with(self, version: TransactionVersion, variants: Vec<Variant>) -> Self {
+        Self {
+            version,
+            variants,
+            ..self
         }
     }
 
@@ -59,6 +105,19 @@ impl Writer {
         self.next += 1;
         let batch = self.plan.next_batch();
         (batch, self.aborts.random_ratio(1, ABORTED))
+    }
+
+    /// The faults wait for each producer's first commit, so none comes before that. An idle
+    /// transaction blocks consumers, so those are spaced out.
+    fn next_variant(&mut self, timeout: Duration) -> Option<Variant> {
+        let may_idle = self.idled_at.is_none_or(|at| at.elapsed() >= timeout * 4);
+        let mut variants = self.variants.iter().rev().copied();
+        let variant = variants.find(|it| self.choices.random_ratio(1, it.rarity()));
+        let variant = variant.filter(|it| self.begun && (may_idle || *it != Variant::TimeOut));
+        if variant == Some(Variant::TimeOut) {
+            self.idled_at = Some(Instant::now());
+        }
+        variant
     }
 
     /// The time until the next transaction is due; a replacement begins at once.
@@ -75,8 +134,14 @@ pub fn spawn(clients: &Clients, writer: Writer, start: Instant) -> std::io::Resu
     let number = writer.number;
     let writer = Mutex::new(writer);
     threads::spawn(clients, Client::Producer { number }, move |clients| {
-        expect_ready(run(clients, &writer, start));
+        expect_ready(Occupant::new(clients, &writer).run(start));
     })
+}
+
+/// One producer, until the clients are stopped.
+pub(crate) async fn run(clients: Clients, writer: Writer, start: Instant) {
+    let writer = Mutex::new(writer);
+    Occupant::new(&clients, &writer).run(start).await;
 }
 
 /// The transactional id of a producer.
@@ -85,133 +150,165 @@ pub fn id_of(topic: &str, number: u32) -> String {
     format!("{topic}-txn-{number}")
 }
 
-/// Successive producers share the transactional id: each fences its predecessor, which may still be
-/// in a transaction.
-async fn run(clients: &Clients, writer: &Mutex<Writer>, start: Instant) {
-    let lock = || writer.lock().unwrap_or_else(PoisonError::into_inner);
-    let id = id_of(clients.stem(), lock().number);
-    let mut process = clients.new_process();
-    let mut producer = None;
-    let mut at_once = lock().next > 0;
-    let mut batches = 0;
-    loop {
-        let until_due = lock().until_due(start, at_once);
-        if clients.wait(until_due).await {
-            break;
+/// Does a writer's work. The successive occupants of a slot share the transactional id: each fences
+/// its predecessor, which may still be in a transaction.
+struct Occupant<'a> {
+    clients: &'a Clients,
+    writer: &'a Mutex<Writer>,
+    session: Session,
+    /// The consumer of transactions that poll, and the process to which it was assigned.
+    reader: Option<(Process, Reader)>,
+}
+
+fn lock(writer: &Mutex<Writer>) -> MutexGuard<'_, Writer> {
+    writer.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn new_session(clients: &Clients, writer: &Mutex<Writer>) -> Session {
+    let writer = lock(writer);
+    let id = id_of(clients.stem(), writer.number);
+    Session::new(clients, &id, writer.version)
+}
+
+/// A slot holds one subprocess, so an occupant's further clients run in this process.
+fn outside_the_slot(clients: &Clients) -> Clients {
+    let mut clients = clients.clone();
+    clients.settings.who.place = None;
+    clients
+}
+
+async fn end(mut transaction: Transaction<'_>, abort: bool) -> Completed {
+    transaction.send_rest().await;
+    if abort {
+        transaction.expect_failure("on purpose");
+        transaction.abort().await;
+    } else {
+        transaction.commit().await;
+    }
+    transaction.complete()
+}
+
+impl<'a> Occupant<'a> {
+    fn new(clients: &'a Clients, writer: &'a Mutex<Writer>) -> Self {
+        Self {
+            clients,
+            writer,
+            session: new_session(clients, writer),
+            reader: None,
         }
-        let (batch, abort) = lock().next_transaction();
-        if producer.is_some() && clients.is_due_for_replacement(batches) {
-            (producer, process) = (None, clients.new_process());
-        }
-        batches = if producer.is_some() { batches + 1 } else { 1 };
-        let (kind, clean) = transact(clients, process, &id, &mut producer, &batch, abort);
-        if kind == Kind::Ok && !std::mem::replace(&mut lock().begun, true) {
-            clients.stats.begun.fetch_add(1, Ordering::Relaxed);
-        }
-        if kind != Kind::Ok && !(abort && clean) {
-            clients.failed_sends.fetch_add(1, Ordering::Relaxed);
-        }
-        at_once = producer.as_ref().is_some_and(Producer::is_gone);
-        if at_once && kind != Kind::Info {
-            clients.record_crash(process);
-        }
-        if at_once || kind == Kind::Info {
-            process = clients.new_process();
-        }
-        if !clean {
-            producer = None;
-            if clients.wait(BACKOFF).await {
+    }
+
+    async fn run(mut self, start: Instant) {
+        let (clients, writer) = (self.clients, self.writer);
+        let mut at_once = lock(writer).next > 0;
+        loop {
+            let until_due = lock(writer).until_due(start, at_once);
+            if clients.wait(until_due).await {
+                break;
+            }
+            let is_in_slot = self.session.clients.settings.who.place.is_some();
+            let must_return = clients.settings.who.place.is_some() && !is_in_slot;
+            let is_due = clients.is_due_for_replacement(self.session.begun);
+            if must_return || is_due && self.session.is_usable() {
+                self.session = new_session(clients, writer);
+            }
+            let completed = self.transact().await;
+            if completed.kind == Kind::Ok && !std::mem::replace(&mut lock(writer).begun, true) {
+                clients.stats.begun.fetch_add(1, Ordering::Relaxed);
+            }
+            if completed.is_unexpected {
+                clients.failed_sends.fetch_add(1, Ordering::Relaxed);
+            }
+            at_once = completed.is_gone;
+            if !self.session.is_usable() && clients.wait(BACKOFF).await {
                 break;
             }
         }
+        self.finish().await;
     }
-    if producer.is_none() && !clients.retired() {
-        // An open transaction blocks every consumer; a new producer with the same id aborts it.
-        let _ = Producer::transactional(&clients.settings, &id);
-    }
-}
 
-/// Runs one transaction as one operation. Returns the outcome, and whether the producer is usable.
-fn transact(
-    clients: &Clients,
-    process: Process,
-    id: &str,
-    producer: &mut Option<Producer>,
-    batch: &[Outgoing],
-    abort: bool,
-) -> (Kind, bool) {
-    let value = Value::Sending(clients.topic.clone(), invoked(clients, batch));
-    clients
-        .recorder
-        .record(event(process, Kind::Invoke, id, value));
-    let stats = &clients.stats;
-    let refused = |why: String| {
-        let value = Value::Sent(clients.topic.clone(), offsets(batch, &[]));
-        let error = json!({"code": "_TRANSACTION", "message": why});
-        let event = event(process, Kind::Fail, id, value).with_error(Some(error));
-        clients.recorder.record(event);
-        stats
-            .failed
-            .fetch_add(batch.len() as u64, Ordering::Relaxed);
-        (Kind::Fail, false)
-    };
-    if producer.is_none() {
-        match Producer::transactional(&clients.settings, id) {
-            Ok(fresh) => *producer = Some(fresh),
-            Err(why) => return refused(why),
+    /// With the variant that times out, the first producer leaves a transaction for the coordinator
+    /// to abort.
+    async fn finish(mut self) {
+        let leaves_one_open = {
+            let writer = lock(self.writer);
+            writer.number == 0 && writer.variants.contains(&Variant::TimeOut)
+        };
+        if !leaves_one_open || self.clients.retired() || self.clients.abandoned() {
+            return self.session.clean_up().await;
+        }
+        let batch = lock(self.writer).plan.one_each();
+        let mut transaction = self.session.invoke(false, batch).await;
+        transaction.send_rest().await;
+        transaction.abandon();
+        transaction.complete();
+    }
+
+    async fn transact(&mut self) -> Completed {
+        let (batch, abort) = lock(self.writer).next_transaction();
+        let timeout = self.clients.settings.transaction_timeout();
+        let variant = lock(self.writer).next_variant(timeout);
+        match variant {
+            None => end(self.session.invoke(false, batch).await, abort).await,
+            Some(Variant::Poll) => self.poll_and_send(batch, abort).await,
+            Some(Variant::Fence) => self.fence(batch).await,
+            Some(Variant::AbortInFlight) => {
+                let micros = lock(self.writer).choices.random_range(0..IN_FLIGHT_MICROS);
+                let mut transaction = self.session.invoke(false, batch).await;
+                (transaction.abort_in_flight(Duration::from_micros(micros))).await;
+                transaction.complete()
+            }
+            Some(Variant::TimeOut) => {
+                let mut transaction = self.session.invoke(false, batch).await;
+                transaction.send_half().await;
+                if !transaction.has_failed() {
+                    self.clients.wait(timeout * 3 / 2 + EXPIRY_CHECK).await;
+                    transaction.expect_failure("after idling beyond the timeout");
+                }
+                end(transaction, false).await
+            }
         }
     }
-    let producer = producer.as_mut().expect("it was just made");
-    if let Err(why) = producer.begin() {
-        return refused(why);
-    }
-    let give_up = || clients.abandoned();
-    let outcome = expect_ready(producer.send_batch(&clients.topic, clients.run, batch, &give_up));
-    let whole = outcome.kind == Kind::Ok;
-    let (kind, clean, why) = if whole && !abort {
-        producer.commit()
-    } else {
-        // No commit has been requested, and none will be.
-        let aborted = producer.abort();
-        (Kind::Fail, aborted.is_ok(), aborted.err())
-    };
-    let value = Value::Sent(clients.topic.clone(), offsets(batch, &outcome.fates));
-    let error = match (kind, why) {
-        (Kind::Ok, _) => None,
-        (_, Some(why)) => Some(json!({"code": "_TRANSACTION", "message": why})),
-        (_, None) if abort => Some(json!({"code": "_ABORTED", "message": "on purpose"})),
-        (_, None) => outcome.errors.to_json(),
-    };
-    let event = event(process, kind, id, value).with_error(error);
-    clients.recorder.record(event);
-    count(clients, kind, batch, &outcome.fates);
-    clients.note_throttled(Api::Produce, producer.take_throttle_time());
-    (kind, clean)
-}
 
-/// Updates the progress counters, and the offsets that must be visible from now on.
-fn count(clients: &Clients, kind: Kind, batch: &[Outgoing], fates: &[DeliveryOutcome]) {
-    let stats = &clients.stats;
-    let counter = match kind {
-        Kind::Ok => &stats.acknowledged,
-        Kind::Info => &stats.unknown,
-        _ => &stats.failed,
-    };
-    counter.fetch_add(batch.len() as u64, Ordering::Relaxed);
-    if kind != Kind::Ok {
-        return;
-    }
-    for (message, delivery) in batch.iter().zip(fates) {
-        if let DeliveryOutcome::Acknowledged(Some(offset)) = delivery {
-            clients.note_acknowledged(message.partition, *offset);
+    async fn poll_and_send(&mut self, batch: Vec<Outgoing>, abort: bool) -> Completed {
+        let (clients, process) = (self.clients, self.session.process);
+        let reader = self.reader.take().filter(|(owner, _)| *owner == process);
+        let mut reader = reader.map(|(_, reader)| reader).or_else(|| {
+            // At the end of the log it meets the transactions of other producers.
+            let first = |(p, seen): (i32, i64)| {
+                (p, seen.max(clients.first_kept(p)).max(clients.start_of(p)))
+            };
+            let from = Vec::from_iter((0..).zip(clients.seen_to()).map(first));
+            assign(&outside_the_slot(clients), process, &from)
+        });
+        let mut transaction = self.session.invoke(reader.is_some(), batch).await;
+        if let Some(consumer) = &mut reader {
+            let received = consumer.poll(POLL).await;
+            transaction.polled = Some(polled(clients, process, &received).value);
+            reader.take_if(|_| received.problems.iter().any(|problem| problem.ends));
         }
+        let completed = end(transaction, abort).await;
+        // Its position is past records that a transaction which is not committed never consumed.
+        let reader = reader.filter(|_| completed.kind == Kind::Ok);
+        self.reader = reader.map(|reader| (process, reader));
+        completed
     }
-}
 
-fn event(process: Process, kind: Kind, id: &str, value: Value) -> Event {
-    let mut event = Event::new(process, kind, "txn", value);
-    event
-        .beside
-        .insert("transactional-id".to_owned(), json!(id));
-    event
+    /// A successor begins a transaction, and its predecessor then tries to commit one, which it has
+    /// begun either before that or only afterwards. Returns the successor's outcome.
+    async fn fence(&mut self, batch: Vec<Outgoing>) -> Completed {
+        let (next, abort) = lock(self.writer).next_transaction();
+        let is_open = lock(self.writer).choices.random_bool(0.5);
+        let successor = new_session(&outside_the_slot(self.clients), self.writer);
+        let mut predecessor = std::mem::replace(&mut self.session, successor);
+        let mut zombie = predecessor.invoke(false, batch).await;
+        if is_open {
+            zombie.send_half().await;
+        }
+        let mut transaction = self.session.invoke(false, next).await;
+        transaction.send_half().await;
+        zombie.expect_failure("after a successor took the transactional id");
+        end(zombie, false).await;
+        end(transaction, abort).await
+    }
 }

@@ -7,6 +7,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::deletions::{DELETE_RECORDS, Deletions};
+use super::processing::Processing;
 use super::{Activity, Context, Stage, WorkloadSpec};
 use crate::workload::{committed, topics};
 
@@ -31,6 +32,9 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     }));
     if spec.flags.is_on(&DELETE_RECORDS) {
         all.push(Box::<Deletions>::default());
+    }
+    if spec.processors() > 0 {
+        all.push(Box::<Processing>::default());
     }
     all.extend(spec.workload.definition().activity.map(|new| new()));
     all

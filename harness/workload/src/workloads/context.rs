@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use harness_base::seed::{self, Use};
 use harness_base::threads::on_thread;
-use harness_kafka::kafka::Brokers;
+use harness_kafka::kafka::{Brokers, TransactionVersion};
 use tokio::time::Instant;
 
 use super::{NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, WorkloadSpec};
@@ -25,15 +25,17 @@ pub struct Context {
     pub consumers: Clients,
     /// Connections to each broker.
     pub brokers: Arc<Brokers>,
+    /// The clients of the topic to which processors write.
+    pub(super) output: Option<Clients>,
     interrupted: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-/// Running clients: threads for librdkafka, which blocks, and tasks for the simulation's client.
+/// Running clients: threads for librdkafka, which blocks, and tasks for our own client.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Workers {
-    threads: Vec<std::thread::JoinHandle<()>>,
-    tasks: Vec<tokio::task::JoinHandle<()>>,
+    pub(super) threads: Vec<std::thread::JoinHandle<()>>,
+    pub(super) tasks: Vec<tokio::task::JoinHandle<()>>,
 }
 
 impl Workers {
@@ -67,8 +69,35 @@ impl Context {
             consumers: clients.group(),
             clients,
             brokers,
+            output: None,
             interrupted: Box::new(interrupted),
         }
+    }
+
+    /// Adds the clients of the topic to which `--processors` write.
+    #[must_use]
+    pub fn with_output(self, output: Option<Clients>) -> Self {
+        Self { output, ..self }
+    }
+
+    pub(super) fn transaction_version(&self) -> TransactionVersion {
+        (self.spec.transaction_version()).unwrap_or(TransactionVersion::V1)
+    }
+
+    /// A copy for transactional producers.
+    pub(super) fn transactional(&self, clients: &Clients) -> Clients {
+        let (mut clients, timeout) = (clients.clone(), self.spec.transaction_timeout());
+        clients.settings.set_transaction_timeout(timeout);
+        clients
+    }
+
+    /// A copy for members of a group.
+    pub(super) fn member(&self, clients: &Clients) -> Clients {
+        let mut clients = clients.clone();
+        if self.spec.uses_consumer_protocol() {
+            clients.settings.use_consumer_protocol();
+        }
+        clients
     }
 
     /// Whether the run is shutting down early, so that long waits should end.
@@ -84,17 +113,22 @@ impl Context {
         for (number, (plan, pace)) in (0..).zip(plans) {
             let lifetime = self.spec.flags.number(&NEW_PRODUCER_EVERY);
             let clients = self.producers.with_producer_lifetime(lifetime);
-            if clients.settings.library == Library::Own {
+            let Workers { threads, tasks } = &mut started;
+            let is_own = clients.settings.library == Library::Own;
+            if self.spec.transactions {
+                let clients = self.transactional(&clients);
+                let writer = transactions::Writer::new(self.seed, number, plan, pace)
+                    .with(self.transaction_version(), self.spec.variants());
+                match is_own {
+                    true => tasks.push(tokio::spawn(transactions::run(clients, writer, start))),
+                    false => threads.push(transactions::spawn(&clients, writer, start)?),
+                }
+            } else if is_own {
                 let task = async move { producers::run(&clients, plan, pace, start).await };
-                started.tasks.push(tokio::spawn(task));
-                continue;
-            }
-            started.threads.push(if self.spec.transactions {
-                let writer = transactions::Writer::new(self.seed, number, plan, pace);
-                transactions::spawn(&clients, writer, start)?
+                tasks.push(tokio::spawn(task));
             } else {
-                producers::spawn(&clients, number, plan, pace, start)?
-            });
+                threads.push(producers::spawn(&clients, number, plan, pace, start)?);
+            }
         }
         Ok(started)
     }
@@ -104,10 +138,13 @@ impl Context {
         let (mut started, spec) = (Workers::default(), &self.spec);
         let Workers { threads, tasks } = &mut started;
         for number in 0..spec.consumers + spec.members {
-            let clients = self.consumers.clone();
+            let is_member = spec.sub_via == SubVia::Subscribe || number >= spec.consumers;
+            let clients = match is_member {
+                true => self.member(&self.consumers),
+                false => self.consumers.clone(),
+            };
             let pause = consumers::pause(number, spec.flags.number(&SLOW_CONSUMERS));
             let share = consumers::share(clients.partitions, spec.consumers, number);
-            let is_member = spec.sub_via == SubVia::Subscribe || number >= spec.consumers;
             match (is_member, clients.settings.library) {
                 (true, Library::Own) => {
                     let churn =

@@ -8,7 +8,9 @@ mod builtin;
 mod context;
 mod deletions;
 mod existing_topic;
+mod processing;
 mod spec;
+mod transactional;
 
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
@@ -20,6 +22,10 @@ pub use context::{Context, Workers};
 pub use deletions::DELETE_RECORDS;
 pub use existing_topic::TOPIC;
 pub use spec::{NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, WorkloadSpec};
+pub use transactional::{
+    CLIENT_LIBRARY, GROUP_PROTOCOL, PROCESSORS, TRANSACTION_KINDS, TRANSACTION_TIMEOUT,
+    TRANSACTION_VERSION,
+};
 
 /// Everything that the harness knows about a workload.
 #[non_exhaustive]

@@ -65,9 +65,8 @@ pub const GROUP: Definition = Definition {
 
 pub const TRANSACTIONS: Definition = Definition {
     name: "transactions",
-    help: "Each batch is a transaction (needs a broker with transactions)",
-    about: "each batch is a transaction, and one in ten is aborted on purpose; needs --target \
-            kafka or an external cluster",
+    help: "Each batch is a transaction",
+    about: "each batch is a transaction, and one in ten is aborted on purpose",
     defaults: &[("transactions", "true"), ("batch", "500")],
     ..BATCH
 };

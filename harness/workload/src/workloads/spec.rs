@@ -120,9 +120,10 @@ impl WorkloadSpec {
     /// the one before it is the zombie producer, if there is one.
     #[must_use]
     pub fn plan_spec(&self, seed: u64, partitions: i32) -> PlanSpec {
+        let of_main_phase = self.producers + self.trickles + self.processors();
         PlanSpec {
             seed,
-            writers: self.producers + self.trickles + u32::from(self.zombies) + 1,
+            writers: of_main_phase + u32::from(self.zombies) + 1,
             partitions,
             batch: self.batch as usize,
             bytes: self.size.clone(),

@@ -1,11 +1,13 @@
-//! A group member with eager rebalancing: it revokes all its partitions before it rejoins. It does
-//! nothing between calls, so a member that is not polled is like a paused process.
+//! A group member of the classic or the consumer protocol (KIP-848). In both it revokes all its
+//! partitions before it takes a new assignment. It does nothing between calls, so a member that is
+//! not polled is like a paused process.
 //!
 //! A poll returns records or reports a rebalance, never both, so that the generation of each record
 //! is known.
 
 use std::time::Duration;
 
+use kafka_protocol::ResponseError;
 use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, sleep};
 
@@ -14,10 +16,10 @@ use super::reader::OwnReader;
 use crate::clients::{
     AssignmentChange, ClientSettings, NotCommitted, OffsetReset, ReadProblem, Received, WriteKind,
 };
-use harness_kafka::kafka::{Coordinator, GroupError, Membership};
+use harness_kafka::kafka::{ConsumerAssignment, Coordinator, GroupError, Membership};
 
-/// The session timeout. Longer than a leader election and shorter than a fault, so that some
-/// members keep their generation under a new coordinator, and some lose it.
+/// The session timeout in simulations. Longer than a leader election and shorter than a fault, so
+/// that some members keep their generation under a new coordinator, and some lose it.
 pub const SESSION: Duration = Duration::from_secs(3);
 const HEARTBEAT: Duration = Duration::from_millis(500);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -43,6 +45,8 @@ pub struct OwnMember {
     run: u64,
     coordinator: Coordinator,
     membership: Membership,
+    /// Its latest assignment, if it uses the consumer protocol.
+    target: Option<ConsumerAssignment>,
     owned: Vec<i32>,
     state: State,
     /// When the coordinator last confirmed its membership.
@@ -63,8 +67,10 @@ impl OwnMember {
         // Only the committed offsets decide where a member reads.
         settings.manners.reset = OffsetReset::Error;
         settings.manners.seeks_by_time = false;
+        let coordinator = Coordinator::new(&settings.bootstrap, group, topic, REQUEST_TIMEOUT);
         Self {
-            coordinator: Coordinator::new(&settings.bootstrap, group, topic, REQUEST_TIMEOUT),
+            coordinator: coordinator.requiring_stable(true),
+            target: (settings.uses_consumer_protocol()).then(ConsumerAssignment::default),
             settings,
             topic: topic.to_owned(),
             partitions,
@@ -84,8 +90,10 @@ impl OwnMember {
 
     /// Returns records or changes of assignment. Requests to the coordinator may outlast `within`.
     pub async fn poll(&mut self, within: Duration) -> (Received, Vec<AssignmentChange>) {
-        if matches!(self.state, State::Reading(_) | State::Idle)
-            && self.confirmed_at.elapsed() >= HEARTBEAT
+        if matches!(
+            self.state,
+            State::Reading(_) | State::Idle | State::Assigned
+        ) && self.confirmed_at.elapsed() >= HEARTBEAT
         {
             self.heartbeat().await;
         }
@@ -103,14 +111,10 @@ impl OwnMember {
                     partitions: std::mem::take(&mut self.owned),
                 });
             }
-            State::Joining => match self
-                .coordinator
-                .join(&mut self.membership, self.partitions, SESSION)
-                .await
-            {
-                Ok(assignment) => {
+            State::Joining => match self.join().await {
+                Ok(partitions) => {
                     self.confirmed_at = Instant::now();
-                    self.owned.clone_from(&assignment.partitions);
+                    self.owned.clone_from(&partitions);
                     self.state = if self.owned.is_empty() {
                         State::Idle
                     } else {
@@ -118,7 +122,7 @@ impl OwnMember {
                     };
                     moved.push(AssignmentChange {
                         assigned: true,
-                        partitions: assignment.partitions,
+                        partitions,
                     });
                 }
                 Err(error) => {
@@ -130,15 +134,48 @@ impl OwnMember {
         (received, moved)
     }
 
-    async fn heartbeat(&mut self) {
-        let Err(error) = self.coordinator.heartbeat(&self.membership).await else {
-            self.confirmed_at = Instant::now();
-            return;
+    /// Returns its assignment. It owns no partition at this point.
+    async fn join(&mut self) -> Result<Vec<i32>, GroupError> {
+        let (membership, session) = (&mut self.membership, self.settings.session_timeout());
+        let Some(target) = &mut self.target else {
+            let joining = self.coordinator.join(membership, self.partitions, session);
+            return Ok(joining.await?.partitions);
         };
-        // The errors that reject a commit also mean here that the generation has ended.
-        if WriteKind::Commit.is_refused_by(code(&error)) || self.confirmed_at.elapsed() > SESSION {
+        (self.coordinator)
+            .consumer_heartbeat((membership, target), &[], session)
+            .await?;
+        Ok(target.partitions().to_vec())
+    }
+
+    async fn heartbeat(&mut self) {
+        let (membership, session) = (&mut self.membership, self.settings.session_timeout());
+        let result = match &mut self.target {
+            Some(target) => {
+                (self.coordinator)
+                    .consumer_heartbeat((membership, target), &self.owned, session)
+                    .await
+            }
+            None => self.coordinator.heartbeat(membership).await,
+        };
+        let has_ended = match result {
+            Ok(()) => {
+                self.confirmed_at = Instant::now();
+                (self.target.iter()).any(|target| target.partitions() != self.owned)
+            }
+            // The errors that reject a commit also mean here that the generation has ended.
+            Err(error) => {
+                WriteKind::Commit.is_refused_by(code(&error))
+                    || self.confirmed_at.elapsed() > session
+            }
+        };
+        if has_ended {
             self.state = State::Revoked;
         }
+    }
+
+    /// What a transaction needs to commit this member's offsets.
+    pub(super) fn group(&mut self) -> (&mut Coordinator, &Membership) {
+        (&mut self.coordinator, &self.membership)
     }
 
     /// Whether it reads nothing until [`OwnMember::resume`] is called.
@@ -147,10 +184,18 @@ impl OwnMember {
         matches!(self.state, State::Assigned)
     }
 
-    /// Fetches its partitions' committed offsets, and resumes there. After an error it rejoins.
+    /// Fetches its partitions' committed offsets, and resumes there. While a transaction's offsets
+    /// are pending it stays without them, and after any other error it rejoins.
     pub async fn resume(&mut self) -> Result<Vec<(i32, Option<i64>)>, GroupError> {
-        self.state = State::Revoked;
-        let committed = self.coordinator.committed(&self.owned).await?;
+        let committed = self.coordinator.committed(&self.owned).await;
+        let committed = committed.inspect_err(|error| {
+            if !matches!(
+                error,
+                GroupError::Refused(ResponseError::UnstableOffsetCommit)
+            ) {
+                self.state = State::Revoked;
+            }
+        })?;
         let from = committed
             .iter()
             .map(|&(partition, offset)| offset.map(|offset| (partition, offset)).ok_or(partition));
@@ -175,7 +220,8 @@ impl OwnMember {
                 return Ok(());
             };
             let code = code(&error);
-            if WriteKind::Commit.is_refused_by(code) || began.elapsed() > SESSION {
+            let is_late = began.elapsed() > self.settings.session_timeout();
+            if WriteKind::Commit.is_refused_by(code) || is_late {
                 self.state = State::Revoked;
                 return Err(NotCommitted::after(tries, code));
             }
@@ -185,14 +231,18 @@ impl OwnMember {
 
     /// Leaves the group, best effort.
     pub async fn leave(&mut self) {
-        if let Err(error) = self.coordinator.leave(&self.membership).await {
-            tracing::debug!("LeaveGroup failed: {error}");
+        let left = match self.target {
+            Some(_) => self.coordinator.consumer_leave(&self.membership).await,
+            None => self.coordinator.leave(&self.membership).await,
+        };
+        if let Err(error) = left {
+            tracing::debug!("a member could not leave its group: {error}");
         }
     }
 }
 
 /// librdkafka's code for the error.
-fn code(error: &GroupError) -> Code {
+pub(super) fn code(error: &GroupError) -> Code {
     match error {
         GroupError::NoCoordinator => Code::CoordinatorNotAvailable,
         GroupError::Request(_) => Code::BrokerTransportFailure,

@@ -1,15 +1,20 @@
-//! Our own Kafka clients, for simulations, whose network and clock librdkafka cannot use.
+//! Our own Kafka clients. Simulations need them, because librdkafka cannot use their network and
+//! clock, and so does transaction version 2, which librdkafka lacks.
 //!
-//! They are deliberately small: an idempotent producer, a consumer of given partitions and a group
-//! member, without threads, on the broker's network seam. [`classify`] decides what an error means
-//! for a message, and a test compares that with librdkafka's decisions.
+//! They are deliberately small: an idempotent and a transactional producer, a consumer of given
+//! partitions and a group member, without threads, on the broker's network seam. [`classify`]
+//! decides what an error means for a message, and a test compares that with librdkafka's decisions.
 
+mod aborted;
 pub mod classify;
 mod member;
 mod metadata;
 mod producer;
 mod reader;
+mod sending;
+mod transactions;
 
 pub use member::{OwnMember, SESSION};
 pub use producer::OwnProducer;
 pub use reader::OwnReader;
+pub(super) use transactions::OwnTransactions;

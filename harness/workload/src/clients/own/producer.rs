@@ -1,10 +1,7 @@
 //! An idempotent producer. It splits a batch into record batches, keeps as many in flight per
 //! partition as its options allow, and retries with the same sequence numbers.
-//!
-//! Invariant: once an attempt may have stored a message, no later error makes it a definite
-//! failure.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -13,23 +10,21 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    InitProducerIdRequest, ProduceRequest, ProduceResponse, ProducerId, TopicName,
+    InitProducerIdRequest, ProduceRequest, ProduceResponse, ProducerId, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{
     Compression, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Record,
     RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
-use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::classify::{self, Meaning, Next};
+use super::classify::{self, Meaning};
 use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
-use crate::clients::{
-    Acks, BatchOutcome, ClientOptions, ClientSettings, DeliveryOutcome, Outgoing, conclude,
-};
+use super::sending::{Chunk, Completed, Layer, Sending};
+use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing};
 use harness_base::payload::{self, Identity};
-use harness_kafka::kafka::{Conn, RequestError};
+use harness_kafka::kafka::{Conn, RequestError, TransactionVersion};
 
 /// Largest record batch, in messages and in payload bytes.
 const CHUNK_MESSAGES: usize = 100;
@@ -49,42 +44,16 @@ pub struct OwnProducer {
     identity: Option<(i64, i16)>,
     /// By partition, the next sequence number.
     sequences: BTreeMap<i32, i32>,
+    transactional: Option<(TransactionalId, TransactionVersion)>,
 }
 
-/// The messages of one partition that form one record batch.
-struct Chunk {
-    /// Its position among the partition's chunks of this send.
-    number: usize,
-    /// Positions in the workload's batch.
-    members: Vec<usize>,
-    records: Bytes,
-    /// It is in a request that has no response yet.
-    in_flight: bool,
-    possibly_stored: bool,
-    last_error: Option<Code>,
-}
-
-/// The state of a send: the remaining chunks, and the outcomes so far.
-struct Sending {
-    /// By partition, in order.
-    queues: BTreeMap<i32, VecDeque<Chunk>>,
-    outcomes: Vec<Option<(DeliveryOutcome, Instant)>>,
-    /// Brokers with requests in flight.
-    busy: Vec<i32>,
-    /// By partition, the broker that refused a batch for its sequence number without good reason.
-    refusals: BTreeMap<i32, i32>,
-}
-
-/// The contents of one request: one record batch per partition.
-type Layer = Vec<(i32, Bytes)>;
-
-/// The results of pipelined requests to one broker.
-struct Completed {
-    broker: i32,
-    /// The partitions of each request.
-    layers: Vec<Vec<i32>>,
-    conn: Option<Conn>,
-    responses: Vec<Result<ProduceResponse, Meaning>>,
+/// What all Produce requests of one send have in common.
+#[derive(Clone)]
+struct Requests {
+    topic: String,
+    acks: Acks,
+    options: ClientOptions,
+    transactional: Option<(TransactionalId, TransactionVersion)>,
 }
 
 impl OwnProducer {
@@ -96,6 +65,25 @@ impl OwnProducer {
             metadata: None,
             identity: None,
             sequences: BTreeMap::new(),
+            transactional: None,
+        }
+    }
+
+    /// A producer whose batches are transactional. Its coordinator grants its identity.
+    pub(super) fn transactional(
+        settings: &ClientSettings,
+        (id, version): (&str, TransactionVersion),
+    ) -> Self {
+        Self {
+            transactional: Some((TransactionalId(id.to_owned().into()), version)),
+            ..Self::new(settings)
+        }
+    }
+
+    /// Continues with this producer id and epoch. New ones start at sequence number 0.
+    pub(super) fn adopt(&mut self, identity: (i64, i16)) {
+        if self.identity.replace(identity) != Some(identity) {
+            self.sequences.clear();
         }
     }
 
@@ -141,12 +129,18 @@ impl OwnProducer {
             outcomes: vec![None; batch.len()],
             busy: Vec::new(),
             refusals: BTreeMap::new(),
+            is_transactional: self.transactional.is_some(),
         };
         if granted {
             self.split_into_chunks(run, batch, &mut sending);
             let flights = FuturesUnordered::new();
-            let how = (self.settings.acks, self.settings.manners.clone());
-            let over = deliver(topic, how, &mut metadata, &mut sending, flights, give_up);
+            let how = Requests {
+                topic: topic.to_owned(),
+                acks: self.settings.acks,
+                options: self.settings.manners.clone(),
+                transactional: self.transactional.clone(),
+            };
+            let over = deliver(&how, &mut metadata, &mut sending, flights, give_up);
             // Whatever is in flight at the deadline may have been stored.
             let _ = timeout_at(deadline, over).await;
         }
@@ -260,7 +254,7 @@ impl OwnProducer {
                 };
                 payload::encode(&mut payload, identity, message.bytes);
                 Record {
-                    transactional: false,
+                    transactional: self.transactional.is_some(),
                     control: false,
                     delete_horizon: false,
                     partition_leader_epoch: NO_PARTITION_LEADER_EPOCH,
@@ -306,8 +300,7 @@ type Flights = FuturesUnordered<BoxFuture<'static, Completed>>;
 
 /// Sends and retries until every message has an outcome.
 async fn deliver(
-    topic: &str,
-    (acks, options): (Acks, ClientOptions),
+    how: &Requests,
     metadata: &mut ClusterMetadata,
     sending: &mut Sending,
     mut flights: Flights,
@@ -315,20 +308,14 @@ async fn deliver(
 ) {
     while !sending.is_done() && !give_up() {
         let fresh = metadata.refresh().await;
-        for (broker, layers) in sending.requests(metadata, options.pipeline) {
+        for (broker, layers) in sending.requests(metadata, how.options.pipeline) {
             let Some(checkout) = metadata.take(broker) else {
                 metadata.mark_stale();
                 sending.not_sent(&layers);
                 continue;
             };
             sending.busy.push(broker);
-            flights.push(Box::pin(flight(
-                topic.to_owned(),
-                (acks, options.clone()),
-                broker,
-                checkout,
-                layers,
-            )));
+            flights.push(Box::pin(flight(how.clone(), broker, checkout, layers)));
         }
         let next = timeout_at(Instant::now() + BACKOFF, flights.next());
         match next.await {
@@ -350,16 +337,10 @@ async fn deliver(
 }
 
 /// Pipelines requests to one broker, and collects the responses.
-async fn flight(
-    topic: String,
-    (acks, options): (Acks, ClientOptions),
-    broker: i32,
-    checkout: Checkout,
-    layers: Vec<Layer>,
-) -> Completed {
+async fn flight(how: Requests, broker: i32, checkout: Checkout, layers: Vec<Layer>) -> Completed {
     let requests: Vec<_> = layers
         .iter()
-        .map(|layer| produce_request(&topic, acks, layer))
+        .map(|layer| produce_request(&how, layer))
         .collect();
     let of_layer = |layer: &Layer| layer.iter().map(|(partition, _)| *partition).collect();
     let partitions = layers.iter().map(of_layer).collect();
@@ -372,7 +353,7 @@ async fn flight(
             };
             (None, vec![Err(unsent); requests.len()])
         }
-        Some(conn) => send_requests(conn, &requests, acks, &options).await,
+        Some(conn) => send_requests(conn, &requests, &how).await,
     };
     Completed {
         broker,
@@ -386,15 +367,16 @@ async fn flight(
 async fn send_requests(
     mut conn: Conn,
     requests: &[ProduceRequest],
-    acks: Acks,
-    options: &ClientOptions,
+    how: &Requests,
 ) -> (Option<Conn>, Vec<Result<ProduceResponse, Meaning>>) {
+    let (options, transactional) = (&how.options, how.transactional.as_ref());
+    let newest = transactional.map_or(PRODUCE_VERSION_MAX, |(_, it)| it.produce_version());
     let mut responses = Vec::with_capacity(requests.len());
-    let Ok(version) = conn.version_of::<ProduceRequest>(PRODUCE_VERSION_MAX) else {
+    let Ok(version) = conn.version_of::<ProduceRequest>(newest) else {
         responses.resize(requests.len(), Err(classify::NO_RESPONSE));
         return (None, responses);
     };
-    if acks == Acks::Zero {
+    if how.acks == Acks::Zero {
         for request in requests {
             let sent = conn
                 .send_oneway("Produce", request, version, METADATA_TIMEOUT)
@@ -416,198 +398,23 @@ async fn send_requests(
     (Some(conn), responses)
 }
 
-fn produce_request(topic: &str, acks: Acks, chunks: &[(i32, Bytes)]) -> ProduceRequest {
+fn produce_request(how: &Requests, chunks: &[(i32, Bytes)]) -> ProduceRequest {
     let partitions = chunks.iter().map(|(partition, records)| {
         PartitionProduceData::default()
             .with_index(*partition)
             .with_records(Some(records.clone()))
     });
     let topic = TopicProduceData::default()
-        .with_name(TopicName(StrBytes::from_string(topic.to_owned())))
+        .with_name(TopicName(StrBytes::from_string(how.topic.clone())))
         .with_partition_data(partitions.collect());
-    let acks = match acks {
+    let acks = match how.acks {
         Acks::Zero => 0,
         Acks::One => 1,
         Acks::All => -1,
     };
     ProduceRequest::default()
+        .with_transactional_id(how.transactional.as_ref().map(|(id, _)| id.clone()))
         .with_acks(acks)
         .with_timeout_ms(i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX))
         .with_topic_data(vec![topic])
-}
-
-/// By partition, error code and base offset.
-fn offsets_by_partition(response: ProduceResponse) -> BTreeMap<i32, (i16, i64)> {
-    let topics = response.responses.into_iter();
-    let partitions = topics.flat_map(|topic| topic.partition_responses);
-    partitions
-        .map(|results| (results.index, (results.error_code, results.base_offset)))
-        .collect()
-}
-
-impl Sending {
-    fn is_done(&self) -> bool {
-        self.queues.is_empty()
-    }
-
-    /// Marks up to `depth` chunks of each partition as in flight, and groups them by idle leader.
-    fn requests(&mut self, metadata: &ClusterMetadata, depth: usize) -> BTreeMap<i32, Vec<Layer>> {
-        let mut requests: BTreeMap<i32, Vec<Layer>> = BTreeMap::new();
-        for (partition, queue) in &mut self.queues {
-            let Some(leader) = metadata.leader(*partition) else {
-                continue;
-            };
-            if self.busy.contains(&leader.id) || queue.iter().any(|chunk| chunk.in_flight) {
-                continue;
-            }
-            let layers = requests.entry(leader.id).or_default();
-            // A broker remembers a producer's last few batches only. So the window starts at the
-            // oldest chunk without an outcome, even if later ones have been acknowledged.
-            let end = queue.front().map_or(0, |it| it.number) + depth.max(1);
-            let window = queue.iter_mut().take_while(|chunk| chunk.number < end);
-            for (at, chunk) in window.enumerate() {
-                chunk.in_flight = true;
-                if at == layers.len() {
-                    layers.push(Layer::new());
-                }
-                layers[at].push((*partition, chunk.records.clone()));
-            }
-        }
-        requests
-    }
-
-    /// Unmarks chunks that could not be sent.
-    fn not_sent(&mut self, layers: &[Layer]) {
-        for (partition, _) in layers.iter().flatten() {
-            for chunk in self.queues.get_mut(partition).into_iter().flatten() {
-                chunk.in_flight = false;
-            }
-        }
-    }
-
-    /// Handles responses, and returns whether anything has to be retried.
-    fn take(&mut self, completed: Completed, metadata: &mut ClusterMetadata) -> bool {
-        self.busy.retain(|busy| *busy != completed.broker);
-        metadata.give_back(completed.broker, completed.conn);
-        // By partition, the number of chunks from earlier requests that await a retry.
-        let mut kept: BTreeMap<i32, usize> = BTreeMap::new();
-        let mut again = false;
-        for (partitions, response) in completed.layers.into_iter().zip(completed.responses) {
-            let results = response.map(offsets_by_partition);
-            for partition in partitions {
-                let at = kept.entry(partition).or_default();
-                let done = match &results {
-                    Err(meaning) => {
-                        again = true;
-                        self.failed(partition, *at, *meaning, Code::BrokerTransportFailure)
-                    }
-                    Ok(results) => {
-                        // With acks=0 the response is empty.
-                        let (code, base) = results.get(&partition).copied().unwrap_or((0, -1));
-                        let done = self.on_response((completed.broker, partition), *at, code, base);
-                        again |= !done;
-                        done
-                    }
-                };
-                *at += usize::from(!done);
-            }
-        }
-        again
-    }
-
-    /// Handles a partition's response. Returns whether the chunk at `at` now has an outcome.
-    fn on_response(
-        &mut self,
-        (broker, partition): (i32, i32),
-        at: usize,
-        code: i16,
-        base: i64,
-    ) -> bool {
-        if code == 0 {
-            self.stored(partition, at, base);
-            return true;
-        }
-        let code = classify::code_of(code);
-        let mut meaning = classify::produce_error(code);
-        if code == Code::OutOfOrderSequenceNumber {
-            if at > 0 {
-                // Its predecessor was not stored; it will be in sequence once that is retried.
-                meaning.next = Next::Retry;
-            } else {
-                self.refusals.insert(partition, broker);
-            }
-        }
-        self.failed(partition, at, meaning, code)
-    }
-
-    fn stored(&mut self, partition: i32, at: usize, base: i64) {
-        let now = Instant::now();
-        if let Some(chunk) = self.remove(partition, at) {
-            for (member, number) in chunk.members.iter().zip(0_i64..) {
-                let offset = (base >= 0).then_some(base + number);
-                self.outcomes[*member] = Some((DeliveryOutcome::Acknowledged(offset), now));
-            }
-        }
-    }
-
-    /// Handles a failed attempt. Returns whether the chunk at `at` now has an outcome.
-    fn failed(&mut self, partition: i32, at: usize, meaning: Meaning, code: Code) -> bool {
-        let queue = self.queues.get_mut(&partition);
-        let Some(chunk) = queue.and_then(|queue| queue.get_mut(at)) else {
-            return true;
-        };
-        chunk.in_flight = false;
-        chunk.possibly_stored |= meaning.possibly_stored;
-        chunk.last_error = Some(code);
-        match meaning.next {
-            Next::Retry => return false,
-            Next::Stored => self.stored(partition, at, -1),
-            // Later chunks would leave a gap in the sequence, so they fail too.
-            Next::GiveUp => {
-                while let Some(chunk) = self.remove(partition, 0) {
-                    self.given_up(&chunk, code);
-                }
-            }
-        }
-        true
-    }
-
-    fn remove(&mut self, partition: i32, at: usize) -> Option<Chunk> {
-        let queue = self.queues.get_mut(&partition)?;
-        let chunk = queue.remove(at);
-        if queue.is_empty() {
-            self.queues.remove(&partition);
-        }
-        chunk
-    }
-
-    fn given_up(&mut self, chunk: &Chunk, code: Code) {
-        let delivery = match chunk.possibly_stored || chunk.in_flight {
-            true => DeliveryOutcome::Unknown(code),
-            false => DeliveryOutcome::NotPersisted(code),
-        };
-        for member in &chunk.members {
-            self.outcomes[*member] = Some((delivery, Instant::now()));
-        }
-    }
-
-    /// The outcome of the batch. Messages that have none yet have timed out.
-    fn outcome(mut self) -> BatchOutcome {
-        for chunk in std::mem::take(&mut self.queues).into_values().flatten() {
-            self.given_up(&chunk, Code::MessageTimedOut);
-        }
-        let never_sent = DeliveryOutcome::NotPersisted(Code::MessageTimedOut);
-        let acknowledged = |delivery: &Option<(DeliveryOutcome, Instant)>| match delivery {
-            Some((DeliveryOutcome::Acknowledged(_), at)) => Some(*at),
-            _ => None,
-        };
-        let heard = self.outcomes.iter().map(acknowledged).collect();
-        let outcomes = self.outcomes.iter();
-        let outcomes =
-            outcomes.map(|delivery| delivery.map_or(never_sent, |(delivery, _)| delivery));
-        BatchOutcome {
-            heard,
-            ..conclude(outcomes.collect())
-        }
-    }
 }

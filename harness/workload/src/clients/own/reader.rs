@@ -1,6 +1,6 @@
-//! Consumes partitions from given offsets, with one fetch in flight per leader for all its
-//! partitions. It resets offsets only if its options say so, and reports fatal errors as librdkafka
-//! does.
+//! Consumes partitions from given offsets at read_committed, with one fetch in flight per leader
+//! for all its partitions. It resets offsets only if its options say so, and reports fatal errors
+//! as librdkafka does.
 //!
 //! A consumer that seeks by time now and then withholds the last record batch of a response, and
 //! looks up the offset of that batch's timestamp, like consumers that checkpoint timestamps instead
@@ -10,23 +10,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::RecordBatchDecoder;
 use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::classify;
 use super::metadata::ClusterMetadata;
+use super::{aborted, classify};
 use crate::clients::{ClientOptions, ClientSettings, OffsetReset, ReadProblem, Received};
 use harness_base::history::Polled;
 use harness_base::payload;
-use harness_kafka::kafka::{Batch, Conn, OffsetSpec, RequestError, offset_at};
+use harness_kafka::kafka::{Conn, OffsetSpec, RequestError, offset_at};
 
 const FETCH_VERSION_MAX: i16 = 12;
 /// The timeout of a fetch, on top of its maximum wait.
@@ -332,27 +330,29 @@ fn deliver(
     received: &mut Received,
 ) -> bool {
     let partition = data.partition_index;
-    let mut records: Bytes = data.records.unwrap_or_default();
+    let records = data.records.unwrap_or_default();
     if records.is_empty() {
         return true;
     }
-    let mut last = last_batch(records.clone());
-    let Ok(mut sets) = RecordBatchDecoder::decode_all(&mut records) else {
+    let aborted = data.aborted_transactions.unwrap_or_default();
+    let Some(mut batches) = aborted::committed(records, aborted) else {
         return false;
     };
-    if seeks && sets.len() > 1 {
+    let last = batches.last().map(|it| &it.head);
+    let mut last = last.map(|head| (head.last_offset(), head.leader_epoch()));
+    if seeks && batches.len() > 1 {
         position.deliveries += 1;
-        let kept = sets.last().and_then(|set| set.records.first());
+        let kept = batches.last().and_then(|batch| batch.records.first());
         let new = kept.filter(|record| record.offset >= position.next);
         if let Some(time) = new.map(|record| record.timestamp)
             && position.deliveries.is_multiple_of(SEEK_EVERY)
         {
             position.lookup = Some(OffsetSpec::Time(time));
-            sets.pop();
+            batches.pop();
             last = None;
         }
     }
-    for record in sets.into_iter().flat_map(|set| set.records) {
+    for record in batches.into_iter().flat_map(|batch| batch.records) {
         if record.offset < position.next {
             continue;
         }
@@ -366,17 +366,12 @@ fn deliver(
             value: payload::decode(&payload, run, partition).map_err(|c| c.to_string()),
         });
     }
-    // Skip the offsets that compaction removed from the end of a batch, or from all of it.
-    if let Some(last) = last.filter(|last| last.last_offset() >= position.next) {
-        position.next = last.last_offset() + 1;
-        position.epoch = last.leader_epoch();
+    // Skip markers, aborted records, and the offsets that compaction removed.
+    if let Some((offset, epoch)) = last.filter(|(offset, _)| *offset >= position.next) {
+        (position.next, position.epoch) = (offset + 1, epoch);
     }
     position.at = position.next;
     true
-}
-
-fn last_batch(mut records: Bytes) -> Option<Batch> {
-    std::iter::from_fn(|| Batch::take(&mut records)).last()
 }
 
 fn request(topic: &str, partitions: Vec<FetchPartition>, wait: Duration) -> FetchRequest {

@@ -122,6 +122,19 @@ fn produce(producer: &mut BatchProducer, command: Command) -> Response {
             let outcome = producer.send_batch(&topic, run, &batch, &|| false);
             Response::Sent(encode(&outcome), outcome.epoch_bumped)
         }
+        Command::SendAndAbort {
+            topic,
+            run,
+            batch,
+            after,
+        } => {
+            let (outcome, aborted) = producer.send_and_abort((&topic, run), &batch, after);
+            Response::Aborted(encode(&outcome), aborted.err().map(|it| it.to_string()))
+        }
+        Command::Identity => Response::Identity(producer.identity()),
+        Command::Unanswered { is_discarded } => {
+            Response::Unanswered(producer.take_unanswered(is_discarded))
+        }
         Command::Commit => {
             let (kind, clean, why) = producer.commit();
             Response::Committed(kind, clean, why)

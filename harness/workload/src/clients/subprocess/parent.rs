@@ -2,6 +2,7 @@
 //! response. A paused client responds late. A killed one never does, which is not an error but an
 //! indeterminate outcome.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::Arc;
@@ -121,6 +122,46 @@ impl SubprocessClient {
                 decode(&encoded, bumped)
             }
             _ => killed(batch),
+        }
+    }
+
+    /// Aborts the transaction `after` its messages were enqueued, without waiting for them.
+    pub(in crate::clients) fn send_and_abort(
+        &mut self,
+        (topic, run): (&str, u64),
+        batch: &[Outgoing],
+        after: Duration,
+    ) -> (BatchOutcome, Result<(), String>) {
+        let command = Command::SendAndAbort {
+            topic: topic.to_owned(),
+            run,
+            batch: batch.to_vec(),
+            after,
+        };
+        match self.call(&command, &|| false) {
+            Some(Response::Aborted(encoded, why)) if encoded.len() == batch.len() => {
+                (decode(&encoded, false), why.map_or(Ok(()), Err))
+            }
+            _ => (killed(batch), Err(KILLED.to_owned())),
+        }
+    }
+
+    /// The producer id and epoch, if they are known.
+    pub(in crate::clients) fn identity(&mut self) -> Option<(i64, i16)> {
+        match self.call(&Command::Identity, &|| false)? {
+            Response::Identity(identity) => identity,
+            _ => None,
+        }
+    }
+
+    /// The APIs of the requests that went unanswered; `None` if the client was killed.
+    pub(in crate::clients) fn take_unanswered(
+        &mut self,
+        is_discarded: bool,
+    ) -> Option<BTreeSet<String>> {
+        match self.call(&Command::Unanswered { is_discarded }, &|| false)? {
+            Response::Unanswered(apis) => Some(apis),
+            _ => None,
         }
     }
 

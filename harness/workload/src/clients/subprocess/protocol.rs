@@ -1,6 +1,7 @@
 //! The protocol between the harness and a client subprocess: one line of JSON for each command, and
 //! one for its response.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rdkafka::types::RDKafkaErrorCode;
@@ -44,6 +45,17 @@ pub enum Command {
         run: u64,
         batch: Vec<Outgoing>,
     },
+    /// Like `Send`, and aborts the transaction without waiting for the messages.
+    SendAndAbort {
+        topic: String,
+        run: u64,
+        batch: Vec<Outgoing>,
+        after: Duration,
+    },
+    /// Report the producer id and epoch.
+    Identity,
+    /// Report the APIs of unanswered requests.
+    Unanswered { is_discarded: bool },
     /// As [`crate::clients::BatchProducer::commit`].
     Commit,
     /// As [`crate::clients::BatchProducer::abort`].
@@ -72,6 +84,10 @@ pub enum Response {
     Refused(String),
     /// The outcome of each message, and whether the producer bumped its epoch.
     Sent(Vec<EncodedOutcome>, bool),
+    /// The outcome of each message, and the error of the abort, if any.
+    Aborted(Vec<EncodedOutcome>, Option<String>),
+    Identity(Option<(i64, i16)>),
+    Unanswered(BTreeSet<String>),
     /// The outcome of a transaction, whether the producer is still usable, and any error.
     Committed(Kind, bool, Option<String>),
     /// The result of a poll, and the partitions assigned or revoked.
@@ -83,7 +99,8 @@ pub enum Response {
 impl Response {
     pub fn is_success(&self) -> bool {
         match self {
-            Self::Done | Self::Refused(_) => false,
+            Self::Done | Self::Refused(_) | Self::Aborted(..) => false,
+            Self::Identity(_) | Self::Unanswered(_) => false,
             Self::Sent(encoded, _) => encoded
                 .iter()
                 .all(|one| matches!(one, EncodedOutcome::Acknowledged(..))),

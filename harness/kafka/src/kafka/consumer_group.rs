@@ -1,0 +1,91 @@
+//! Group membership by the consumer protocol (KIP-848): ConsumerGroupHeartbeat.
+
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
+use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+
+use super::admin::millis;
+use super::group::{Coordinator, GroupError, Membership};
+
+/// In later versions the client makes up its member id, which a simulation could not repeat.
+const VERSION_MAX: i16 = 0;
+/// The member epochs with which a member joins and leaves.
+const JOINING: i32 = 0;
+const LEAVING: i32 = -1;
+
+/// The partitions that the coordinator last assigned to a member.
+#[derive(Clone, Debug, Default)]
+pub struct ConsumerAssignment(TopicPartitions);
+
+impl ConsumerAssignment {
+    /// In ascending order.
+    #[must_use]
+    pub fn partitions(&self) -> &[i32] {
+        &self.0.partitions
+    }
+}
+
+impl Coordinator {
+    /// Joins the group or stays in it, and reports the partitions that the member has not released.
+    /// Updates `membership`, whose generation is the member epoch, and `assignment`. A member that
+    /// is fenced joins again with its next heartbeat.
+    pub async fn consumer_heartbeat(
+        &mut self,
+        (membership, assignment): (&mut Membership, &mut ConsumerAssignment),
+        owned: &[i32],
+        rebalance_timeout: Duration,
+    ) -> Result<(), GroupError> {
+        let epoch = membership.generation.max(JOINING);
+        let reports_any = epoch != JOINING && !owned.is_empty();
+        let owned = reports_any.then(|| assignment.0.clone().with_partitions(owned.to_vec()));
+        // Every field is sent each time, so that the response repeats an assignment that was lost.
+        let request = self
+            .heartbeat_of(membership, epoch)
+            .with_rebalance_timeout_ms(millis(rebalance_timeout))
+            .with_subscribed_topic_names(Some(vec![self.topic.clone()]))
+            .with_topic_partitions(Some(Vec::from_iter(owned)));
+        let response = self
+            .request("ConsumerGroupHeartbeat", &request, VERSION_MAX, self.within)
+            .await?;
+        let fenced = [
+            ResponseError::FencedMemberEpoch,
+            ResponseError::UnknownMemberId,
+        ];
+        if fenced.iter().any(|it| it.code() == response.error_code) {
+            membership.generation = Membership::none().generation;
+            assignment.0.partitions.clear();
+        }
+        self.accepted(response.error_code)?;
+        membership.generation = response.member_epoch;
+        if let Some(member) = response.member_id {
+            membership.member = member;
+        }
+        if let Some(assigned) = response.assignment {
+            assignment.0.partitions.clear();
+            for topic in assigned.topic_partitions {
+                assignment.0.topic_id = topic.topic_id;
+                assignment.0.partitions.extend(topic.partitions);
+            }
+            assignment.0.partitions.sort_unstable();
+        }
+        Ok(())
+    }
+
+    /// Leaves the group. If that fails, the member's session will expire.
+    pub async fn consumer_leave(&mut self, membership: &Membership) -> Result<(), GroupError> {
+        let request = self.heartbeat_of(membership, LEAVING);
+        let response = self
+            .request("ConsumerGroupHeartbeat", &request, VERSION_MAX, self.within)
+            .await?;
+        self.accepted(response.error_code)
+    }
+
+    fn heartbeat_of(&self, membership: &Membership, epoch: i32) -> ConsumerGroupHeartbeatRequest {
+        ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(self.group.clone())
+            .with_member_id(membership.member.clone())
+            .with_member_epoch(epoch)
+    }
+}

@@ -1,0 +1,236 @@
+//! The requests of a transactional producer to its coordinators, in both versions of the protocol
+//! (KIP-890). Nothing is retried, so an error describes the only attempt.
+
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiVersionsRequest, EndTxnRequest,
+    InitProducerIdRequest, ProducerId, TransactionalId, TxnOffsetCommitRequest,
+};
+
+use super::admin::millis;
+use super::{Conn, Coordinator, GroupError, Membership, RequestError};
+
+/// Later versions are those of brokers.
+const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
+const ADD_OFFSETS_VERSION_MAX: i16 = 4;
+/// The first version of ApiVersions that reports features.
+const FEATURES_VERSION: i16 = 3;
+const FEATURE: &str = "transaction.version";
+
+/// A producer id and its epoch.
+type Producer = (i64, i16);
+
+/// The protocol of a producer's transactions. Brokers tell them apart by the requests' versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TransactionVersion {
+    /// The producer adds partitions to its transaction, and keeps its epoch.
+    V1,
+    /// Brokers add the partitions, and each transaction has its own epoch.
+    V2,
+}
+
+impl TransactionVersion {
+    /// The level of the feature `transaction.version`.
+    #[must_use]
+    pub fn level(self) -> u8 {
+        match self {
+            Self::V1 => 1,
+            Self::V2 => 2,
+        }
+    }
+
+    /// The newest version of Produce that selects this protocol.
+    #[must_use]
+    pub fn produce_version(self) -> i16 {
+        10 + i16::from(self.level())
+    }
+
+    /// The same for InitProducerId, TxnOffsetCommit and EndTxn.
+    fn coordinator_version(self) -> i16 {
+        3 + i16::from(self.level())
+    }
+}
+
+impl Conn {
+    /// The newest protocol that the broker's finalized features allow.
+    pub async fn transaction_version(
+        &mut self,
+        within: Duration,
+    ) -> Result<TransactionVersion, RequestError> {
+        let version = self.version_of::<ApiVersionsRequest>(FEATURES_VERSION);
+        if !matches!(version, Ok(FEATURES_VERSION)) {
+            return Ok(TransactionVersion::V1);
+        }
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name("harness".into())
+            .with_client_software_version(env!("CARGO_PKG_VERSION").into());
+        let response = self
+            .request("ApiVersions", &request, FEATURES_VERSION, within)
+            .await?;
+        let mut features = response.finalized_features.iter();
+        let is_on = features.any(|it| it.name.as_str() == FEATURE && it.max_version_level >= 2);
+        Ok(match is_on && response.finalized_features_epoch >= 0 {
+            true => TransactionVersion::V2,
+            false => TransactionVersion::V1,
+        })
+    }
+}
+
+/// The coordinator of a transactional id whose producer writes to one topic.
+pub struct TransactionCoordinator {
+    inner: Coordinator,
+    id: TransactionalId,
+    version: TransactionVersion,
+}
+
+impl TransactionCoordinator {
+    /// Connects on first use.
+    #[must_use]
+    pub fn new(
+        bootstrap: &str,
+        (id, version): (&str, TransactionVersion),
+        topic: &str,
+        within: Duration,
+    ) -> Self {
+        let mut inner = Coordinator::new(bootstrap, id, topic, within);
+        inner.is_of_transactions = true;
+        let id = TransactionalId(id.to_owned().into());
+        Self { inner, id, version }
+    }
+
+    /// See [`Coordinator::connect`].
+    pub async fn connect(&mut self) -> Result<(), GroupError> {
+        self.inner.connect().await
+    }
+
+    /// Obtains a producer id and epoch, which fences earlier ones. A producer that names its
+    /// `current` ones only bumps its epoch (KIP-360).
+    pub async fn init(
+        &mut self,
+        current: Option<Producer>,
+        timeout: Duration,
+    ) -> Result<Producer, GroupError> {
+        let (id, epoch) = current.unwrap_or((-1, -1));
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(self.id.clone()))
+            .with_transaction_timeout_ms(millis(timeout))
+            .with_producer_id(ProducerId(id))
+            .with_producer_epoch(epoch);
+        let (version, within) = (self.version.coordinator_version(), self.inner.within);
+        let sending = (self.inner).request("InitProducerId", &request, version, within);
+        let response = sending.await?;
+        self.inner.accepted(response.error_code)?;
+        Ok((response.producer_id.0, response.producer_epoch))
+    }
+
+    /// Adds partitions of the topic to the transaction. Only version 1 needs this.
+    pub async fn add_partitions(
+        &mut self,
+        (id, epoch): Producer,
+        partitions: &[i32],
+    ) -> Result<(), GroupError> {
+        let topic = AddPartitionsToTxnTopic::default()
+            .with_name(self.inner.topic.clone())
+            .with_partitions(partitions.to_vec());
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(self.id.clone())
+            .with_v3_and_below_producer_id(ProducerId(id))
+            .with_v3_and_below_producer_epoch(epoch)
+            .with_v3_and_below_topics(vec![topic]);
+        let (version, within) = (ADD_PARTITIONS_VERSION_MAX, self.inner.within);
+        let sending = (self.inner).request("AddPartitionsToTxn", &request, version, within);
+        let topics = sending.await?.results_by_topic_v3_and_below.into_iter();
+        let results = topics.flat_map(|topic| topic.results_by_partition);
+        let codes = results.map(|it| it.partition_error_code).collect();
+        self.inner.all_accepted(codes, partitions.len())
+    }
+
+    /// Adds the offsets of `group` to the transaction. Only version 1 needs this.
+    pub async fn add_offsets(
+        &mut self,
+        (id, epoch): Producer,
+        group: &mut Coordinator,
+    ) -> Result<(), GroupError> {
+        let request = AddOffsetsToTxnRequest::default()
+            .with_transactional_id(self.id.clone())
+            .with_producer_id(ProducerId(id))
+            .with_producer_epoch(epoch)
+            .with_group_id(group.group.clone());
+        let (version, within) = (ADD_OFFSETS_VERSION_MAX, self.inner.within);
+        let sending = (self.inner).request("AddOffsetsToTxn", &request, version, within);
+        let response = sending.await?;
+        self.inner.accepted(response.error_code)
+    }
+
+    /// Sends the next offsets to read to the coordinator of `group`, which checks the membership
+    /// (KIP-447) and commits them with the transaction.
+    pub async fn commit_offsets(
+        &mut self,
+        (id, epoch): Producer,
+        (group, membership): (&mut Coordinator, &Membership),
+        next: &[(i32, i64)],
+    ) -> Result<(), GroupError> {
+        let partitions = next.iter().map(|&(partition, offset)| {
+            TxnOffsetCommitRequestPartition::default()
+                .with_partition_index(partition)
+                .with_committed_offset(offset)
+        });
+        let topic = TxnOffsetCommitRequestTopic::default()
+            .with_name(group.topic.clone())
+            .with_partitions(partitions.collect());
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(self.id.clone())
+            .with_producer_id(ProducerId(id))
+            .with_producer_epoch(epoch)
+            .with_group_id(group.group.clone())
+            .with_member_id(membership.member.clone())
+            .with_generation_id(membership.generation)
+            .with_topics(vec![topic]);
+        let (version, within) = (self.version.coordinator_version(), self.inner.within);
+        let sending = group.request("TxnOffsetCommit", &request, version, within);
+        let results = sending.await?.topics.into_iter();
+        let results = results.flat_map(|topic| topic.partitions);
+        group.all_accepted(results.map(|it| it.error_code).collect(), next.len())
+    }
+
+    /// Commits or aborts the transaction. Returns the producer id and epoch of the next one.
+    pub async fn end(
+        &mut self,
+        (id, epoch): Producer,
+        commit: bool,
+    ) -> Result<Producer, GroupError> {
+        let request = EndTxnRequest::default()
+            .with_transactional_id(self.id.clone())
+            .with_producer_id(ProducerId(id))
+            .with_producer_epoch(epoch)
+            .with_committed(commit);
+        let (version, within) = (self.version.coordinator_version(), self.inner.within);
+        let sending = self.inner.request("EndTxn", &request, version, within);
+        let response = sending.await?;
+        self.inner.accepted(response.error_code)?;
+        match self.version {
+            TransactionVersion::V1 => Ok((id, epoch)),
+            _ if response.producer_id.0 < 0 => Err(GroupError::Lacks("the next producer epoch")),
+            _ => Ok((response.producer_id.0, response.producer_epoch)),
+        }
+    }
+}
+
+impl Coordinator {
+    /// Like [`Coordinator::accepted`], for the error codes of `count` partitions.
+    fn all_accepted(&mut self, mut codes: Vec<i16>, count: usize) -> Result<(), GroupError> {
+        if codes.len() != count {
+            return Err(GroupError::Lacks("a partition"));
+        }
+        // This code only says that another partition has an error.
+        codes.sort_by_key(|code| *code == ResponseError::OperationNotAttempted.code());
+        codes.into_iter().try_for_each(|code| self.accepted(code))
+    }
+}

@@ -1,0 +1,230 @@
+//! One interface over the transactional producers of both libraries.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value as Json, json};
+
+use super::own::OwnTransactions;
+use super::subprocess::SubprocessClient;
+use super::transaction_log::APIS;
+use super::{BatchOutcome, BatchProducer, ClientSettings, Library, Member, Outgoing};
+use harness_base::history::Kind;
+use harness_kafka::kafka::TransactionVersion;
+
+/// Why a step of a transaction failed.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct TransactionError {
+    code: String,
+    message: String,
+}
+
+impl TransactionError {
+    pub(crate) fn new(code: &str, message: String) -> Self {
+        let code = code.to_owned();
+        Self { code, message }
+    }
+
+    /// Whether the group's coordinator refused the offsets because of a rebalance.
+    pub(crate) fn is_of_rebalance(&self) -> bool {
+        let codes = [
+            "ILLEGAL_GENERATION",
+            "UNKNOWN_MEMBER_ID",
+            "REBALANCE_IN_PROGRESS",
+        ];
+        codes.contains(&self.code.as_str())
+    }
+
+    /// As the history's `error` field.
+    pub(crate) fn to_json(&self) -> Json {
+        json!({"code": self.code, "message": self.message})
+    }
+
+    /// librdkafka wraps a broker's error in one of its own, and keeps only its text.
+    fn of_librdkafka(message: impl ToString) -> Self {
+        let message = message.to_string();
+        let codes = [
+            ("fenced by a newer instance", "PRODUCER_FENCED"),
+            ("generation id is not valid", "ILLEGAL_GENERATION"),
+            ("Unknown member", "UNKNOWN_MEMBER_ID"),
+            ("rebalance in progress", "REBALANCE_IN_PROGRESS"),
+        ];
+        let code = codes.iter().find(|(text, _)| message.contains(text));
+        Self::new(code.map_or("_TRANSACTION", |(_, code)| code), message)
+    }
+}
+
+/// The result of a commit.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Ended {
+    /// `ok`; `fail` if the transaction is definitely not committed; else `info`.
+    pub kind: Kind,
+    /// Whether the producer can begin another transaction.
+    pub is_usable: bool,
+    pub error: Option<TransactionError>,
+}
+
+impl Ended {
+    pub(crate) fn new(kind: Kind, is_usable: bool, error: Option<TransactionError>) -> Self {
+        Self {
+            kind,
+            is_usable,
+            error,
+        }
+    }
+}
+
+enum Inner {
+    /// librdkafka's, in this process.
+    Here(Box<BatchProducer>),
+    /// librdkafka's, in a subprocess.
+    Apart(Box<SubprocessClient>),
+    Own(Box<OwnTransactions>),
+}
+
+/// A transactional producer that writes to one topic.
+pub struct TransactionalProducer {
+    inner: Inner,
+    topic: String,
+    /// Distinguishes this run's messages from another's.
+    run: u64,
+}
+
+impl TransactionalProducer {
+    /// Initialises the transactional id, which fences its previous producer and aborts that one's
+    /// open transaction. librdkafka uses version 1, whatever is asked for.
+    pub async fn start(
+        settings: &ClientSettings,
+        (id, version): (&str, TransactionVersion),
+        (topic, run): (&str, u64),
+    ) -> Result<Self, TransactionError> {
+        let inner = match (settings.library, &settings.who.place) {
+            (Library::Own, _) => {
+                let producer = OwnTransactions::start(settings, (id, version), topic).await?;
+                Inner::Own(Box::new(producer))
+            }
+            (Library::Librdkafka, Some(slot)) => {
+                let producer = SubprocessClient::producer(slot, settings, Some(id));
+                Inner::Apart(Box::new(producer.map_err(TransactionError::of_librdkafka)?))
+            }
+            (Library::Librdkafka, None) => {
+                let producer = BatchProducer::transactional(settings, id);
+                Inner::Here(Box::new(producer.map_err(TransactionError::of_librdkafka)?))
+            }
+        };
+        let topic = topic.to_owned();
+        Ok(Self { inner, topic, run })
+    }
+
+    pub fn begin(&mut self) -> Result<(), TransactionError> {
+        match &mut self.inner {
+            Inner::Here(it) => it.begin().map_err(TransactionError::of_librdkafka),
+            Inner::Apart(it) => (it.begin_transaction()).map_err(TransactionError::of_librdkafka),
+            Inner::Own(_) => Ok(()),
+        }
+    }
+
+    /// Sends the messages in order, and returns when each has an outcome.
+    pub async fn send_batch(
+        &mut self,
+        batch: &[Outgoing],
+        give_up: &(dyn Fn() -> bool + Send + Sync),
+    ) -> BatchOutcome {
+        match &mut self.inner {
+            Inner::Here(it) => it.send_batch(&self.topic, self.run, batch, give_up),
+            Inner::Apart(it) => it.send_batch(&self.topic, self.run, batch, give_up),
+            Inner::Own(it) => it.send_batch((&self.topic, self.run), batch, give_up).await,
+        }
+    }
+
+    /// Aborts the transaction `after` it began to send the messages, without waiting for them.
+    pub(crate) async fn send_and_abort(
+        &mut self,
+        batch: &[Outgoing],
+        after: Duration,
+    ) -> (BatchOutcome, Result<(), TransactionError>) {
+        let to = (self.topic.as_str(), self.run);
+        let (outcome, aborted) = match &mut self.inner {
+            Inner::Own(it) => return it.send_and_abort(to, batch, after).await,
+            Inner::Here(it) => {
+                let (outcome, aborted) = it.send_and_abort(to, batch, after);
+                (outcome, aborted.map_err(|error| error.to_string()))
+            }
+            Inner::Apart(it) => it.send_and_abort(to, batch, after),
+        };
+        (outcome, aborted.map_err(TransactionError::of_librdkafka))
+    }
+
+    /// Adds the next offsets of a member, which is of the same library and in this process.
+    pub(crate) async fn send_offsets(
+        &mut self,
+        member: &mut Member,
+        next: &[(i32, i64)],
+    ) -> Result<(), TransactionError> {
+        match (&mut self.inner, member) {
+            (Inner::Own(producer), Member::Own(member)) => {
+                producer.send_offsets(member, next).await
+            }
+            (Inner::Here(producer), Member::Here(member)) => {
+                let metadata = member.metadata().ok_or("the member has no group");
+                let metadata = metadata.map_err(TransactionError::of_librdkafka)?;
+                let sent = (member.list(next)).and_then(|it| producer.send_offsets(&it, &metadata));
+                sent.map_err(TransactionError::of_librdkafka)
+            }
+            _ => unreachable!("a processor's clients share their library and process"),
+        }
+    }
+
+    pub async fn commit(&mut self) -> Ended {
+        let (kind, is_usable, why) = match &mut self.inner {
+            Inner::Own(producer) => return producer.commit().await,
+            Inner::Here(producer) => producer.commit(),
+            Inner::Apart(producer) => producer.commit(),
+        };
+        Ended::new(kind, is_usable, why.map(TransactionError::of_librdkafka))
+    }
+
+    /// After an error the producer is unusable, and its transaction may stay open.
+    pub(crate) async fn abort(&mut self) -> Result<(), TransactionError> {
+        match &mut self.inner {
+            Inner::Own(producer) => producer.abort().await,
+            Inner::Here(it) => it.abort().map_err(TransactionError::of_librdkafka),
+            Inner::Apart(it) => it.abort().map_err(TransactionError::of_librdkafka),
+        }
+    }
+
+    /// The producer id and epoch, if they are known.
+    pub(crate) fn identity(&mut self) -> Option<(i64, i16)> {
+        match &mut self.inner {
+            Inner::Own(producer) => Some(producer.identity()),
+            Inner::Here(producer) => producer.identity(),
+            Inner::Apart(producer) => producer.identity(),
+        }
+    }
+
+    /// The APIs of the requests to coordinators that went unanswered since the last call. Of a
+    /// producer that was killed, any may have.
+    pub(crate) fn take_unanswered(&mut self, is_discarded: bool) -> BTreeSet<String> {
+        let known = match &mut self.inner {
+            Inner::Own(producer) => Some(producer.take_unanswered()),
+            Inner::Here(it) => Some(it.take_unanswered(is_discarded)),
+            Inner::Apart(it) => it.take_unanswered(is_discarded),
+        };
+        known.unwrap_or_else(|| APIS.map(str::to_owned).into())
+    }
+
+    /// Whether its process was killed during an operation.
+    pub(crate) fn is_gone(&self) -> bool {
+        matches!(&self.inner, Inner::Apart(producer) if producer.is_gone())
+    }
+
+    /// The longest time for which a broker throttled it since the last call, where that is known.
+    pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
+        match &self.inner {
+            Inner::Here(producer) => producer.take_throttle_time(),
+            Inner::Apart(_) | Inner::Own(_) => None,
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! One transaction as one `txn` operation, from its invocation to its completion.
+//!
+//! A transaction definitely failed if its commit was never requested. A commit that was requested
+//! and not confirmed is indeterminate, even if the client then demanded an abort.
+//!
+//! A transactional id is only ever initialised inside an operation whose invocation names no
+//! `producer`. From that the checker knows who may have fenced whom.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use checker::history::transactions::UNANSWERED;
+use serde_json::{Value as Json, json};
+
+use super::Clients;
+use super::producers::{invoked, offsets};
+use super::throttling::Api;
+use crate::clients::{
+    BatchOutcome, DeliveryOutcome, Member, Outgoing, TransactionError, TransactionalProducer,
+};
+use harness_base::history::{Event, Kind, Process, Value};
+use harness_kafka::kafka::TransactionVersion;
+
+/// The error code of a transaction that the workload itself made fail.
+const ON_PURPOSE: &str = "_ABORTED";
+
+/// One holder of a transactional id: a process of the history, and its producer.
+pub(super) struct Session {
+    pub clients: Clients,
+    pub process: Process,
+    /// The transactions that its producer has begun.
+    pub begun: u32,
+    id: String,
+    version: TransactionVersion,
+    producer: Option<TransactionalProducer>,
+}
+
+impl Session {
+    /// Its first transaction initialises the id.
+    pub fn new(clients: &Clients, id: &str, version: TransactionVersion) -> Self {
+        Self {
+            clients: clients.clone(),
+            process: clients.new_process(),
+            begun: 0,
+            id: id.to_owned(),
+            version,
+            producer: None,
+        }
+    }
+
+    /// Whether it has a producer that can begin a transaction.
+    pub fn is_usable(&self) -> bool {
+        self.producer.is_some()
+    }
+
+    fn event(&self, kind: Kind, value: Value, identity: Option<(i64, i16)>) -> Event {
+        let mut event = Event::new(self.process, kind, "txn", value);
+        let fields = &mut event.beside;
+        fields.insert("transactional-id".to_owned(), json!(self.id));
+        fields.extend(identity.map(|pair| ("producer".to_owned(), json!(pair))));
+        event
+    }
+
+    /// Invokes a transaction that is to send `batch`, after a poll if it `polls`.
+    pub async fn invoke(&mut self, polls: bool, batch: Vec<Outgoing>) -> Transaction<'_> {
+        let clients = &self.clients;
+        let mut value = Value::Sending(clients.topic.clone(), invoked(clients, &batch));
+        if polls {
+            value = Value::concat(&[Value::Polling, value]);
+        }
+        let identity = self.producer.as_mut().and_then(|it| it.identity());
+        (clients.recorder).record(self.event(Kind::Invoke, value, identity));
+        let mut error = None;
+        if self.producer.is_none() {
+            let (id, to) = ((&*self.id, self.version), (&*clients.topic, clients.run));
+            match TransactionalProducer::start(&clients.settings, id, to).await {
+                Ok(producer) => (self.producer, self.begun) = (Some(producer), 0),
+                Err(why) => error = Some(why.to_json()),
+            }
+        }
+        Transaction {
+            session: self,
+            polled: polls.then_some(Value::Polling),
+            batch,
+            fates: Vec::new(),
+            offsets: None,
+            identity: None,
+            has_begun: false,
+            kind: Kind::Fail,
+            is_usable: error.is_none(),
+            error,
+            purpose: None,
+        }
+    }
+
+    /// Replaces the producer in an empty transaction, which aborts whatever its predecessors left
+    /// open and fences their late requests. An open transaction blocks every consumer.
+    pub async fn clean_up(mut self) {
+        let is_fenced = self.version == TransactionVersion::V2 || self.clients.abandoned();
+        if self.clients.retired() || self.is_usable() && is_fenced {
+            return;
+        }
+        self.producer = None;
+        let mut transaction = self.invoke(false, Vec::new()).await;
+        transaction.commit().await;
+        transaction.complete();
+    }
+}
+
+/// A transaction that was invoked. After an error, its steps do nothing but abort it.
+pub(super) struct Transaction<'s> {
+    session: &'s mut Session,
+    /// The result of its poll, if it has one.
+    pub polled: Option<Value>,
+    batch: Vec<Outgoing>,
+    /// The outcomes of the first messages of the batch.
+    fates: Vec<DeliveryOutcome>,
+    offsets: Option<Value>,
+    /// The producer id and epoch with which it was written.
+    identity: Option<(i64, i16)>,
+    has_begun: bool,
+    kind: Kind,
+    /// Whether the producer can begin another transaction once this one has ended.
+    is_usable: bool,
+    error: Option<Json>,
+    /// Why it is expected to fail.
+    purpose: Option<&'static str>,
+}
+
+/// How a transaction ended.
+#[derive(Clone, Copy)]
+pub(super) struct Completed {
+    pub kind: Kind,
+    /// It failed, although the workload did nothing to that end.
+    pub is_unexpected: bool,
+    /// The producer's process was killed.
+    pub is_gone: bool,
+}
+
+impl Transaction<'_> {
+    /// The producer, once it has begun the transaction; `None` after an error.
+    fn producer(&mut self) -> Option<&mut TransactionalProducer> {
+        let producer = self.session.producer.as_mut()?;
+        if self.error.is_none() && !self.has_begun {
+            match producer.begin() {
+                Ok(()) => (self.has_begun, self.session.begun) = (true, self.session.begun + 1),
+                Err(why) => (self.error, self.is_usable) = (Some(why.to_json()), false),
+            }
+        }
+        self.error.is_none().then_some(producer)
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.error.is_some()
+    }
+
+    /// States why a failure from now on is the workload's own doing.
+    pub fn expect_failure(&mut self, purpose: &'static str) {
+        if self.error.is_none() {
+            self.purpose = Some(purpose);
+        }
+    }
+
+    /// Leaves the messages that were not sent yet out of the transaction.
+    pub fn send_no_more(&mut self) {
+        self.batch.truncate(self.fates.len());
+    }
+
+    pub async fn send_half(&mut self) {
+        self.send_to(self.batch.len().div_ceil(2)).await;
+    }
+
+    pub async fn send_rest(&mut self) {
+        self.send_to(self.batch.len()).await;
+    }
+
+    async fn send_to(&mut self, end: usize) {
+        let messages = self.batch[self.fates.len().min(end)..end].to_vec();
+        let clients = self.session.clients.clone();
+        if !messages.is_empty()
+            && let Some(producer) = self.producer()
+        {
+            let give_up = || clients.abandoned();
+            let outcome = producer.send_batch(&messages, &give_up).await;
+            let identity = producer.identity();
+            self.identity = self.identity.or(identity);
+            self.note(outcome);
+        }
+    }
+
+    fn note(&mut self, outcome: BatchOutcome) {
+        if outcome.kind != Kind::Ok {
+            let unknown = || TransactionError::new("_TRANSACTION", "a send failed".to_owned());
+            let errors = outcome.errors.to_json();
+            self.error = Some(errors.unwrap_or_else(|| unknown().to_json()));
+        }
+        self.fates.extend(outcome.fates);
+    }
+
+    /// Sends the batch, and aborts the transaction `after` that began.
+    pub async fn abort_in_flight(&mut self, after: Duration) {
+        self.expect_failure("with sends in flight");
+        let batch = self.batch.clone();
+        let Some(producer) = self.producer() else {
+            return;
+        };
+        let identity = producer.identity();
+        let (outcome, aborted) = producer.send_and_abort(&batch, after).await;
+        (self.identity, self.fates) = (identity, outcome.fates);
+        self.note_abort(aborted);
+    }
+
+    /// Adds the next offsets of a member of `input`'s group.
+    pub async fn send_offsets(
+        &mut self,
+        input: &Clients,
+        member: &mut Member,
+        next: &[(i32, i64)],
+    ) {
+        let Some(producer) = self.producer() else {
+            return;
+        };
+        let sent = producer.send_offsets(member, next).await;
+        let by_key = next.iter().map(|(one, at)| (input.key(*one), json!(at)));
+        let micro_op = json!(["offsets", input.group_name(), Json::from_iter(by_key)]);
+        self.offsets = Some(Value::Json(json!([micro_op])));
+        if let Err(why) = sent {
+            if why.is_of_rebalance() {
+                self.expect_failure("after a rebalance");
+            }
+            self.error = Some(why.to_json());
+        }
+    }
+
+    /// Commits it, or aborts it if a step has failed.
+    pub async fn commit(&mut self) {
+        let producer = self.session.producer.as_mut();
+        match producer.filter(|_| self.has_begun) {
+            _ if self.error.is_some() => self.abort().await,
+            None => self.kind = Kind::Ok,
+            Some(producer) => {
+                let ended = producer.commit().await;
+                (self.kind, self.is_usable) = (ended.kind, ended.is_usable);
+                self.error = ended.error.as_ref().map(TransactionError::to_json);
+            }
+        }
+    }
+
+    pub async fn abort(&mut self) {
+        let producer = self.session.producer.as_mut();
+        if let Some(producer) = producer.filter(|_| self.has_begun) {
+            let aborted = producer.abort().await;
+            self.note_abort(aborted);
+        }
+    }
+
+    fn note_abort(&mut self, aborted: Result<(), TransactionError>) {
+        if let Err(why) = aborted {
+            // Nothing that the workload did explains that, unless the transaction had failed before.
+            self.purpose = self.purpose.filter(|_| self.error.is_some());
+            (self.error, self.is_usable) = (Some(why.to_json()), false);
+        }
+    }
+
+    /// Leaves it open, as a producer that crashes does.
+    pub fn abandon(&mut self) {
+        self.expect_failure("left open");
+        self.is_usable = false;
+    }
+
+    pub fn complete(self) -> Completed {
+        self.complete_as(|event| event)
+    }
+
+    /// Records the completion with the fields that `amend` adds. Discards an unusable producer.
+    pub fn complete_as(mut self, amend: impl FnOnce(Event) -> Event) -> Completed {
+        self.count();
+        let (kind, session) = (self.kind, self.session);
+        let clients = &session.clients;
+        let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, &self.fates));
+        if let Some(polled) = self.polled {
+            let micro_ops = [Some(polled), Some(value), self.offsets];
+            value = Value::concat(&Vec::from_iter(micro_ops.into_iter().flatten()));
+        }
+        let (unanswered, is_gone) = match &mut session.producer {
+            Some(producer) => {
+                clients.note_throttled(Api::Produce, producer.take_throttle_time());
+                let unanswered = producer.take_unanswered(!self.is_usable);
+                (unanswered, producer.is_gone())
+            }
+            None => (BTreeSet::from(["InitProducerId".to_owned()]), false),
+        };
+        let error = match (self.purpose, self.error.take()) {
+            _ if kind == Kind::Ok => None,
+            (Some(purpose), cause) => {
+                Some(json!({"code": ON_PURPOSE, "message": purpose, "cause": cause}))
+            }
+            (None, error) => error,
+        };
+        let mut event = session.event(kind, value, self.identity).with_error(error);
+        (event.beside).insert(UNANSWERED.to_owned(), json!(unanswered));
+        clients.recorder.record(amend(event));
+        if is_gone && kind != Kind::Info {
+            clients.record_crash(session.process);
+        }
+        if is_gone || kind == Kind::Info {
+            session.process = clients.new_process();
+        }
+        if is_gone || !self.is_usable {
+            session.producer = None;
+        }
+        Completed {
+            kind,
+            is_unexpected: kind != Kind::Ok && self.purpose.is_none(),
+            is_gone,
+        }
+    }
+
+    /// Updates the progress counters, and the offsets that must be visible from now on.
+    fn count(&self) {
+        let clients = &self.session.clients;
+        let counter = match self.kind {
+            Kind::Ok => &clients.stats.acknowledged,
+            Kind::Info => &clients.stats.unknown,
+            _ => &clients.stats.failed,
+        };
+        counter.fetch_add(self.batch.len() as u64, Ordering::Relaxed);
+        for (message, delivery) in self.batch.iter().zip(&self.fates) {
+            if let (Kind::Ok, DeliveryOutcome::Acknowledged(Some(offset))) = (self.kind, delivery) {
+                clients.note_acknowledged(message.partition, *offset);
+            }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! `--processors`: starts the clients that consume, transform and produce, and checks that they
+//! catch up with their input after the faults.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use async_trait::async_trait;
+use harness_base::seed::{self, Use};
+use harness_kafka::secure::claim::Names;
+use tokio::time::{Instant, sleep};
+
+use super::{Activity, Context, PROCESSORS, Stage, Workers};
+use crate::clients::{Library, expect_ready};
+use crate::workload::members::MemberChurn;
+use crate::workload::plan::{Plan, PlanSpec};
+use crate::workload::processors::{self, Processor};
+use crate::workload::{Clients, committed};
+
+/// The messages that one transaction writes, however many it has read.
+const OUTPUT_BATCH: usize = 4;
+/// Apart from the numbers of the other members' random streams.
+const FIRST_STREAM: u32 = 1 << 16;
+const AGAIN: Duration = Duration::from_millis(200);
+
+#[derive(Default)]
+pub(super) struct Processing {
+    /// The processors' clients of the input, and their threads or tasks.
+    running: Option<(Clients, Workers)>,
+    is_overtaken: Arc<AtomicBool>,
+}
+
+#[async_trait]
+impl Activity for Processing {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        let group = processors::group_of(context.clients.stem());
+        let input = context.clients.in_group(group);
+        match stage {
+            Stage::Setup => {
+                input.require_own_topic(PROCESSORS.name)?;
+                match committed::begin(&input, &|| context.is_interrupted()).await {
+                    Err(why) if !context.is_interrupted() => bail!(why),
+                    _ => {}
+                }
+            }
+            Stage::Start => self.start(input.group(), context)?,
+            Stage::Recovered => return Ok(self.catch_up(&input, context).await),
+            Stage::Finish => {
+                if let Some((clients, workers)) = self.running.take() {
+                    match context.is_interrupted() {
+                        true => clients.abandon(),
+                        false => clients.stop(),
+                    }
+                    let panics = workers.join().await;
+                    ensure!(panics == 0, "{panics} processors panicked");
+                }
+            }
+            Stage::ReadBack => {
+                let deadline = Instant::now() + patience(context);
+                let give_up = || context.is_interrupted() || Instant::now() >= deadline;
+                return Ok(committed::read_back(&input, &give_up).await.err());
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    fn may_create(&self, topic: &str) -> Names {
+        let (topics, groups) = (Vec::new(), vec![processors::group_of(topic)]);
+        Names { topics, groups }
+    }
+}
+
+/// The offsets of a transaction that was left open are pending until it times out.
+fn patience(context: &Context) -> Duration {
+    context.spec.recovery_limit + context.spec.transaction_timeout()
+}
+
+impl Processing {
+    fn start(&mut self, input: Clients, context: &Context) -> anyhow::Result<()> {
+        let (spec, mut workers) = (&context.spec, Workers::default());
+        let output = context.output.as_ref().context("no topic for the output")?;
+        let output = context.transactional(output).stopping_with(&input);
+        let plans = PlanSpec {
+            batch: OUTPUT_BATCH,
+            ..spec.plan_spec(context.seed, output.partitions)
+        };
+        for number in 0..spec.processors() {
+            let writer = spec.producers + spec.trickles + number;
+            let churn = seed::stream(context.seed, Use::Whims, FIRST_STREAM + number);
+            let processor = Processor {
+                input: context.member(&input),
+                output: output.clone(),
+                writer,
+                version: context.transaction_version(),
+                plan: Plan::new(&plans, writer),
+                rng: seed::stream(context.seed, Use::Aborts, writer),
+                churn: MemberChurn::new(churn),
+                is_overtaken: self.is_overtaken.clone(),
+            };
+            if input.settings.library == Library::Own {
+                workers.tasks.push(tokio::spawn(processor.run()));
+            } else {
+                let thread = std::thread::Builder::new().name(format!("processor-{number}"));
+                let work = move || expect_ready(processor.run());
+                workers.threads.push(thread.spawn(work)?);
+            }
+        }
+        self.running = Some((input, workers));
+        Ok(())
+    }
+
+    /// Waits until the group has committed all acknowledged input. Says what is missing if its
+    /// offsets stop moving before that.
+    async fn catch_up(&self, input: &Clients, context: &Context) -> Option<String> {
+        let (ends, limit) = (input.acknowledged_to(), patience(context));
+        let (mut committed, mut moved_at) = (Vec::new(), Instant::now());
+        while !context.is_interrupted() && !self.is_overtaken.load(Ordering::Relaxed) {
+            if let Ok(now) = committed::peek(input).await
+                && now != committed
+            {
+                (committed, moved_at) = (now, Instant::now());
+            }
+            let has_reached = |partition: i32, end: i64| {
+                (committed.iter()).any(|&(one, offset)| one == partition && offset >= Some(end))
+            };
+            let mut ends = (0..).zip(&ends);
+            let (partition, end) = ends.find(|(one, end)| !has_reached(*one, **end))?;
+            if moved_at.elapsed() >= limit {
+                return Some(format!(
+                    "the processors committed nothing for {limit:?} after the last fault, and \
+                     have not reached offset {end} of {}",
+                    input.key(partition)
+                ));
+            }
+            sleep(AGAIN).await;
+        }
+        None
+    }
+}
