@@ -110,12 +110,20 @@ pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Re
         fixed.extend(["partitions", "replication-factor", "min-insync-replicas"]);
         fixed.extend(["change-topics", "delete-records", "compare-replicas"]);
         // Aborted records would reach the topic's other consumers.
+        fixed.extend(["transactions", "processors"]);
+    }
+    if !args.idempotence() {
         fixed.push("transactions");
+    }
+    offer.has_transactions = args.transactions;
+    if !args.odd().is_empty() {
+        fixed.extend(["transaction-version", "client-library", "group-protocol"]);
     }
     // These oddities would cause further findings, which are true but not among their own.
     for (oddity, flag) in [
         (Oddity::OldMetadata, "change-topics"),
         (Oddity::LaggingEnds, "acks"),
+        (Oddity::LaggingEnds, "transactions"),
         (Oddity::LaggingEnds, "delete-records"),
         (Oddity::MovingStart, "delete-records"),
     ] {
@@ -123,10 +131,12 @@ pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Re
     }
     let lacks = |has: fn(Features) -> bool| features.is_some_and(|it| !has(it));
     for (is_missing, flags) in [
+        (lacks(|it| it.transactions), &["transactions"][..]),
         (
-            args.is_our_broker() || lacks(|it| it.transactions),
-            &["transactions"][..],
+            lacks(|it| it.transaction_version_2),
+            &["transaction-version"],
         ),
+        (lacks(|it| it.consumer_protocol), &["group-protocol"]),
         (
             lacks(|it| it.idempotence),
             &["pipeline", "new-producer-every"],
@@ -140,7 +150,7 @@ pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Re
             &["change-topics"],
         ),
         (lacks(|it| it.delete_records), &["delete-records"]),
-        (lacks(|it| it.groups), &["members"]),
+        (lacks(|it| it.groups), &["members", "processors"]),
     ] {
         fixed.extend(flags.iter().filter(|_| is_missing));
     }

@@ -142,8 +142,9 @@ fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
 }
 
 fn is_write(request: Request) -> bool {
-    use Request::{AlterPartition, EndTxn, OffsetCommit, Produce};
-    matches!(request, Produce | EndTxn | OffsetCommit | AlterPartition)
+    use Request::{AlterPartition, EndTxn, OffsetCommit, Produce, TxnOffsetCommit};
+    let commits = matches!(request, EndTxn | OffsetCommit | TxnOffsetCommit);
+    commits || matches!(request, Produce | AlterPartition)
 }
 
 /// The fault without a target. An error code comes once before the broker sees the request, and

@@ -32,6 +32,8 @@ pub struct Offer {
     /// The broker settings that may be drawn.
     pub timers: Vec<Timer>,
     pub is_simulated: bool,
+    /// Whether the user's flags ask for transactions in every run.
+    pub has_transactions: bool,
     /// The number of consecutive seeds that share their broker settings, and so a cluster.
     pub seeds_per_cluster: u64,
     /// How fast the cluster is with its default timers.

@@ -20,6 +20,11 @@ impl<'a> Flags<'a> {
         !self.offer.fixed.iter().any(|it| it == name)
     }
 
+    fn has(&self, name: &str) -> bool {
+        let flag = format!("--{name}=");
+        self.words.iter().any(|word| word.starts_with(&flag))
+    }
+
     fn set(&mut self, name: &str, value: impl Display) {
         if self.is_free(name) {
             self.words.push(format!("--{name}={value}"));
@@ -73,7 +78,8 @@ pub(super) fn of_run(
     let acks_all = producers(dice, &mut flags, theme, replicas);
     consumers(dice, &mut flags, theme, acks_all);
     flags.switch("change-topics", dice.percent(8));
-    flags.switch("delete-records", dice.percent(8));
+    let deletes = dice.percent(8) && !flags.has("processors");
+    flags.switch("delete-records", deletes);
     if !offer.is_simulated {
         // These take longer than the faults do.
         flags.switch("no-restart", dice.percent(85));
@@ -140,22 +146,29 @@ fn traffic(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme) {
 /// Returns whether producers wait for all in-sync replicas.
 fn producers(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme, replicas: u32) -> bool {
     let is_about_requests = theme == Theme::Requests;
-    if flags.is_free("transactions") && dice.percent(if is_about_requests { 50 } else { 15 }) {
-        flags.switch("transactions", true);
-        return true;
+    // These two themes check how fast a cluster is, which open transactions would hide.
+    let is_timed = theme == Theme::Outage || theme == Theme::Calm;
+    let share = if is_about_requests { 50 } else { 20 };
+    let is_drawn = flags.is_free("transactions") && !is_timed && dice.percent(share);
+    flags.switch("transactions", is_drawn);
+    let is_transactional = is_drawn || flags.offer.has_transactions;
+    if is_transactional {
+        transactions(dice, flags);
     }
-    let may_be_weak = flags.is_free("acks") && theme != Theme::Outage && theme != Theme::Calm;
+    let may_be_weak = flags.is_free("acks") && !is_timed && !is_transactional;
     // With one replica, acks=1 promises as much as acks=all.
     if may_be_weak && dice.percent(if replicas == 1 { 55 } else { 10 }) {
         flags.set("acks", dice.pick(&[1, 1, 1, 1, 0]));
         return false;
     }
-    let idempotent = !dice.percent(8);
+    let idempotent = !dice.percent(8) || is_transactional;
     flags.switch("no-idempotence", !idempotent);
     // Sequence numbers matter most with several requests in flight, and for a first batch.
-    if idempotent && dice.percent(if is_about_requests { 85 } else { 25 }) {
+    // A transactional producer that is replaced at once would never meet its own late requests.
+    let is_about_sequences = is_about_requests && !is_transactional;
+    if idempotent && dice.percent(if is_about_sequences { 85 } else { 25 }) {
         flags.set("pipeline", dice.pick(&[2, 5, 5]));
-        if dice.percent(if is_about_requests { 80 } else { 20 }) {
+        if dice.percent(if is_about_sequences { 80 } else { 20 }) {
             flags.set("new-producer-every", dice.pick(&[1, 1, 3]));
         }
     }
@@ -168,8 +181,32 @@ fn producers(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme, replicas: u32
     true
 }
 
+fn transactions(dice: &mut Dice, flags: &mut Flags<'_>) {
+    let version = dice.pick(&[1, 2]);
+    flags.set("transaction-version", version);
+    if version == 1 && !flags.offer.is_simulated && dice.percent(25) {
+        flags.set("client-library", "own");
+    }
+    let kinds = dice.some(&["poll", "abort-in-flight", "time-out", "fence"], 0..=4);
+    if !kinds.is_empty() {
+        flags.set("transaction-kinds", kinds.join(","));
+    }
+    // Around the length of a fault, so that some transactions expire during a failover.
+    if dice.percent(50) {
+        flags.set("transaction-timeout", dice.log_uniform(1_000, 10_000));
+    }
+    if dice.percent(40) {
+        flags.set("processors", dice.pick(&[1, 2, 2, 3]));
+    }
+}
+
 fn consumers(dice: &mut Dice, flags: &mut Flags<'_>, theme: Theme, acks_all: bool) {
-    flags.set("members", if dice.percent(18) { 2 } else { 0 });
+    let members = if dice.percent(18) { 2 } else { 0 };
+    flags.set("members", members);
+    let has_group = members > 0 && flags.is_free("members") || flags.has("processors");
+    if has_group && dice.percent(40) {
+        flags.set("group-protocol", "consumer");
+    }
     if !flags.offer.is_simulated {
         return;
     }
