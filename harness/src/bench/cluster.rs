@@ -17,7 +17,7 @@ use harness_kafka::secure::claim::{Claim, Names};
 use harness_kafka::secure::concealed;
 use harness_run::testbed::{Testbed, UP_WITHIN, durability_args};
 use harness_run::{ClientConfig, ManagedRuntime, journal_dir};
-use harness_workload::clients::{ClientIdentity, ClientOptions, ClientSettings, Library};
+use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 
 const WITHIN: Duration = Duration::from_secs(10);
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
@@ -185,11 +185,14 @@ impl BenchCluster {
     }
 
     pub fn settings(&self, case: &Case) -> ClientSettings {
-        let acks = case.acks();
+        self.settings_with(case.acks())
+    }
+
+    pub fn settings_with(&self, acks: Acks) -> ClientSettings {
         ClientSettings {
             bootstrap: self.testbed.bootstrap.clone(),
             acks,
-            idempotence: acks == harness_workload::clients::Acks::All,
+            idempotence: acks == Acks::All,
             delivery_timeout: DELIVERY_TIMEOUT,
             tuning: self.testbed.client_access.access.for_librdkafka(),
             library: Library::Librdkafka,

@@ -23,15 +23,34 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
 const DONE_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// The result of a group case.
+/// The result of a case of groups or transactions.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Timed {
     pub name: String,
-    /// Rebalances or commits.
+    /// Rebalances, commits or transactions.
     pub per_second: f64,
     pub p50_ms: f64,
     pub p99_ms: f64,
+}
+
+impl Timed {
+    /// Summarises the durations of what finished within `seconds`.
+    pub(super) fn of(
+        name: String,
+        mut times: Vec<Duration>,
+        seconds: Duration,
+    ) -> anyhow::Result<Self> {
+        times.sort_unstable();
+        anyhow::ensure!(!times.is_empty(), "none finished within --seconds");
+        let percentile = |percent: usize| times[times.len() * percent / 100].as_secs_f64() * 1e3;
+        Ok(Self {
+            name,
+            per_second: times.len() as f64 / seconds.as_secs_f64(),
+            p50_ms: percentile(50),
+            p99_ms: percentile(99),
+        })
+    }
 }
 
 /// Measures one case on a topic of its own.
@@ -59,21 +78,13 @@ pub async fn run(bed: &BenchCluster, case: GroupCase, seconds: Duration) -> anyh
         }
         all.push(coordinator);
     }
-    let mut times = match case {
+    let times = match case {
         GroupCase::Rebalance { .. } => rebalances(all, seconds).await?,
         GroupCase::Commits { .. } => try_join_all(all.into_iter().map(|one| commits(one, seconds)))
             .await?
             .concat(),
     };
-    times.sort_unstable();
-    anyhow::ensure!(!times.is_empty(), "none finished within --seconds");
-    let percentile = |percent: usize| times[times.len() * percent / 100].as_secs_f64() * 1e3;
-    Ok(Timed {
-        name: case.name(),
-        per_second: times.len() as f64 / seconds.as_secs_f64(),
-        p50_ms: percentile(50),
-        p99_ms: percentile(99),
-    })
+    Timed::of(case.name(), times, seconds)
 }
 
 /// Runs `once` repeatedly. Returns the durations of the calls that finished within `seconds` after

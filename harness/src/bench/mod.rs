@@ -1,6 +1,7 @@
 //! `harness bench`: measures throughput, latency and failover time.
 //!
-//! * [`plan`] lists the cases; [`load`], [`failover`] and [`groups`] measure them
+//! * [`plan`] lists the cases; [`load`], [`failover`], [`groups`] and [`transactions`] measure
+//!   them
 //! * [`cluster`]: the cluster; [`usage`]: its CPU and memory; [`table`]: formats the results
 //!
 //! The reference broker and any other (`--bootstrap`) get the same client, cases and clock, so
@@ -14,6 +15,7 @@ mod load;
 mod plan;
 mod results;
 mod table;
+mod transactions;
 mod usage;
 
 use anyhow::Context as _;
@@ -25,6 +27,7 @@ use harness_base::exit::Exit;
 use harness_kafka::secure::{claim, concealed};
 use harness_run::ManagedRuntime;
 use plan::{Case, Load};
+use results::Report;
 
 pub use args::BenchArgs;
 pub use results::Results;
@@ -109,7 +112,9 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
         format!("{} (a topic of {} {noun})", case.title(), case.partitions)
     });
     let groups = plan::of_groups(args);
-    let all = Vec::from_iter(loads.chain(groups.iter().map(|case| case.name())));
+    let transactions = plan::of_transactions(args);
+    let mut all = Vec::from_iter(loads.chain(groups.iter().map(|case| case.name())));
+    all.extend(transactions.iter().map(|case| case.name()));
     let (clusters, kills) = match &args.bootstrap {
         Some(bootstrap) => (vec![format!("the cluster at {bootstrap}")], 0),
         None => {
@@ -121,7 +126,8 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
             (clusters.collect(), 2 * u64::from(args.deaths))
         }
     };
-    let each = cases.len() as f64 * (plan::WARM_UP + args.seconds).as_secs_f64()
+    let each = (cases.len() + transactions.len()) as f64
+        * (plan::WARM_UP + args.seconds).as_secs_f64()
         + groups.len() as f64 * args.seconds.as_secs_f64()
         + kills as f64 * failover::TAKES.as_secs_f64();
     let seconds = (each * clusters.len() as f64).ceil() as u64;
@@ -153,7 +159,7 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
 }
 
 /// Prints several clusters' results side by side, and stores them as a separate page.
-fn store_comparison(args: &BenchArgs, all: &[Results]) -> anyhow::Result<()> {
+fn store_comparison(args: &BenchArgs, all: &[Report]) -> anyhow::Result<()> {
     let page = table::compared(all);
     let stamp = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ");
     let path = args.out.join("bench").join(format!("{stamp}.md"));
@@ -179,7 +185,7 @@ async fn on_one_cluster(
     own: Option<&ManagedRuntime>,
     target: Target,
     durability: Option<DurabilityName>,
-) -> anyhow::Result<Results> {
+) -> anyhow::Result<Report> {
     let mut bed = BenchCluster::up(args, own, target, durability).await?;
     to_stderr!("{} is up; results in {}", bed.named, bed.folder.shown(""));
     bed.testbed.client_access.access.report();
@@ -208,7 +214,7 @@ async fn measure(
     own: Option<&ManagedRuntime>,
     target: Target,
     durability: Option<DurabilityName>,
-) -> anyhow::Result<Results> {
+) -> anyhow::Result<Report> {
     let started = jiff::Timestamp::now().to_string();
     let mut cases = Vec::new();
     let mut base_rate = None;
@@ -245,6 +251,7 @@ async fn measure(
             Err(error) => return Err(error.context(case.name())),
         }
     }
+    let transactions = measure_transactions(args, bed, own, &mut used).await?;
     if used && args.deaths > 0 {
         bed.renew(own).await?;
     }
@@ -252,7 +259,7 @@ async fn measure(
         Some(_) => failover::all(bed, args.deaths).await?,
         None => Vec::new(),
     };
-    Ok(Results {
+    let results = Results {
         started,
         durability: durability.map(|d| format!("{d:?}").to_lowercase()),
         cluster: bed.named.clone(),
@@ -264,7 +271,40 @@ async fn measure(
         cases,
         groups,
         failovers,
+    };
+    Ok(Report {
+        results,
+        transactions,
     })
+}
+
+/// The cases write little, so they share one cluster. `used` says whether it has served others.
+async fn measure_transactions(
+    args: &BenchArgs,
+    bed: &mut BenchCluster,
+    own: Option<&ManagedRuntime>,
+    used: &mut bool,
+) -> anyhow::Result<Vec<groups::Timed>> {
+    let (cases, mut all) = (plan::of_transactions(args), Vec::new());
+    if !cases.is_empty() && std::mem::replace(used, true) {
+        bed.renew(own).await?;
+    }
+    for case in cases {
+        match transactions::run(bed, case, args.seconds).await {
+            Ok(Some(timed)) => {
+                to_stderr!("{}", table::group_line(&timed));
+                all.push(timed);
+            }
+            Ok(None) => to_stderr!("{}: the cluster lacks that version", case.name()),
+            // An external cluster may not support transactions, or may deny access to them.
+            Err(error) if own.is_none() => {
+                to_stderr!("transactions are not measured: {}: {error:#}", case.name());
+                break;
+            }
+            Err(error) => return Err(error.context(case.name())),
+        }
+    }
+    Ok(all)
 }
 
 /// Converts a share of the base case's throughput to a rate; `None` if that case has not run.

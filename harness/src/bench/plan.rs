@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use checker::report::text::plural;
 use serde::Serialize;
 
 use super::args::BenchArgs;
+use harness_kafka::kafka::TransactionVersion;
 use harness_workload::clients::Acks;
 
 /// Time for connections, first segments and the client's own ramp-up.
@@ -87,11 +89,41 @@ fn all_of_groups(args: &BenchArgs) -> impl Iterator<Item = GroupCase> {
     rebalances.chain([1, 64].map(|groups| GroupCase::Commits { groups }))
 }
 
+fn is_chosen(args: &BenchArgs, name: &str) -> bool {
+    args.only.is_empty() || args.only.iter().any(|word| name.contains(word))
+}
+
 pub fn of_groups(args: &BenchArgs) -> Vec<GroupCase> {
-    let chosen = |case: &GroupCase| {
-        args.only.is_empty() || args.only.iter().any(|word| case.name().contains(word))
-    };
+    let chosen = |case: &GroupCase| is_chosen(args, &case.name());
     all_of_groups(args).filter(chosen).collect()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TransactionCase {
+    pub producers: u32,
+    pub version: TransactionVersion,
+}
+
+impl TransactionCase {
+    pub fn name(self) -> String {
+        let producers = plural(self.producers.into(), "producer", "producers");
+        format!(
+            "transactions of {producers}, version {}",
+            self.version.level()
+        )
+    }
+}
+
+fn all_of_transactions() -> impl Iterator<Item = TransactionCase> {
+    let of = |version| [1, 64].map(|producers| TransactionCase { producers, version });
+    [TransactionVersion::V1, TransactionVersion::V2]
+        .into_iter()
+        .flat_map(of)
+}
+
+pub fn of_transactions(args: &BenchArgs) -> Vec<TransactionCase> {
+    let chosen = |case: &TransactionCase| is_chosen(args, &case.name());
+    all_of_transactions().filter(chosen).collect()
 }
 
 /// Returns the selected load cases, base case first. Fails if a word of `--only` matches none.
@@ -101,6 +133,7 @@ pub fn cases(args: &BenchArgs) -> Result<Vec<Case>, String> {
     let names = cases.iter().map(|case| case.name.clone());
     let names: Vec<String> = names
         .chain(all_of_groups(args).map(GroupCase::name))
+        .chain(all_of_transactions().map(TransactionCase::name))
         .collect();
     if let Some(word) = args
         .only

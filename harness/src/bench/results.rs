@@ -22,3 +22,20 @@ pub struct Results {
     pub groups: Vec<groups::Timed>,
     pub failovers: Vec<failover::Failover>,
 }
+
+/// What `bench.json` holds.
+#[derive(Debug, serde::Serialize)]
+pub(super) struct Report {
+    #[serde(flatten)]
+    pub results: Results,
+    /// The percentiles are those of the commit alone.
+    pub transactions: Vec<groups::Timed>,
+}
+
+impl std::ops::Deref for Report {
+    type Target = Results;
+
+    fn deref(&self) -> &Results {
+        &self.results
+    }
+}

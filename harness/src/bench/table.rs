@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::groups::Timed;
 use super::load::Measured;
-use super::results::Results;
+use super::results::Report;
 
 fn base(replication_factor: i16) -> String {
     format!(
@@ -38,13 +38,20 @@ pub fn group_line(timed: &Timed) -> String {
     )
 }
 
-/// Formats the group cases of every cluster; empty if there are none.
-fn groups(all: &[Results]) -> String {
+/// Formats the cases of groups and of transactions.
+fn coordinators(all: &[Report]) -> String {
+    let groups = "groups | cluster | per second | p50 ms | p99 ms";
+    let transactions = "transactions | cluster | per second | commit p50 ms | commit p99 ms";
+    timed(all, groups, |it| &it.groups) + &timed(all, transactions, |it| &it.transactions)
+}
+
+/// Formats some cases of every cluster; empty if there are none.
+fn timed(all: &[Report], head: &str, cases: fn(&Report) -> &[Timed]) -> String {
     let mut rows = String::new();
-    let cases = all.iter().map(|results| results.groups.len()).max();
-    for at in 0..cases.unwrap_or(0) {
+    let most = all.iter().map(|results| cases(results).len()).max();
+    for at in 0..most.unwrap_or(0) {
         for results in all {
-            if let Some(one) = results.groups.get(at) {
+            if let Some(one) = cases(results).get(at) {
                 let _ = writeln!(
                     rows,
                     "| {} | {} | {:.0} | {:.1} | {:.1} |",
@@ -56,12 +63,10 @@ fn groups(all: &[Results]) -> String {
     if rows.is_empty() {
         return rows;
     }
-    format!(
-        "\n| groups | cluster | per second | p50 ms | p99 ms |\n|---|---|---:|---:|---:|\n{rows}"
-    )
+    format!("\n| {head} |\n|---|---|---:|---:|---:|\n{rows}")
 }
 
-pub fn markdown(results: &Results) -> String {
+pub fn markdown(results: &Report) -> String {
     let mut page = String::new();
     let mut add = |line: &str| {
         page.push_str(line);
@@ -99,18 +104,18 @@ pub fn markdown(results: &Results) -> String {
             add(&format!("| {who} | {node} | {waited:.0} | {back} |"));
         }
     }
-    page.push_str(&groups(std::slice::from_ref(results)));
+    page.push_str(&coordinators(std::slice::from_ref(results)));
     page.push_str(&machine(results));
     page
 }
 
-fn machine(results: &Results) -> String {
+fn machine(results: &Report) -> String {
     let machine = serde_json::to_string_pretty(&results.machine).unwrap_or_default();
     format!("\nMachine:\n\n```json\n{machine}\n```\n")
 }
 
 /// Formats a self-contained page that compares the same cases across clusters.
-pub fn compared(all: &[Results]) -> String {
+pub fn compared(all: &[Report]) -> String {
     let names: Vec<&str> = all.iter().map(|one| one.cluster.as_str()).collect();
     let base = all.first().map(|first| base(first.replication_factor));
     let mut page = format!(
@@ -126,14 +131,14 @@ pub fn compared(all: &[Results]) -> String {
         let _ = writeln!(page, "* {}: started {}", one.cluster, one.started);
     }
     page.push_str(&side_by_side(all));
-    page.push_str(&groups(all));
+    page.push_str(&coordinators(all));
     if let Some(first) = all.first() {
         page.push_str(&machine(first));
     }
     page
 }
 
-fn side_by_side(all: &[Results]) -> String {
+fn side_by_side(all: &[Report]) -> String {
     let mut page = String::from("\n| case |");
     for results in all {
         let _ = write!(page, " {}: msg/s | p50 ms | p99 ms |", results.cluster);

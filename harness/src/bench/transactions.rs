@@ -1,0 +1,107 @@
+//! Benchmarks small transactions: how many are committed per second, and how long a commit takes.
+//!
+//! Each producer begins its next transaction as soon as the last is committed. Version 1 uses
+//! librdkafka, and version 2, which that lacks, the harness's own client.
+
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use futures_util::future::try_join_all;
+use tokio::time::Instant;
+
+use super::cluster::BenchCluster;
+use super::groups::Timed;
+use super::plan::{TransactionCase, WARM_UP};
+use harness_base::history::Kind;
+use harness_kafka::kafka::TransactionVersion;
+use harness_workload::clients::{
+    Acks, ClientSettings, Library, Outgoing, TransactionalProducer, run_concurrently,
+};
+
+const PARTITIONS: i32 = 6;
+/// The messages of a transaction, each to another partition.
+const MESSAGES: i32 = 2;
+const BYTES: usize = 100;
+const FEATURE_WITHIN: Duration = Duration::from_secs(5);
+/// The first producer makes the cluster create its topic of transactions.
+const INIT_ATTEMPTS: u32 = 6;
+
+/// Measures one case on a topic of its own; `None` if the cluster lacks the case's version.
+pub async fn run(
+    bed: &BenchCluster,
+    case: TransactionCase,
+    seconds: Duration,
+) -> anyhow::Result<Option<Timed>> {
+    let mut settings = bed.settings_with(Acks::All);
+    if case.version == TransactionVersion::V1 {
+        // The workload's producers log their requests, which a benchmark must not pay for.
+        let lean = [("debug", ""), ("linger.ms", "0")];
+        let lean = lean.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        settings.tuning.splice(0..0, lean);
+    } else if (bed
+        .testbed
+        .brokers
+        .await_transaction_version_2(FEATURE_WITHIN))
+    .await
+    {
+        settings.library = Library::Own;
+    } else {
+        return Ok(None);
+    }
+    let (topic, library) = (bed.topic(PARTITIONS).await?, settings.library);
+    let starts = (0..case.producers).map(|number| {
+        let start = start(settings.clone(), topic.clone(), number, case.version);
+        run_concurrently(library, "transactions", start)
+    });
+    let producers = try_join_all(starts).await?;
+    let from = Instant::now() + WARM_UP;
+    let loops = (0..).zip(producers).map(|(number, producer)| {
+        let work = commits(producer, number, from..from + seconds);
+        async move { tokio::spawn(run_concurrently(library, "transactions", work)).await? }
+    });
+    let times = try_join_all(loops).await?.concat();
+    Timed::of(case.name(), times, seconds).map(Some)
+}
+
+async fn start(
+    settings: ClientSettings,
+    topic: String,
+    number: u32,
+    version: TransactionVersion,
+) -> anyhow::Result<TransactionalProducer> {
+    let (id, mut attempts) = (format!("{topic}-txn-{number}"), 1);
+    loop {
+        match TransactionalProducer::start(&settings, (&id, version), (&topic, 0)).await {
+            Err(_) if attempts < INIT_ATTEMPTS => attempts += 1,
+            started => return Ok(started?),
+        }
+    }
+}
+
+/// Returns the durations of the commits that finished within `window`.
+async fn commits(
+    mut producer: TransactionalProducer,
+    number: i32,
+    window: std::ops::Range<Instant>,
+) -> anyhow::Result<Vec<Duration>> {
+    let message = |at: i32| Outgoing {
+        partition: (number + at) % PARTITIONS,
+        value: 0,
+        bytes: BYTES,
+    };
+    let (batch, mut times) = (Vec::from_iter((0..MESSAGES).map(message)), Vec::new());
+    while Instant::now() < window.end {
+        producer.begin()?;
+        let sent = producer.send_batch(&batch, &|| false).await;
+        let errors = sent.errors.to_json().unwrap_or_default();
+        ensure!(sent.kind == Kind::Ok, "a send failed: {errors}");
+        let began = Instant::now();
+        if let Some(error) = producer.commit().await.error {
+            bail!("a commit failed: {error}");
+        }
+        if window.contains(&Instant::now()) {
+            times.push(began.elapsed());
+        }
+    }
+    Ok(times)
+}
