@@ -33,12 +33,12 @@ Message = tuple[TopicPartition, int]
 class Bug:
     # One of these must be in the verdict.
     anomalies: tuple[str, ...]
-    # The flags that select a release without the bug.
+    # The flags that select a release or a protocol without the bug.
     fixed: tuple[str, ...] = ()
 
 
 BUGS = {
-    "kafka-17754": Bug(("G1a", *LOSSES)),
+    "kafka-17754": Bug(("G1a", *LOSSES), ("--transaction-version", "2")),
     "kafka-15591": Bug(LOSSES),
     "kip-966": Bug(LOSSES, ("--image", "harness-kafka:4.3.1")),
     "kip-101": Bug(LOSSES, ("--image", "harness-kafka:2.2.2")),
@@ -74,11 +74,16 @@ def watch(run: subprocess.Popen[bytes], out: Path) -> EndOffsetWatcher:
     return watcher
 
 
+def findings(verdict: dict[str, Any], anomaly: str) -> list[dict[str, Any]]:
+    """Includes those that a known flaw of transaction version 1 excuses."""
+    return [*verdict["anomalies"].get(anomaly, []), *verdict["allowed"].get(anomaly, [])]
+
+
 def named(verdict: dict[str, Any], anomalies: tuple[str, ...]) -> set[Message]:
     """The messages that the verdict names under these anomalies."""
     messages = set()
     for anomaly in anomalies:
-        for finding in verdict["anomalies"].get(anomaly, []):
+        for finding in findings(verdict, anomaly):
             topic, _, partition = finding["key"].rpartition("-")
             messages.add((TopicPartition(topic, int(partition)), finding["value"]))
     return messages
@@ -113,10 +118,11 @@ def judge(bug: Bug, fixed: bool, out: Path, watcher: EndOffsetWatcher | None) ->
         )
         for regression in watcher.regressions:
             print(f"  {regression}")
+    is_found = any(findings(verdict, anomaly) for anomaly in bug.anomalies)
     if fixed:
         agrees = not watcher or (watcher.leader_changes > 0 and not watcher.regressions)
-        return verdict["verdict"] == "valid" and agrees
-    if not any(anomaly in verdict["anomalies"] for anomaly in bug.anomalies):
+        return verdict["verdict"] == "valid" and not is_found and agrees
+    if not is_found:
         print(f"the verdict has none of {', '.join(bug.anomalies)}")
         return False
     return bool(watcher.regressions) if watcher else confirm_messages(verdict, out)
