@@ -17,6 +17,8 @@ mod requests;
 mod search;
 #[path = "skipped/mod.rs"]
 mod skipped;
+#[path = "simulation/transactions.rs"]
+mod transactions;
 
 use checker::verdict::Conclusion;
 use clap::Parser as _;

@@ -31,7 +31,7 @@ pub const CLUSTER_FLAGS: [&str; 14] = [
 /// Those about the job rather than a run.
 pub const JOB_FLAGS: [&str; 5] = ["seed", "shard", "fail-on", "out", "json"];
 /// Those that fix what a hunt would otherwise draw.
-const FIXING_FLAGS: [&str; 11] = [
+const FIXING_FLAGS: [&str; 15] = [
     "nemesis",
     "brokers",
     "partitions",
@@ -40,6 +40,10 @@ const FIXING_FLAGS: [&str; 11] = [
     "acks",
     "durability",
     "members",
+    "transactions",
+    "transaction-version",
+    "transaction-kinds",
+    "processors",
     "broker-config",
     "topic-config",
     "recovery-limit",

@@ -159,7 +159,7 @@ fn a_single_broker_can_be_paused() {
 #[test]
 fn a_run_that_proves_nothing_says_why() {
     let broker = Broker::start("");
-    let output = broker.run(&format!("{SMALL} --transactions"));
+    let output = broker.run(&format!("{SMALL} --topic-config=max.message.bytes=100"));
     assert_exit(&output, 3, "the most frequent producer error");
     let history = stored_text(&broker.out(), "history.jsonl");
     assert!(!history.contains(r#""value":"healed""#), "it went on");
