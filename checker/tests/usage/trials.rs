@@ -468,7 +468,7 @@ fn a_check_that_could_not_have_failed_says_so() {
     let printed_text = check(&trial("retention-fine.jsonl"), &[]).out;
     let (_, listed) = printed_text.split_once("Not checked:").expect("a section");
     assert!(
-        listed.contains("torn-transaction: there were no transactions"),
+        listed.contains("wrongly-fenced: there were no transactions"),
         "{printed_text}"
     );
 }

@@ -34,8 +34,9 @@ pub async fn run(
 ) -> anyhow::Result<Option<Timed>> {
     let mut settings = bed.settings_with(Acks::All);
     if case.version == TransactionVersion::V1 {
-        // The workload's producers log their requests, which a benchmark must not pay for.
-        let lean = [("debug", ""), ("linger.ms", "0")];
+        // The workload's producers log their requests, which a benchmark must not pay for. The
+        // setting cannot be empty, and this context logs next to nothing.
+        let lean = [("debug", "generic"), ("linger.ms", "0")];
         let lean = lean.map(|(name, value)| (name.to_owned(), value.to_owned()));
         settings.tuning.splice(0..0, lean);
     } else if (bed
