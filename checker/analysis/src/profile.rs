@@ -154,8 +154,8 @@ impl Profile {
         }
         let excuse = match clause.allowed {
             Allowed::BeforeKip890 => {
-                "permitted by the protocol only before KIP-890, after an EndTxn request that got no \
-                 response"
+                "permitted by the protocol only before KIP-890, after an EndTxn request that got \
+                 no response"
             }
             other => other.says(),
         };

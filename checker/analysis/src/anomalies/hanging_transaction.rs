@@ -225,7 +225,9 @@ mod tests {
         };
         assert_eq!(found(10_000, &[step("asked"), step("healed")], 0), 0);
         assert_eq!(found(10_000, &[step("asked")], 0), 0);
-        let restart = json!({"time": time, "process": "sampler", "type": "ok", "f": "phase", "value": "restart"});
+        let restart = json!({
+            "time": time, "process": "sampler", "type": "ok", "f": "phase", "value": "restart",
+        });
         assert_eq!(found(10_000, &[restart], 0), 0);
     }
 }

@@ -226,7 +226,9 @@ mod tests {
 
     fn found(version: u8, transactions: &[[Json; 2]]) -> u64 {
         let settings = json!({"transaction-timeout-ms": 10_000, "transaction-version": version});
-        let config = json!({"time": 0, "process": "sampler", "type": "ok", "f": "config", "value": settings});
+        let config = json!({
+            "time": 0, "process": "sampler", "type": "ok", "f": "config", "value": settings,
+        });
         let events = [&config].into_iter().chain(transactions.iter().flatten());
         let lines = Vec::from_iter(events.map(Json::to_string));
         own(&lines.join("\n")).total(Kind::WronglyFenced)

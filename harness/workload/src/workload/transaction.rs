@@ -257,7 +257,7 @@ impl Transaction<'_> {
 
     fn note_abort(&mut self, aborted: Result<(), TransactionError>) {
         if let Err(why) = aborted {
-            // Nothing that the workload did explains that, unless the transaction had failed before.
+            // The workload is not to blame for that, unless the transaction had failed before.
             self.purpose = self.purpose.filter(|_| self.error.is_some());
             (self.error, self.is_usable) = (Some(why.to_json()), false);
         }
