@@ -47,7 +47,7 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
 fn the_shards_of_a_hunt_have_different_seeds_and_one_index() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
-    let hunt = "hunt --runtime sim --for 1h --seed 4 --runs 1 --nemesis kill";
+    let hunt = "hunt --runtime sim --for 1h --seed 6 --runs 1 --nemesis kill";
     let first = ok(dir, &format!("{hunt} --shard 1/2 --out all/1"), 0);
     let situations = first["situations"].as_object().expect("situations");
     assert!(situations.values().any(|runs| runs == 0));
@@ -57,7 +57,7 @@ fn the_shards_of_a_hunt_have_different_seeds_and_one_index() {
     assert_eq!(ok(dir, "index all --fail-on any", 0)["runs"], 2);
     let junit = read(dir, "all/junit.xml");
     assert!(
-        junit.contains("seed 4") && junit.contains("seed 5"),
+        junit.contains("seed 6") && junit.contains("seed 7"),
         "{junit}"
     );
 }

@@ -25,6 +25,7 @@ mod settings;
 pub mod subprocess;
 mod throttle;
 mod transaction_log;
+mod transaction_outcome;
 mod transactional;
 
 pub use group::{AssignmentChange, GroupReader, NotCommitted};
@@ -38,7 +39,8 @@ pub use reader::{LogReader, ReadError, ReadProblem, Received};
 pub(crate) use settings::TRANSACTION_SLACK;
 pub use settings::{Acks, ClientIdentity, ClientSettings, Library};
 pub use subprocess::{ClientSlot, ClientSlots};
-pub use transactional::{Ended, TransactionError, TransactionalProducer};
+pub use transaction_outcome::{Ended, TransactionError};
+pub use transactional::TransactionalProducer;
 
 #[doc(hidden)]
 #[deprecated = "renamed to the name that it stands for"]

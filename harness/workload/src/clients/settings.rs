@@ -95,6 +95,9 @@ const GROUP_PROTOCOL: &str = "group.protocol";
 const SESSION_TIMEOUT: &str = "session.timeout.ms";
 /// Kafka's default minimum, so that members are evicted within a fault.
 const SESSION_TIMEOUT_MS: &str = "6000";
+/// The session timeout in simulations. Longer than a leader election and shorter than a fault, so
+/// that some members keep their generation under a new coordinator, and some lose it.
+pub const SESSION: Duration = Duration::from_secs(3);
 /// librdkafka's default of `message.max.bytes`.
 const MESSAGE_MAX_BYTES: u64 = 1_000_000;
 /// librdkafka wants `receive.message.max.bytes` to exceed `fetch.max.bytes` by this.
@@ -138,7 +141,7 @@ impl ClientSettings {
     pub(crate) fn session_timeout(&self) -> Duration {
         let millis = self.tuning_of(SESSION_TIMEOUT);
         let millis = millis.and_then(|it| it.parse().ok());
-        millis.map_or(super::own::SESSION, Duration::from_millis)
+        millis.map_or(SESSION, Duration::from_millis)
     }
 
     pub(crate) fn set_transaction_timeout(&mut self, timeout: Duration) {

@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
 use super::Clients;
+pub use super::context::group_of;
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
@@ -22,12 +23,6 @@ const AGAIN: Duration = Duration::from_millis(10);
 const BACKOFF: Duration = Duration::from_millis(500);
 
 type Fetched = Result<Vec<(i32, Option<i64>)>, GroupError>;
-
-/// The name of a run's group, given [`Clients::stem`]. It is new in each run.
-#[must_use]
-pub fn group_of(topic: &str) -> String {
-    format!("{topic}-group")
-}
 
 /// The value of `commit-offsets` and `fetch-offsets`.
 pub(super) fn value(clients: &Clients, offsets: &[(i32, impl serde::Serialize)]) -> Value {

@@ -106,6 +106,12 @@ fn advance(ends: &[AtomicI64], partition: i32, offset: i64) -> Option<i64> {
     Some(end.fetch_max(offset.saturating_add(1), Ordering::Relaxed))
 }
 
+/// The name of a run's group, given [`Clients::stem`]. It is new in each run.
+#[must_use]
+pub fn group_of(topic: &str) -> String {
+    format!("{topic}-group")
+}
+
 fn from_zero(partitions: i32) -> Arc<Vec<AtomicI64>> {
     Arc::new((0..partitions).map(|_| AtomicI64::new(0)).collect())
 }
@@ -180,7 +186,7 @@ impl Clients {
     }
 
     pub(super) fn group_name(&self) -> String {
-        let main = || super::committed::group_of(self.stem());
+        let main = || group_of(self.stem());
         self.other_group.clone().unwrap_or_else(main)
     }
 

@@ -18,9 +18,6 @@ use crate::clients::{
 };
 use harness_kafka::kafka::{ConsumerAssignment, Coordinator, GroupError, Membership};
 
-/// The session timeout in simulations. Longer than a leader election and shorter than a fault, so
-/// that some members keep their generation under a new coordinator, and some lose it.
-pub const SESSION: Duration = Duration::from_secs(3);
 const HEARTBEAT: Duration = Duration::from_millis(500);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2500);
 

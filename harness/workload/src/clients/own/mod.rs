@@ -14,7 +14,8 @@ mod reader;
 mod sending;
 mod transactions;
 
-pub use member::{OwnMember, SESSION};
+pub use super::settings::SESSION;
+pub use member::OwnMember;
 pub use producer::OwnProducer;
 pub use reader::OwnReader;
 pub(super) use transactions::OwnTransactions;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::member::{OwnMember, code};
 use super::producer::OwnProducer;
-use crate::clients::transactional::{Ended, TransactionError};
+use crate::clients::transaction_outcome::{Ended, TransactionError};
 use crate::clients::{BatchOutcome, ClientSettings, DeliveryOutcome, Outgoing, conclude};
 use harness_base::history::Kind;
 use harness_kafka::kafka::{
