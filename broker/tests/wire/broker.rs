@@ -131,6 +131,12 @@ impl Single {
         self
     }
 
+    /// Finalizes `transaction.version`, as the controller does once all brokers support it.
+    pub fn enable_transactions(&self) {
+        let enable = Command::EnableTransactions(Vec::new());
+        self.controller.apply(enable).expect("enabled");
+    }
+
     fn wait_for_leader(&self) {
         use super::hex::hex;
         let round_trip = hex(&[

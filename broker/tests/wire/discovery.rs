@@ -12,8 +12,8 @@ fn expect(broker: &Single, request: &[&str], response: &[&str]) {
 }
 
 /// Key, lowest and highest version of every API, as ApiVersions lists them.
-const LIST: [&str; 41] = [
-    "0000 0000 000b", // Produce: 0-2 advertised, not served (KAFKA-18659)
+const LIST: [&str; 49] = [
+    "0000 0000 000c", // Produce: 0-2 advertised, not served (KAFKA-18659)
     "0001 0004 000c", // Fetch
     "0002 0001 000a", // ListOffsets
     "0003 0000 000c", // Metadata
@@ -33,7 +33,7 @@ const LIST: [&str; 41] = [
     "0012 0000 0003", // ApiVersions
     "0013 0002 0007", // CreateTopics
     "0015 0000 0002", // DeleteRecords
-    "0016 0000 0004", // InitProducerId
+    "0016 0000 0005", // InitProducerId
     "0017 0002 0004", // OffsetForLeaderEpoch
     "0020 0001 0004", // DescribeConfigs
     "003c 0000 0002", // DescribeCluster
@@ -54,12 +54,20 @@ const LIST: [&str; 41] = [
     "0032 0000 0000", // DescribeUserScramCredentials
     "0033 0000 0000", // AlterUserScramCredentials
     "0030 0000 0001", // DescribeClientQuotas
+    "0018 0000 0003", // AddPartitionsToTxn: 4 is between brokers
+    "0019 0000 0004", // AddOffsetsToTxn
+    "001a 0000 0005", // EndTxn
+    "001b 0001 0001", // WriteTxnMarkers
+    "001c 0000 0005", // TxnOffsetCommit
+    "003d 0000 0000", // DescribeProducers
+    "0041 0000 0000", // DescribeTransactions
+    "0042 0000 0001", // ListTransactions
 ];
 
 #[test]
 fn api_versions() {
     let broker = Single::start();
-    let v0: Vec<&str> = [&["00000007", "0000", "00000029"][..], &LIST].concat();
+    let v0: Vec<&str> = [&["00000007", "0000", "00000031"][..], &LIST].concat();
     expect(&broker, &["0012 0000 00000007 ffff"], &v0);
     let v1 = [&v0[..], &["00000000"]].concat(); // + throttle time
     expect(&broker, &["0012 0001 00000007 ffff"], &v1);
@@ -67,12 +75,12 @@ fn api_versions() {
     // v3 is flexible, but the response header has no tagged fields: there is no byte between the
     // correlation id and the error.
     let tagged = LIST.map(|row| [row, "00"]).concat();
-    let v3 = [
-        &["00000007", "0000", "2a"][..],
-        &tagged,
-        &["00000000", "00"],
-    ]
-    .concat();
+    let v3 = [&["00000007", "0000", "32"][..], &tagged, &["00000000"]].concat();
+    // The features are tagged fields: each has its tag, its size, and here a list of one.
+    let name = "'transaction.version'";
+    let supported = ["00 1a 02 14", name, "0001 0002 00"];
+    let epoch = ["01 08 0000000000000004"]; // the index of the metadata entry
+    let finalized = ["02 1a 02 14", name, "0002 0002 00"];
     let request = [
         "0012 0003 00000007 0004",
         "'test'",
@@ -83,13 +91,16 @@ fn api_versions() {
         "'1'",
         "00",
     ];
-    expect(&broker, &request, &v3);
+    expect(&broker, &request, &[&v3[..], &["01"], &supported].concat());
+    broker.enable_transactions();
+    let enabled = [&v3[..], &["03"], &supported, &epoch, &finalized].concat();
+    expect(&broker, &request, &enabled);
 }
 
 #[test]
 fn api_versions_of_an_unknown_version_gets_v0_with_error_35() {
     let broker = Single::start();
-    let response = [&["00000007", "0023", "00000029"][..], &LIST].concat();
+    let response = [&["00000007", "0023", "00000031"][..], &LIST].concat();
     let mut connection = broker.connect();
     // Everything after the correlation id is ignored, because its format is unknown.
     let got = connection.round_trip(&hex(&["0012 0063 00000007", "deadbeef"]));
@@ -225,7 +236,7 @@ fn metadata_v12_by_id_and_all() {
 }
 
 #[test]
-fn find_coordinator_finds_a_broker_for_groups_and_none_for_transactions() {
+fn find_coordinator_finds_a_broker_for_groups_and_for_enabled_transactions() {
     let broker = Single::start();
     let v0 = ["0000000a", "0000", "00000001 0005", "'kafka'", "00002384"];
     expect(&broker, &["000a 0000 0000000a ffff", "0001", "'g'"], &v0);
@@ -244,18 +255,18 @@ fn find_coordinator_finds_a_broker_for_groups_and_none_for_transactions() {
         &["000a 0004 0000000a ffff 00", "00", "02 02", "'g'", "00"],
         &v4,
     );
-    let message = "'this broker has no transactions: leave transactional.id unset'";
-    let v1 = [
+    let request = ["000a 0001 0000000a ffff", "0001", "'t'", "01"];
+    let not_available = [
         "0000000a",
-        "00000000 0035 003d",
-        message,
+        "00000000 000f 0069",
+        "'__transaction_state cannot be created yet: '",
+        "'not every broker supports transactions yet: finish the upgrade'",
         "ffffffff 0000 ffffffff",
     ];
-    expect(
-        &broker,
-        &["000a 0001 0000000a ffff", "0001", "'t'", "01"],
-        &v1,
-    );
+    expect(&broker, &request, &not_available);
+    broker.enable_transactions();
+    let found = ["0000000a", "00000000 0000 ffff", BROKER_1];
+    expect(&broker, &request, &found);
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn create_topics_errors_have_a_message() {
 }
 
 #[test]
-fn init_producer_id_counts_up_and_refuses_transactions() {
+fn init_producer_id_counts_up_and_bumps_the_epoch_of_a_transactional_id() {
     let broker = Single::start();
     let mut connection = broker.connect();
     let request = hex(&["0016 0000 00000016 ffff", "ffff 0000ea60"]);
@@ -106,12 +106,25 @@ fn init_producer_id_counts_up_and_refuses_transactions() {
         show(&connection.round_trip(&hex(&request))),
         show(&hex(&third))
     );
-    let request = ["0016 0001 00000016 ffff", "0001", "'x'", "0000ea60"];
-    let refused = ["00000016", "00000000 002a ffffffffffffffff ffff"];
-    assert_eq!(
-        show(&connection.round_trip(&hex(&request))),
-        show(&hex(&refused))
-    );
+    // NOT_COORDINATOR, until FindCoordinator has created the transaction log.
+    let request = hex(&["0016 0001 00000016 ffff", "0001", "'x'", "0000ea60"]);
+    let refused = ["00000016", "00000000 0010 ffffffffffffffff ffff"];
+    assert_eq!(show(&connection.round_trip(&request)), show(&hex(&refused)));
+    broker.enable_transactions();
+    connection.round_trip(&hex(&["000a 0001 0000000a ffff", "0001", "'x'", "01"]));
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(10);
+    let first = loop {
+        let response = connection.round_trip(&request);
+        if response[8..10] == [0, 0] {
+            break response;
+        }
+        assert!(std::time::Instant::now() < deadline, "{}", show(&response));
+    };
+    // Each attempt has used up a producer id, so it is not known in advance.
+    let id = show(&first[10..18]);
+    let with_epoch = |epoch| show(&hex(&["00000016", "00000000 0000", &id, epoch]));
+    assert_eq!(show(&first), with_epoch("0000"));
+    assert_eq!(show(&connection.round_trip(&request)), with_epoch("0001"));
 }
 
 #[test]
