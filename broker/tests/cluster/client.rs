@@ -53,6 +53,11 @@ impl Client {
         }
     }
 
+    /// A client of the same brokers, with connections of its own.
+    pub fn another(&self) -> Self {
+        Self::new(self.brokers.clone())
+    }
+
     /// Sends one request to one broker; `None` if there is no response.
     pub fn call<R: Request>(&mut self, id: i32, version: i16, request: &R) -> Option<R::Response> {
         let endpoint = &self.brokers[&id];
@@ -104,6 +109,20 @@ impl Client {
         replicas: i16,
         settings: &[(&str, &str)],
     ) {
+        self.request_topic(name, partitions, replicas, settings);
+        for partition in 0..partitions {
+            self.until("a leader", |client, _| client.leader(name, partition));
+        }
+    }
+
+    /// Creates a topic without waiting for its leaders.
+    pub fn request_topic(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        replicas: i16,
+        settings: &[(&str, &str)],
+    ) {
         let settings = settings.iter().map(|(name, value)| {
             CreatableTopicConfig::default()
                 .with_name(StrBytes::from_string((*name).to_owned()))
@@ -124,9 +143,6 @@ impl Client {
                 .contains(&response.topics[0].error_code)
                 .then_some(())
         });
-        for partition in 0..partitions {
-            self.until("a leader", |client, _| client.leader(name, partition));
-        }
     }
 
     /// Returns the newest metadata that any broker has for a partition.

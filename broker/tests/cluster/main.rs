@@ -8,6 +8,7 @@ mod groups;
 mod nodes;
 mod settings;
 mod topics;
+mod transactions;
 
 use std::time::Duration;
 
