@@ -1,8 +1,9 @@
 //! ApiVersions (18): the APIs and versions that this listener serves, and the cluster's features.
 //!
 //! Version notes: the response header is v0 in every version; v3 is flexible and carries the
-//! client's software name and version, and the features (KIP-584). A request of an unknown version gets [`unsupported`]
-//! instead: v0 with error 35 and the full list, so that the client can retry (KIP-511).
+//! client's software name and version, and the features (KIP-584). A request of an unknown version
+//! gets [`unsupported`] instead: v0 with error 35 and the full list, so that the client can retry
+//! (KIP-511).
 
 use std::sync::Arc;
 

@@ -3,7 +3,8 @@
 //! Version notes: 0 to 2 carry message formats that are not stored; they are advertised (see
 //! `wire::versions`) but rejected. 5 adds the log start offset to the response, 8 an error message,
 //! 10 the current leader with NOT_LEADER_OR_FOLLOWER (KIP-951), 11 TRANSACTION_ABORTABLE. With 12 a
-//! transactional batch adds its partition to the transaction (KIP-890). 13 (topic ids) is not served.
+//! transactional batch adds its partition to the transaction (KIP-890). 13 (topic ids) is not
+//! served.
 //!
 //! The first phase validates each batch (CRC, records) and hands it to its partition's actor, in
 //! request order. The actor checks the epoch, ISR and sequences. The second phase waits as `acks`

@@ -382,7 +382,7 @@ pub static SETTINGS: &[Setting] = &[
          deleted and new ones refused",
         transactions.max_bytes: |v| integer(v, 1 << 16, 1 << 40), show),
     setting!("transaction-max-producer-epoch", None, Int, "N",
-        "After this epoch a transactional producer gets a new producer id; lower it to test clients",
+        "After this epoch a transactional producer gets a new id; lower it to test clients",
         transactions.max_producer_epoch: |v| integer(v, 1, i16::MAX - 1), show),
     setting!("seed", None, Long, "N",
         "Seed of every random draw of this broker; 0 draws one",

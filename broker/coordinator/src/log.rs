@@ -46,8 +46,8 @@ pub(crate) trait Replica: Send + Sync {
 
 pub(crate) struct Leadership<R> {
     pub replica: R,
-    /// The metadata of this same leader epoch. Every topic that a record names is therefore known to
-    /// all later coordinators, which may treat an unknown topic as deleted.
+    /// The metadata of this same leader epoch. Every topic that a record names is therefore known
+    /// to all later coordinators, which may treat an unknown topic as deleted.
     pub image: Arc<MetadataImage>,
     pub epoch: LeaderEpoch,
     pub log_start: Offset,

@@ -29,8 +29,8 @@ pub fn offsets_partition(group: &str, image: &MetadataImage) -> Option<TopicPart
     locate(OFFSETS_TOPIC, group, image).map(|(partition, _)| partition)
 }
 
-/// This broker's group coordinators. They start once the offsets topic exists, and stop when this is
-/// dropped.
+/// This broker's group coordinators. They start once the offsets topic exists, and stop when this
+/// is dropped.
 pub struct Router {
     mailboxes: Mailboxes<GroupMachine>,
 }

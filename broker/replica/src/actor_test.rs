@@ -24,6 +24,8 @@ use crate::partition::Inbox;
 
 #[path = "../../replication/src/fixtures_test.rs"]
 mod fixtures;
+#[path = "actor/transactions_test.rs"]
+mod transactions;
 use fixtures::{fetch, meta, settings};
 
 struct Bench {

@@ -312,7 +312,8 @@ impl ReadBound<'_> {
         Ok(records)
     }
 
-    /// The aborted transactions that a consumer of `from..to` must know, if it reads committed ones.
+    /// The aborted transactions that a consumer of `from..to` must know, if it reads committed
+    /// ones.
     #[must_use]
     pub fn aborted(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         match (&self.view.aborted, self.isolation) {

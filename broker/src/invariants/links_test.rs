@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::{Entry, Invariant, LATER, Link, TABLE};
+use super::{Entry, Invariant, Link, TABLE};
 use crate::chaos::catalogue::{self, Fate};
 
 /// Returns every Rust file under `broker/`: its relative path and its text.
@@ -39,14 +39,12 @@ fn ids() -> Vec<&'static str> {
 
 #[test]
 fn every_invariant_is_in_the_table_once() {
-    let safety = (1..=20).chain(22..=27).map(|number| format!("I{number}"));
-    let liveness = (1..=3).map(|number| format!("L{number}"));
+    let safety = (1..=27).map(|number| format!("I{number}"));
+    let liveness = (1..=4).map(|number| format!("L{number}"));
     let expected: Vec<_> = safety.chain(liveness).collect();
     assert_eq!(ids(), expected);
-    let later: Vec<_> = LATER.iter().map(|(id, _)| *id).collect();
-    assert_eq!(later, ["I21", "L4"]);
     let named: BTreeSet<_> = TABLE.iter().filter_map(|entry| entry.invariant).collect();
-    assert_eq!(named.len(), 26);
+    assert_eq!(named.len(), 27);
     for entry in TABLE {
         let number = |name: Invariant| format!("I{}", name as u8);
         let is_its = entry.invariant.is_none_or(|name| number(name) == entry.id);
@@ -83,7 +81,12 @@ fn every_invariant_is_seen_tripped() {
             .invariant
             .is_some_and(|name| somewhere(&format!("tripped().contains(&Invariant::{name:?})")));
         let in_walks = somewhere(&format!("(\"{}\", SeededBug::", entry.id));
-        assert!(by_name || in_walks, "nothing is seen to trip {}", entry.id);
+        let in_model = entry.id == "L4" && somewhere("V2, \"hanging transaction\")");
+        assert!(
+            by_name || in_walks || in_model,
+            "nothing is seen to trip {}",
+            entry.id
+        );
     }
 }
 

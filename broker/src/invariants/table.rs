@@ -9,6 +9,8 @@ use std::fmt::{self, Write};
 use super::Invariant;
 use crate::chaos::seeded_bug::SeededBug;
 
+mod transactions;
+
 /// A location in the sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
@@ -34,7 +36,7 @@ impl fmt::Display for Link {
 /// One invariant, or one liveness property.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// `I1` to `I27`, `L1` to `L3`.
+    /// `I1` to `I27`, `L1` to `L4`.
     pub id: &'static str,
     /// Its name in assertions. Liveness properties have none, because no single state violates
     /// them.
@@ -50,19 +52,11 @@ pub struct Entry {
     pub tripped_by: &'static [SeededBug],
 }
 
-/// The invariants of transactions, which are not implemented.
-pub const LATER: &[(&str, &str)] = &[
-    (
-        "I21",
-        "A transaction is committed as a whole or aborted as a whole.",
-    ),
-    (
-        "L4",
-        "After healing the last stable offset reaches the high watermark.",
-    ),
-];
+/// Empty: every invariant is in [`TABLE`].
+#[doc(hidden)]
+pub const LATER: &[(&str, &str)] = &[];
 
-/// [`TABLE`] and [`LATER`] as a Markdown table.
+/// [`TABLE`] as a Markdown table.
 #[must_use]
 pub fn markdown() -> String {
     let mut out = String::from(
@@ -85,9 +79,6 @@ pub fn markdown() -> String {
             out,
             "| {id} | {name} | {statement} | {asserted} | {checked} | {bugs} |"
         );
-    }
-    for (id, statement) in LATER {
-        let _ = writeln!(out, "| {id} | - | {statement} | *not built yet* | | |");
     }
     out
 }
@@ -478,6 +469,7 @@ pub const TABLE: &[Entry] = &[
             SeededBug::DuplicateNewOffset,
         ],
     },
+    transactions::ATOMIC,
     Entry {
         id: "I22",
         invariant: Some(Invariant::CoordinatorLoaded),
@@ -647,4 +639,5 @@ pub const TABLE: &[Entry] = &[
             SeededBug::IsrNeverShrinks,
         ],
     },
+    transactions::COMPLETE,
 ];

@@ -226,8 +226,8 @@ impl Coordinator {
         }
     }
 
-    /// Handles EndTxn, and returns the identity for the producer's next transaction. Version 2 needs
-    /// a `spare` producer id at the highest epoch.
+    /// Handles EndTxn, and returns the identity for the producer's next transaction. Version 2
+    /// needs a `spare` producer id at the highest epoch.
     pub fn end(
         &mut self,
         id: &str,
@@ -277,8 +277,8 @@ impl Coordinator {
         }))
     }
 
-    /// Completes a decided transaction, once every partition has committed `marker`. Returns whether
-    /// it was still waiting for that.
+    /// Completes a decided transaction, once every partition has committed `marker`. Returns
+    /// whether it was still waiting for that.
     pub fn markers_written(&mut self, id: &str, marker: &Marker, turn: &Turn) -> bool {
         let waits = self.transactions.get(id).is_some_and(|txn| {
             matches!(txn.state, State::Prepare(..)) && Some(txn.number) == marker.number

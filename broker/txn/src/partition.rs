@@ -5,7 +5,8 @@
 //! Verifications and markers both carry the transaction number, and the partition remembers that of
 //! each producer's last marker. Whatever arrives with that number or a lower one is late. This one
 //! comparison does the work of Kafka's verification guard and of its checks of producer and
-//! coordinator epochs on markers, and also protects version 1 producers, whose epoch does not change.
+//! coordinator epochs on markers, and also protects version 1 producers, whose epoch does not
+//! change.
 
 use std::collections::BTreeMap;
 
@@ -103,8 +104,8 @@ impl PartitionTransactions {
         Ok(())
     }
 
-    /// Decides whether a leader appends `marker`. If its transaction has already ended here, returns
-    /// the offset that must be committed before the marker is acknowledged.
+    /// Decides whether a leader appends `marker`. If its transaction has already ended here,
+    /// returns the offset that must be committed before the marker is acknowledged.
     pub fn admit_marker(&self, marker: &Marker) -> Outcome<Option<Offset>> {
         let id = marker.producer.id;
         let Some(number) = marker.number else {

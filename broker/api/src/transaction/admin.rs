@@ -195,6 +195,6 @@ async fn abort_one(ctx: &Context, entry: &WritableTxnMarker, topic: &str, index:
     let partition = writable(&ctx.meta.image(), topic, index)?;
     let producer = ProducerIdAndEpoch::new(entry.producer_id.0, entry.producer_epoch);
     let marker = Marker::new(producer, false, LeaderEpoch(entry.coordinator_epoch), None);
-    tracing::info!(topic, partition = index, producer = %producer.id, "an operator aborts a transaction");
+    tracing::info!(topic, index, producer = %producer.id, "an operator aborts a transaction");
     ctx.transactions.write_marker_here(partition, marker).await
 }

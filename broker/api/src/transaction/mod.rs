@@ -1,7 +1,7 @@
 //! The transaction APIs. `broker-txn` has the logic; this module handles the protocol versions.
 //!
-//! A request's version selects the transaction protocol (KIP-890), so both run side by side. Version
-//! 2 is Produce 12, TxnOffsetCommit 5 and EndTxn 5.
+//! A request's version selects the transaction protocol (KIP-890), so both run side by side.
+//! Version 2 is Produce 12, TxnOffsetCommit 5 and EndTxn 5.
 
 pub mod admin;
 pub mod between_brokers;

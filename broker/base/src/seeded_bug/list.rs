@@ -296,20 +296,25 @@ macro_rules! with_seeded_bugs {
             decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
             anomalies: ["read-past-lso", "G1a"], nemeses: ["none"],
             shown: ["replica/src/actor/transactions_test.rs": "m31_reads_an_open_transaction"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M32: a new last stable offset is published with the previous aborted transactions.
         32 AbortedListLags "aborted-list-lags" {
             rule: "The LSO and the aborted transactions are of one view (KAFKA-9807).",
             decided: "replica/src/view.rs", breaks: ["I21"], needs: Any,
             anomalies: ["G1a"], nemeses: ["none"],
-            shown: ["replica/src/actor/transactions_test.rs": "m32_omits_a_transaction_that_was_just_aborted"],
+            shown: ["replica/src/actor/transactions_test.rs":
+                        "m32_omits_a_transaction_that_was_just_aborted"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M33: a fetch that had to wait lists no aborted transactions.
         33 WokenFetchOmitsAborted "woken-fetch-omits-aborted" {
             rule: "A delayed fetch lists aborted transactions, too (KAFKA-5376).",
             decided: "api/src/fetch_wait.rs", breaks: ["I21"], needs: Any,
             anomalies: ["G1a"], nemeses: ["none"],
-            shown: ["tests/cluster/transactions/seeded.rs": "m33_shows_a_waiting_consumer_aborted_records"],
+            shown: ["tests/cluster/transactions/seeded.rs":
+                        "m33_shows_a_waiting_consumer_aborted_records"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M34: the coordinator keeps a transaction's partitions in memory only.
         34 OngoingNotStored "ongoing-not-stored" {
@@ -317,6 +322,7 @@ macro_rules! with_seeded_bugs {
             decided: "txn/src/coordinator.rs", breaks: ["I21", "L4"], needs: Any,
             anomalies: ["hanging-transaction", "lost-write"], nemeses: ["kill"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::OngoingNotStored"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M35: a new coordinator does not write the markers of decided transactions.
         35 PrepareNotResumed "prepare-not-resumed" {
@@ -324,6 +330,7 @@ macro_rules! with_seeded_bugs {
             decided: "txn/src/coordinator.rs", breaks: ["L4"], needs: Any,
             anomalies: ["hanging-transaction"], nemeses: ["kill"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PrepareNotResumed"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M36: a late copy of a marker ends the producer's next transaction.
         36 MarkerUnfenced "marker-unfenced" {
@@ -331,13 +338,15 @@ macro_rules! with_seeded_bugs {
             decided: "txn/src/partition.rs", breaks: ["I21"], needs: Any,
             anomalies: ["torn-transaction", "G1a", "lost-write"], nemeses: ["partition"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::MarkerUnfenced"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M37: offsets take effect at TxnOffsetCommit, not at the marker.
         37 TxnOffsetsEarly "txn-offsets-early" {
             rule: "Offsets in a transaction are committed with it.",
             decided: "group/src/groups/transactions.rs", breaks: ["I21"], needs: Any,
-            anomalies: ["lost-write"], nemeses: ["none"],
+            anomalies: ["unprocessed-input"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::TxnOffsetsEarly"],
+            flags: &["--transactions", "--transaction-kinds", "all", "--processors", "2"],
         }
         /// M38: an offset commit is acknowledged after the local append.
         38 OffsetCommitUnreplicated "offset-commit-unreplicated" {
@@ -535,8 +544,10 @@ macro_rules! with_seeded_bugs {
         59 TimeSearchPastLso "time-search-past-lso" {
             rule: "A search by time stops at the last stable offset (KAFKA-5522).",
             decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
-            anomalies: ["read-past-lso"], nemeses: ["none"],
-            shown: ["replica/src/actor/transactions_test.rs": "m59_finds_a_record_of_an_open_transaction"],
+            anomalies: ["search-past-lso"], nemeses: ["none"],
+            shown: ["replica/src/actor/transactions_test.rs":
+                        "m59_finds_a_record_of_an_open_transaction"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M60: a transaction that times out is aborted without fencing its producer.
         60 TimeoutKeepsEpoch "timeout-keeps-epoch" {
@@ -544,6 +555,7 @@ macro_rules! with_seeded_bugs {
             decided: "txn/src/coordinator.rs", breaks: ["I21"], needs: Any,
             anomalies: ["torn-transaction", "lost-write"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::TimeoutKeepsEpoch"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M61: a leader appends a transaction's first batch without asking the coordinator.
         61 FirstBatchUnverified "first-batch-unverified" {
@@ -551,6 +563,7 @@ macro_rules! with_seeded_bugs {
             decided: "txn/src/partition.rs", breaks: ["I21", "L4"], needs: Any,
             anomalies: ["hanging-transaction"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::FirstBatchUnverified"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M62: a batch is appended although its transaction's marker overtook the verification.
         62 LateVerificationAccepted "late-verification-accepted" {
@@ -558,6 +571,7 @@ macro_rules! with_seeded_bugs {
             decided: "txn/src/partition.rs", breaks: ["I21", "L4"], needs: Any,
             anomalies: ["hanging-transaction", "G1a"], nemeses: ["partition"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::LateVerificationAccepted"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M63: EndTxn of transaction version 2 does not bump the epoch.
         63 EndKeepsEpoch "end-keeps-epoch" {
@@ -565,6 +579,7 @@ macro_rules! with_seeded_bugs {
             decided: "txn/src/coordinator.rs", breaks: ["I21"], needs: Any,
             anomalies: ["torn-transaction", "G1a", "lost-write"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::EndKeepsEpoch"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M64: a leader refuses the retry of a marker that it has already written.
         64 RepeatedMarkerRefused "repeated-marker-refused" {
@@ -572,20 +587,25 @@ macro_rules! with_seeded_bugs {
             decided: "txn/src/partition.rs", breaks: ["L4"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["kill"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::RepeatedMarkerRefused"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M65: a new coordinator does not know the producer's previous id and epoch.
         65 PreviousProducerNotStored "previous-producer-not-stored" {
             rule: "The previous producer id and epoch are stored (KAFKA-20310).",
             decided: "txn/src/stored.rs", breaks: ["L4"], needs: Any,
             anomalies: ["wrongly-fenced"], nemeses: ["kill"],
-            shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PreviousProducerNotStored"],
+            shown: ["model/tests/model/transactions/mod.rs":
+                        "SeededBug::PreviousProducerNotStored"],
+            flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M66: a marker is acknowledged before the group coordinator has committed its offsets.
         66 MarkerAckedBeforeOffsets "marker-acked-before-offsets" {
             rule: "Offsets apply before their marker is acknowledged (KAFKA-17507).",
             decided: "coordinator/src/transactions/markers.rs", breaks: ["I21"], needs: Any,
             anomalies: ["double-consume"], nemeses: ["kill"],
-            shown: ["tests/cluster/transactions/seeded.rs": "m66_completes_a_transaction_without_its_offsets"],
+            shown: ["tests/cluster/transactions/seeded.rs":
+                        "m66_completes_a_transaction_without_its_offsets"],
+            flags: &["--transactions", "--transaction-kinds", "all", "--processors", "2"],
         }
         /// M67: the offsets of a transaction are lost if their group is empty when it commits.
         67 PendingOffsetsNeedGroup "pending-offsets-need-group" {
@@ -593,6 +613,7 @@ macro_rules! with_seeded_bugs {
             decided: "group/src/groups/transactions.rs", breaks: ["I21"], needs: Any,
             anomalies: ["double-consume"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PendingOffsetsNeedGroup"],
+            flags: &["--transactions", "--transaction-kinds", "all", "--processors", "2"],
         }
     } };
 }

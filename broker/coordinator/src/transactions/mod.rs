@@ -37,8 +37,8 @@ pub fn coordinator_of(id: &str, image: &MetadataImage) -> Option<BrokerId> {
     locate(TRANSACTION_STATE_TOPIC, id, image)?.1
 }
 
-/// This broker's transaction coordinators. They start once their topic exists, and stop when this is
-/// dropped.
+/// This broker's transaction coordinators. They start once their topic exists, and stop when this
+/// is dropped.
 pub struct TransactionRouter {
     me: BrokerId,
     meta: MetadataHandle,
@@ -79,9 +79,9 @@ impl TransactionRouter {
         Mailboxes::start_when_needed(router, |router| &router.mailboxes).await;
     }
 
-    /// Runs `decide` on the coordinator of `id`. It is enqueued before this returns. If it fails with
-    /// CONCURRENT_TRANSACTIONS and the markers are written soon, it is run again, which saves the
-    /// client its backoff. After an error it may still take effect.
+    /// Runs `decide` on the coordinator of `id`. It is enqueued before this returns. If it fails
+    /// with CONCURRENT_TRANSACTIONS and the markers are written soon, it is run again, which saves
+    /// the client its backoff. After an error it may still take effect.
     pub fn submit<T, F>(&self, id: &str, decide: F) -> impl Future<Output = Outcome<T>> + use<T, F>
     where
         T: Send + 'static,

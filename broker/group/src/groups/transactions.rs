@@ -68,8 +68,8 @@ impl Groups {
         }
     }
 
-    /// Applies a marker: commits or drops the transaction's offsets. If only a prefix of its records
-    /// is committed, a retry completes the work.
+    /// Applies a marker: commits or drops the transaction's offsets. If only a prefix of its
+    /// records is committed, a retry completes the work.
     pub fn end_transaction(
         &mut self,
         producer: ProducerId,

@@ -1,6 +1,7 @@
 //! The shipped rules break no invariant within small bounds, and seeded bugs do.
 
 mod groups;
+mod transactions;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_model::system::{Bounds, System};

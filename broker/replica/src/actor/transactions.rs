@@ -1,7 +1,7 @@
 //! Transactions in the partition actor: verification of first batches, and markers.
 //!
-//! Verification is asynchronous. Meanwhile the producer's later batches are parked behind the first,
-//! so they keep their order, and other producers are not delayed.
+//! Verification is asynchronous. Meanwhile the producer's later batches are parked behind the
+//! first, so they keep their order, and other producers are not delayed.
 
 use broker_base::types::{Acks, LeaderEpoch, Offset, ProducerId, TransactionNumber};
 use broker_records::marker::Marker;

@@ -3,7 +3,7 @@
 
 mod cases;
 mod consumer;
-mod coordinator;
+pub mod coordinator;
 mod world;
 
 use broker_base::invariants::{Invariant, tripped};
