@@ -12,7 +12,8 @@ use std::time::Duration;
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{
-    Acks, BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition, TransactionNumber,
+    Acks, BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition,
+    TransactionNumber,
 };
 use broker_log::{AppendError, Arrivals, PartitionLog};
 use broker_records::batch::{BatchHeader, ProducedBatch};
@@ -80,6 +81,8 @@ pub(super) struct Actor {
     unfolded: Vec<(SequencedBatch, Offset)>,
     /// Each producer's batches that wait for its transaction to be verified.
     verifying: BTreeMap<ProducerId, Vec<TransactionalAppend>>,
+    /// The epoch and sequence number of each producer's batch whose verification failed.
+    unverified: BTreeMap<ProducerId, (ProducerEpoch, i32)>,
     mailbox: mpsc::UnboundedReceiver<Message>,
     own_mailbox: mpsc::WeakUnboundedSender<Message>,
     /// A [`Message::Held`] is already queued.
@@ -145,6 +148,7 @@ impl Actor {
             recovery: None,
             unfolded: Vec::new(),
             verifying: BTreeMap::new(),
+            unverified: BTreeMap::new(),
             published: Arc::new(Publication::new(Arc::new(view), SWEEP_FROM)),
             shared,
             log,
@@ -257,6 +261,7 @@ impl Actor {
             Message::Tick => {
                 self.recover();
                 self.repair_as_leader();
+                self.retry_partial_producers();
                 let effects = self.core.tick(&self.log, now);
                 self.apply_effects(effects);
                 self.produces.retain(|waiting| !waiting.reply.is_closed());
@@ -383,6 +388,9 @@ impl Actor {
         let appended = self.log.append(epoch, batch).map_err(append_error)?;
         if let Some(producers) = &mut self.producers {
             producers.fold_transactional(header, appended.base_offset);
+            if let Some(Ok(number)) = verified {
+                producers.note_verified(header.producer_id, number);
+            }
         }
         let late = self.bugs().has(SeededBug::CheckThenActSequences);
         match (sequenced, &mut self.producers) {

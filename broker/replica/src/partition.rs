@@ -150,6 +150,8 @@ pub enum Message {
 /// clients produce faster than it can append.
 pub struct Inbox {
     waiting: AtomicUsize,
+    /// The part of `waiting` that waits for a transaction coordinator.
+    parked: AtomicUsize,
     limit: usize,
     room: Notify,
 }
@@ -160,6 +162,7 @@ impl Inbox {
     pub fn new(limit: usize) -> Self {
         Self {
             waiting: AtomicUsize::new(0),
+            parked: AtomicUsize::new(0),
             limit,
             room: Notify::new(),
         }
@@ -192,6 +195,7 @@ impl Inbox {
         Share {
             inbox: Arc::clone(self),
             bytes,
+            is_parked: false,
         }
     }
 
@@ -207,10 +211,27 @@ impl Inbox {
 pub struct Share {
     inbox: Arc<Inbox>,
     bytes: usize,
+    is_parked: bool,
+}
+
+impl Share {
+    /// Counts the batch as parked, unless parked batches have a quarter of the inbox. An
+    /// unreachable coordinator must not block all producers.
+    pub(crate) fn try_park(&mut self) -> bool {
+        let Inbox { parked, limit, .. } = &*self.inbox;
+        if !self.is_parked && parked.load(Ordering::Relaxed) < limit / 4 {
+            parked.fetch_add(self.bytes, Ordering::Relaxed);
+            self.is_parked = true;
+        }
+        self.is_parked
+    }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
+        if self.is_parked {
+            self.inbox.parked.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
         self.inbox.remove(self.bytes);
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use broker_base::seeded_bug::BugSet;
-use broker_base::types::{Offset, TransactionNumber};
+use broker_base::types::{Offset, ProducerId, TransactionNumber};
 use broker_log::{LogSnapshot, ReadError};
 use broker_records::batch;
 use broker_records::batch::BatchHeader;
@@ -119,7 +119,7 @@ impl Producers {
         producers.written_at = from;
         let (mut at, mut damaged) = (from, Vec::new());
         for header in log.headers(from) {
-            match header.and_then(|header| Ok((header, read_marker(log, &header)?))) {
+            match header.and_then(|header| Ok((header, producers.read_marker(log, &header)?))) {
                 Ok((header, marker)) => {
                     producers.fold(&header, marker);
                     at = header.next_offset();
@@ -149,6 +149,36 @@ impl Producers {
         producers.commit(hw);
         damaged.dedup();
         Ok((producers, damaged))
+    }
+
+    /// Reads the marker that has `header`, if it is one. Headers are read without their CRC, so
+    /// this also verifies a batch that would open a transaction, or be a marker but for one flipped
+    /// bit.
+    fn read_marker(
+        &self,
+        log: &LogSnapshot,
+        header: &BatchHeader,
+    ) -> Result<Option<Marker>, ReadError> {
+        let opens = || {
+            !self
+                .transactions
+                .newest()
+                .open()
+                .contains_key(&header.producer_id)
+        };
+        let is_decisive = header.is_control()
+            || header.is_transactional() && (header.size == MARKER_SIZE || opens());
+        if !is_decisive {
+            return Ok(None);
+        }
+        let from = header.base_offset.max(log.log_start());
+        let batch = log.read(from, header.next_offset(), 0, true)?.into_bytes();
+        Ok(Marker::parse(header, &batch))
+    }
+
+    /// Whether the producer's sequence numbers are known.
+    pub fn knows(&self, id: ProducerId) -> bool {
+        self.newest.get(id).is_some()
     }
 
     /// Whether a transactional batch would be appended if its coordinator verified it.
@@ -183,7 +213,7 @@ impl Producers {
             // Its sequences were evicted or unreadable, so a duplicate could not be detected.
             Ok(())
                 if transactions.open().contains_key(&batch.producer_id)
-                    && self.newest.get(batch.producer_id).is_none() =>
+                    && !self.knows(batch.producer_id) =>
             {
                 Err(transaction_error(ResponseError::UnknownProducerId))
             }
@@ -203,6 +233,11 @@ impl Producers {
             self.transactions
                 .fold(Entry::Records(header.producer()), base_offset);
         }
+    }
+
+    /// Records the number of a transaction whose first batch the leader has appended.
+    pub fn note_verified(&mut self, id: ProducerId, number: TransactionNumber) {
+        self.transactions.note_verified(id, number);
     }
 
     /// Records a marker.
@@ -345,17 +380,6 @@ impl Producers {
         };
         ids.into_iter().map(describe).collect()
     }
-}
-
-/// Reads the marker that has `header`, if it is one. Headers are read without their CRC, so this
-/// also verifies a batch that would be a marker but for one flipped bit.
-fn read_marker(log: &LogSnapshot, header: &BatchHeader) -> Result<Option<Marker>, ReadError> {
-    if !(header.is_control() || header.is_transactional() && header.size == MARKER_SIZE) {
-        return Ok(None);
-    }
-    let from = header.base_offset.max(log.log_start());
-    let batch = log.read(from, header.next_offset(), 0, true)?.into_bytes();
-    Ok(Marker::parse(header, &batch))
 }
 
 /// The error while the producer state cannot be rebuilt.

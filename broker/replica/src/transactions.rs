@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use broker_base::seeded_bug::BugSet;
-use broker_base::types::{Offset, ProducerIdAndEpoch};
+use broker_base::types::{Offset, ProducerId, ProducerIdAndEpoch, TransactionNumber};
 use broker_records::marker::Marker;
 use broker_txn::aborted::AbortedIndex;
 use broker_txn::partition::PartitionTransactions;
@@ -51,7 +51,11 @@ impl Transactions {
 
     /// Serializes the committed state below `at`, for a log that starts at `log_start`.
     pub fn store(&self, log_start: Offset, at: Offset, out: &mut impl BufMut) {
-        self.committed.store(at, out);
+        match self.in_doubt {
+            // Their markers may be lost with the deleted records. A replay reopens the others.
+            Some(_) => self.committed.clone().without_open().store(at, out),
+            None => self.committed.store(at, out),
+        }
         self.aborted.store(log_start, at, out);
     }
 
@@ -77,6 +81,10 @@ impl Transactions {
     pub fn fold(&mut self, entry: Entry, base_offset: Offset) {
         fold_newest(&mut self.newest, &entry, base_offset);
         self.uncommitted.push_back((entry, base_offset));
+    }
+
+    pub fn note_verified(&mut self, id: ProducerId, number: TransactionNumber) {
+        self.newest.note_verified(id, number);
     }
 
     /// Records that some batches could not be read. A transaction that begins among them is safe,

@@ -26,6 +26,8 @@ use crate::transaction::{PARTITION_SIZE, State, Transaction, TransactionVersion}
 
 /// The longest transactional id, in bytes.
 pub const ID_MAX: usize = 8 << 10;
+/// Partitions that a transaction gets even when the large ones of others have used up the memory.
+const ALWAYS_GRANTED: usize = 16;
 /// Timeouts and expirations per tick, so that a burst of them does not stall requests.
 const PER_TICK: usize = 1024;
 
@@ -189,7 +191,8 @@ impl Coordinator {
         if new == 0 && txn.state == State::Ongoing {
             return Ok(txn.number);
         }
-        if self.size + new * PARTITION_SIZE > self.max_size {
+        let is_large = txn.partitions.len() + new > ALWAYS_GRANTED;
+        if is_large && self.size + new * PARTITION_SIZE > self.max_size {
             return Err(ResponseError::ThrottlingQuotaExceeded);
         }
         let was_changed = self.changed.contains(id);
@@ -247,6 +250,10 @@ impl Coordinator {
         match txn.state {
             State::Ongoing => {}
             State::Empty if is_retry => return Err(ResponseError::ProducerFenced),
+            // INVALID_TXN_STATE would stop a Kafka Streams thread (KAFKA-20785).
+            _ if is_retry && committed && txn.has_timed_out() => {
+                return Err(ResponseError::ProducerFenced);
+            }
             _ if is_retry || !is_v2 => {
                 return match txn.committed() == Some(committed) {
                     true => Ok(txn.producer),

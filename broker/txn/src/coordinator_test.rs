@@ -90,3 +90,21 @@ fn timeouts_and_memory_are_bounded() {
     let records = state.take_records(&MetadataImage::default(), &later);
     assert!(!records.is_empty() && records.iter().all(|(_, value)| value.is_none()));
 }
+
+#[test]
+fn after_a_timeout_version_2_cannot_commit_but_may_abort_and_continue() {
+    let config = TransactionConfig::default();
+    let (start, later) = (turn(0, &config), turn(1, &config));
+    let mut state = Coordinator::restore([], 1 << 20, &start).unwrap();
+    let producer = init(&mut state, "id", 1000, &start).unwrap();
+    state
+        .add_partitions("id", producer, &[], V2, &start)
+        .unwrap();
+    state.tick(&later);
+    let ended =
+        [true, false].map(|commit| state.end("id", producer, commit, V2, &mut None, &later));
+    assert_eq!(
+        ended,
+        [Err(ProducerFenced), Ok(ProducerIdAndEpoch::new(7, 1))]
+    );
+}

@@ -22,7 +22,7 @@ use kafka_protocol::ResponseError;
 use crate::Outcome;
 use crate::aborted::AbortedTransaction;
 
-/// Producers whose last marker is retained. Open transactions are never evicted.
+/// Producers whose last marker is retained, besides those with an open transaction.
 const MARKERS_RETAINED: usize = 10_000;
 
 /// A transaction that has records in the partition, but no marker.
@@ -33,6 +33,8 @@ pub struct OpenTransaction {
     pub epoch: ProducerEpoch,
     /// The offset of its first record.
     pub first_offset: Offset,
+    /// Its number, which only the leader that had it verified knows.
+    verified: Option<TransactionNumber>,
 }
 
 /// A producer's last marker.
@@ -81,16 +83,14 @@ impl PartitionTransactions {
         if self.is_fenced(producer) {
             return Err(ResponseError::InvalidProducerEpoch);
         }
-        if self.open.contains_key(&producer.id) {
-            // An open transaction of an older epoch is hanging, and must not be committed along
-            // with this one.
-            return match transactional && self.continues(producer) {
-                true => Ok(()),
-                false => Err(ResponseError::InvalidTxnState),
-            };
-        }
-        if !transactional {
-            return Ok(());
+        let is_open = self.open.contains_key(&producer.id);
+        match (transactional, is_open) {
+            (false, false) => return Ok(()),
+            (false, true) => return Err(ResponseError::InvalidTxnState),
+            (true, true) if self.continues(producer) => return Ok(()),
+            // This leader is deposed and has missed a marker, or the older transaction is hanging.
+            (true, true) => return Err(ResponseError::NotEnoughReplicas),
+            (true, false) => {}
         }
         let is_current = verified.is_some_and(|number| !self.has_ended(producer.id, number));
         let admitted = match verified {
@@ -98,7 +98,8 @@ impl PartitionTransactions {
             None => !self.verifies(),
         };
         if !admitted {
-            return Err(ResponseError::TransactionAbortable);
+            // The coordinator may have been deposed. A retry is verified again.
+            return Err(ResponseError::NotEnoughReplicas);
         }
         uphold(Invariant::TransactionsAtomic, self.bugs, is_current);
         Ok(())
@@ -115,12 +116,25 @@ impl PartitionTransactions {
                 Some(_) => Err(ResponseError::InvalidProducerEpoch),
             };
         };
-        let is_late = self.has_ended(id, number);
+        // A replica that began at its leader's log start offset may lack the producer's last
+        // marker.
+        let is_newer = |open: &&OpenTransaction| {
+            open.epoch > marker.producer.epoch || open.verified > Some(number)
+        };
+        let ended_at = match self.has_ended(id, number) {
+            true => Some(self.markers[&id].offset),
+            false => self
+                .open
+                .get(&id)
+                .filter(is_newer)
+                .map(|open| open.first_offset),
+        };
+        let is_late = ended_at.is_some();
         if is_late && self.bugs.has(SeededBug::RepeatedMarkerRefused) {
             return Err(ResponseError::InvalidProducerEpoch);
         }
         if is_late && !self.bugs.has(SeededBug::MarkerUnfenced) {
-            return Ok(Some(self.markers[&id].offset));
+            return Ok(ended_at);
         }
         uphold(Invariant::TransactionsAtomic, self.bugs, !is_late);
         Ok(None)
@@ -133,8 +147,24 @@ impl PartitionTransactions {
             OpenTransaction {
                 epoch: producer.epoch,
                 first_offset: base_offset,
+                verified: None,
             }
         });
+    }
+
+    /// Records the number of a transaction whose first batch this leader has just appended.
+    pub fn note_verified(&mut self, id: ProducerId, number: TransactionNumber) {
+        if let Some(open) = self.open.get_mut(&id) {
+            open.verified.get_or_insert(number);
+        }
+    }
+
+    /// Returns the state without its open transactions.
+    #[must_use]
+    pub fn without_open(mut self) -> Self {
+        self.open.clear();
+        self.open_by_offset.clear();
+        self
     }
 
     /// Records a marker at `offset`. Returns the transaction that it aborts, if that has records.
@@ -239,9 +269,11 @@ impl PartitionTransactions {
     fn retain_marker(&mut self, id: ProducerId, last: LastMarker) {
         self.markers.insert(id, last);
         self.markers_by_offset.insert(last.offset, id);
-        if self.markers.len() > MARKERS_RETAINED
-            && let Some((_, oldest)) = self.markers_by_offset.pop_first()
+        let mut oldest_first = self.markers_by_offset.iter();
+        if self.markers.len() > MARKERS_RETAINED + self.open.len()
+            && let Some((&at, &oldest)) = oldest_first.find(|(_, id)| !self.open.contains_key(id))
         {
+            self.markers_by_offset.remove(&at);
             self.markers.remove(&oldest);
         }
     }

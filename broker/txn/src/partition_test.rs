@@ -93,3 +93,17 @@ fn an_operator_aborts_only_an_open_transaction_of_the_same_epoch() {
     );
     assert_eq!(state.admit_marker(&abort(3)), Ok(None));
 }
+
+#[test]
+fn a_late_marker_is_recognized_without_the_producers_last_marker() {
+    let commit = |epoch, number| {
+        let (producer, number) = (ProducerIdAndEpoch::new(7, epoch), TransactionNumber(number));
+        Marker::new(producer, true, LeaderEpoch(0), Some(number))
+    };
+    let mut state = PartitionTransactions::default();
+    state.fold_batch(ProducerIdAndEpoch::new(7, 3), Offset(5));
+    assert_eq!(state.admit_marker(&commit(2, 8)), Ok(Some(Offset(5))));
+    state.note_verified(ProducerId(7), TransactionNumber(9));
+    assert_eq!(state.admit_marker(&commit(3, 8)), Ok(Some(Offset(5))));
+    assert_eq!(state.admit_marker(&commit(3, 9)), Ok(None));
+}

@@ -113,6 +113,14 @@ impl Transaction {
         }
     }
 
+    /// Whether the last transaction was aborted after its timeout.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        let lasted = u64::try_from(self.updated_ms - self.started_ms).unwrap_or(0);
+        self.committed() == Some(false)
+            && self.started_ms >= 0
+            && Duration::from_millis(lasted + 1) >= self.timeout
+    }
+
     /// Checks that a request is from the current producer.
     pub(crate) fn check(&self, producer: ProducerIdAndEpoch) -> Outcome {
         let was_ours = self.previous.is_some_and(|old| old.id == producer.id);

@@ -24,17 +24,18 @@ impl Groups {
         let size = |(named, position): &(Named, Position)| pending::size(id, named, position);
         let size: usize = positions.iter().map(size).sum();
         let admitted = self.admit_in_transaction(id, who, turn).and_then(|()| {
-            if self.pending.has_ended(transaction.0, transaction.1) {
-                return Err(ResponseError::TransactionAbortable);
-            }
             // The marker cannot be refused, so the offsets must also fit once they are committed.
             let own = self.groups.get(id).map_or(0, |group| group.size());
-            let fits = size <= 2 * GROUP_MAX
-                && own <= self.max_size / 4
-                && self.pending.size() + size <= self.max_size / 4
-                && self.size + size <= self.max_size;
-            fits.then_some(())
-                .ok_or(ResponseError::InvalidCommitOffsetSize)
+            if size > (2 * GROUP_MAX).min(self.max_size / 4) || own > self.max_size / 4 {
+                return Err(ResponseError::InvalidCommitOffsetSize);
+            }
+            let is_full =
+                self.pending.size() + size > self.max_size / 4 || self.size + size > self.max_size;
+            // The client retries: other transactions end, and a late verification is repeated.
+            match is_full || self.pending.has_ended(transaction.0, transaction.1) {
+                true => Err(ResponseError::CoordinatorLoadInProgress),
+                false => Ok(()),
+            }
         });
         let one = |(named, position): (Named, Position)| {
             let topic = check_position(id, &named, &position, turn)?;

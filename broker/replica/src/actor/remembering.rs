@@ -72,6 +72,15 @@ impl Actor {
         }
     }
 
+    /// Like [`Self::rebuild_partial_producers`], for a transient read error, and with a backoff.
+    pub(super) fn retry_partial_producers(&mut self) {
+        let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
+        if partial && self.now() >= self.retry_rebuild_at {
+            self.retry_rebuild_at = self.now() + REBUILD_BACKOFF;
+            self.rebuild_partial_producers();
+        }
+    }
+
     /// On becoming leader, checks that the producer state matches the log (invariant I19).
     pub(super) fn verify_producers(&mut self) {
         if self.core.as_leader().is_none() {

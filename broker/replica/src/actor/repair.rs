@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tracing::{error, info, warn};
 
 use super::Actor;
+use crate::sequences::Producers;
 
 impl Actor {
     /// Handles a report that the batches around `offset` are unreadable.
@@ -59,7 +60,9 @@ impl Actor {
     /// Rebuilds the producer state after a repair, since it covered only the readable part of the
     /// log.
     pub(super) fn rebuild_producers_if_repaired(&mut self) {
-        if !self.log.is_damaged() {
+        // Repaired batches can be read at once, so their aborted transactions must be known.
+        let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
+        if partial || !self.log.is_damaged() {
             self.rebuild_producers();
         }
     }

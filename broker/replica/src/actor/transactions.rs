@@ -4,6 +4,7 @@
 //! first, so they keep their order, and other producers are not delayed.
 
 use broker_base::types::{Acks, LeaderEpoch, Offset, ProducerId, TransactionNumber};
+use broker_records::batch::BatchHeader;
 use broker_records::marker::Marker;
 use broker_runtime::{clock, exec};
 use broker_txn::Outcome;
@@ -15,6 +16,9 @@ use super::{Actor, Waiting, append_error, refusal_error};
 use crate::partition::transactions::{Request, TransactionRequest, TransactionalAppend};
 use crate::partition::{Message, ProduceOutcome};
 use crate::sequences::unreadable;
+
+/// Producers whose failed verification is remembered.
+const UNVERIFIED_MAX: usize = 1024;
 
 impl Actor {
     pub(super) fn handle_transaction(&mut self, TransactionRequest(request): TransactionRequest) {
@@ -28,14 +32,20 @@ impl Actor {
 
     fn append_transactional(&mut self, mut append: TransactionalAppend) {
         let header = *append.batch.header();
-        if let Some(parked) = self.verifying.get_mut(&header.producer_id) {
-            parked.push(append);
-            return;
-        }
-        let is_first = self.core.admit(Acks::All).is_ok()
+        let is_behind = self.verifying.contains_key(&header.producer_id);
+        let is_first = !is_behind
+            && self.core.admit(Acks::All).is_ok()
             && self
                 .producers()
                 .is_some_and(|known| known.needs_verification(&header));
+        if is_first && self.overtakes(&header)
+            || (is_first || is_behind) && !append.share.try_park()
+        {
+            return self.append_verified(append, Some(Err(ResponseError::NotEnoughReplicas)));
+        }
+        if let Some(parked) = self.verifying.get_mut(&header.producer_id) {
+            return parked.push(append);
+        }
         if is_first
             && let Some(mailbox) = self.own_mailbox.upgrade()
             && let Some(verification) = append.verification.take()
@@ -49,6 +59,21 @@ impl Actor {
             return;
         }
         self.append_verified(append, None);
+    }
+
+    /// Whether an earlier batch of this producer was refused, and its sequence numbers would not
+    /// show the gap (KAFKA-14920).
+    fn overtakes(&self, header: &BatchHeader) -> bool {
+        let is_earlier = |(epoch, sequence): &(_, i32)| {
+            *epoch == header.producer_epoch && *sequence < header.base_sequence
+        };
+        self.unverified
+            .get(&header.producer_id)
+            .is_some_and(is_earlier)
+            && !self
+                .producers
+                .as_ref()
+                .is_some_and(|it| it.knows(header.producer_id))
     }
 
     /// Appends or refuses the parked batches. The verification holds for the epoch of the first.
@@ -71,6 +96,18 @@ impl Actor {
         append: TransactionalAppend,
         verified: Option<Outcome<TransactionNumber>>,
     ) {
+        let header = append.batch.header();
+        match verified {
+            Some(Err(_)) if !self.overtakes(header) => {
+                if self.unverified.len() >= UNVERIFIED_MAX {
+                    self.unverified.pop_first();
+                }
+                let refused = (header.producer_epoch, header.base_sequence);
+                self.unverified.insert(header.producer_id, refused);
+            }
+            Some(Ok(_)) => drop(self.unverified.remove(&header.producer_id)),
+            Some(Err(_)) | None => {}
+        }
         drop(append.share);
         let batch = append.batch.stamped(clock::unix_millis);
         self.append(

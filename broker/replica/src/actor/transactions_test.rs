@@ -100,7 +100,7 @@ fn parked_batches_keep_their_order_and_a_marker_voids_a_verification() {
     bench.verified(Ok(1));
     assert_eq!(
         outcome_of(&mut late),
-        Some(Err(ResponseError::TransactionAbortable))
+        Some(Err(ResponseError::NotEnoughReplicas))
     );
     assert_eq!(
         (outcome_of(&mut retry), bench.stable()),
