@@ -106,10 +106,11 @@ pub struct TransactionCase {
 
 impl TransactionCase {
     pub fn name(self) -> String {
-        let producers = plural(self.producers.into(), "producer", "producers");
+        // Without the word "producers", by which `--only` selects other cases.
+        let version = self.version.level();
         format!(
-            "transactions of {producers}, version {}",
-            self.version.level()
+            "transactions, {} at a time, version {version}",
+            self.producers
         )
     }
 }

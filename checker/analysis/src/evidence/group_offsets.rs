@@ -217,7 +217,9 @@ impl<'h> GroupOffsets<'h> {
             true => Source::Attempt,
             false => source(op),
         };
-        let may_be_late = facts.excuses_aborts && late_offsets.is_left_by(history, op);
+        let may_be_late = facts.excuses_aborts
+            && late_offsets.is_left_by(history, op)
+            && super::late_end_txn::has_successor(history, op);
         let Some(detail) = history.detail(op) else {
             return;
         };

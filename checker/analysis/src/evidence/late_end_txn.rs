@@ -5,7 +5,7 @@
 //! response may still be under way. It endangers the producer's transactions from then on, until
 //! the epoch changes.
 
-use checker_history::{History, Op, OpId, ProcessId};
+use checker_history::{History, Op, OpId, Outcome, ProcessId};
 use rustc_hash::FxHashSet;
 
 use super::late_requests::InTransit;
@@ -43,4 +43,15 @@ pub(crate) fn endangered(history: &History) -> FxHashSet<OpId> {
         }
     }
     endangered
+}
+
+/// Whether a later transaction of the same epoch may have committed, which a late request of `op`
+/// could have joined.
+pub(crate) fn has_successor(history: &History, op: &Op) -> bool {
+    history.iter().any(|(_, later)| {
+        later.transactional
+            && later.invoked.seq > op.invoked.seq
+            && later.outcome != Outcome::Fail
+            && producer(history, later) == producer(history, op)
+    })
 }
