@@ -1,4 +1,4 @@
-//! A rolling upgrade, under load, of three brokers from metadata format 1 to the current build.
+//! Rolling upgrades, under load, of three brokers from earlier releases to the current build.
 
 #[path = "../cluster/admin.rs"]
 pub mod admin;
@@ -7,12 +7,18 @@ pub mod client;
 #[path = "../cluster/nodes.rs"]
 pub mod nodes;
 mod old;
+#[path = "../cluster/transactions/producer.rs"]
+pub mod producer;
+#[path = "../cluster/transactions/reader.rs"]
+pub mod reader;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use admin::{SET, TOPIC, idempotent, produce_request};
@@ -34,6 +40,16 @@ struct Cluster {
 }
 
 impl Cluster {
+    fn start(binary: &Path) -> Self {
+        let mut cluster = Self {
+            dir: tempfile::tempdir().expect("a directory"),
+            ports: (1..=3).map(|id| (id, free_ports())).collect(),
+            running: BTreeMap::new(),
+        };
+        (1..=3).for_each(|id| cluster.replace(id, binary));
+        cluster
+    }
+
     fn client(&self) -> Client {
         Client::new(
             self.ports
@@ -72,6 +88,27 @@ impl Cluster {
             .spawn();
         self.running.insert(id, child.expect("it can be started"));
     }
+
+    /// Like [`Self::replace`], and waits until the next broker may be stopped.
+    fn replace_and_rejoin(&mut self, id: i32, binary: &Path) {
+        self.replace(id, binary);
+        let mut client = self.client();
+        wait_until("full ISRs", || {
+            let partitions = client.describe(id, "load").partitions;
+            !partitions.is_empty() && partitions.iter().all(|one| one.isr_nodes.len() == 3)
+        });
+    }
+
+    /// Starts `old` on the directory of broker `id`, and waits until it exits with EX_IOERR.
+    fn expect_refusal(&mut self, id: i32, old: &Path) {
+        self.replace(id, old);
+        let child = self.running.get_mut(&id).expect("it was started");
+        wait_until("the old broker to refuse what it cannot read", || {
+            child.try_wait().expect("our child").is_some()
+        });
+        assert_eq!(child.wait().expect("it has ended").code(), Some(74));
+        self.running.remove(&id);
+    }
 }
 
 impl Drop for Cluster {
@@ -85,7 +122,7 @@ impl Drop for Cluster {
 }
 
 #[derive(Default)]
-struct Load {
+struct Progress {
     stop: AtomicBool,
     /// Batches that every partition has acknowledged.
     rounds: AtomicI32,
@@ -96,7 +133,7 @@ fn values(round: i32) -> Vec<String> {
 }
 
 /// An idempotent producer that accepts only success and errors that redirect it to a new leader.
-fn produce(mut client: Client, load: &Load) {
+fn produce(mut client: Client, load: &Progress) {
     while !load.stop.load(Ordering::Relaxed) {
         let round = load.rounds.load(Ordering::Relaxed);
         for partition in 0..PARTITIONS {
@@ -120,80 +157,86 @@ fn produce(mut client: Client, load: &Load) {
     }
 }
 
+/// A producer that writes to the topic `load` until it is stopped.
+struct Load {
+    progress: Arc<Progress>,
+    producer: JoinHandle<()>,
+}
+
+impl Load {
+    fn start(cluster: &Cluster) -> Self {
+        let mut client = cluster.client();
+        client.create_topic("load", PARTITIONS, 3);
+        for partition in 0..PARTITIONS {
+            assert_eq!(client.offset("load", partition, -1), 0);
+        }
+        let progress = Arc::new(Progress::default());
+        let producer = std::thread::spawn({
+            let progress = Arc::clone(&progress);
+            move || produce(client, &progress)
+        });
+        let load = Self { progress, producer };
+        load.goes_on();
+        load
+    }
+
+    fn goes_on(&self) {
+        let before = self.progress.rounds.load(Ordering::Relaxed);
+        wait_until("more load", || {
+            assert!(!self.producer.is_finished(), "the producer has failed");
+            self.progress.rounds.load(Ordering::Relaxed) > before + 50
+        });
+    }
+
+    /// Checks that each partition holds exactly the acknowledged records.
+    fn stop_and_check(self, client: &mut Client) {
+        self.progress.stop.store(true, Ordering::Relaxed);
+        self.producer.join().expect("nothing was refused");
+        let expected: Vec<_> = (0..)
+            .zip((0..self.progress.rounds.load(Ordering::Relaxed)).flat_map(values))
+            .collect();
+        for partition in 0..PARTITIONS {
+            assert_eq!(client.offset("load", partition, -1), expected.len() as i64);
+            assert!(
+                client.read_all("load", partition) == expected,
+                "partition {partition}"
+            );
+        }
+        println!(
+            "{} records in each of {PARTITIONS} partitions",
+            expected.len()
+        );
+    }
+}
+
 #[test]
 fn a_rolling_upgrade_loses_and_refuses_nothing() {
-    let (old, new) = (old::build(), Path::new(env!("CARGO_BIN_EXE_broker")));
-    let mut cluster = Cluster {
-        dir: tempfile::tempdir().expect("a directory"),
-        ports: (1..=3).map(|id| (id, free_ports())).collect(),
-        running: BTreeMap::new(),
-    };
-    (1..=3).for_each(|id| cluster.replace(id, &old));
+    let (old, new) = (
+        old::build_format_1(),
+        Path::new(env!("CARGO_BIN_EXE_broker")),
+    );
+    let mut cluster = Cluster::start(&old);
     let mut client = cluster.client();
-    client.create_topic("load", PARTITIONS, 3);
+    let load = Load::start(&cluster);
     client.create_topic("spare", 1, 3);
-    for partition in 0..PARTITIONS {
-        assert_eq!(client.offset("load", partition, -1), 0);
-    }
-    let load = Arc::new(Load::default());
-    let producer = std::thread::spawn({
-        let (client, load) = (cluster.client(), Arc::clone(&load));
-        move || produce(client, &load)
-    });
-    let load_goes_on = || {
-        let before = load.rounds.load(Ordering::Relaxed);
-        wait_until("more load", || {
-            assert!(!producer.is_finished(), "the producer has failed");
-            load.rounds.load(Ordering::Relaxed) > before + 50
-        });
-    };
-    load_goes_on();
     // Broker 2 is downgraded once, which is possible until all brokers are upgraded.
     let steps = [(1, new), (2, new), (2, &old), (3, new), (2, new)];
     for (step, (id, binary)) in steps.into_iter().enumerate() {
         if step > 0 {
             assert_eq!(client.delete_topic(1, "spare"), UNSUPPORTED_VERSION);
         }
-        cluster.replace(id, binary);
-        wait_until("full ISRs", || {
-            let partitions = client.describe(id, "load").partitions;
-            partitions.iter().all(|one| one.isr_nodes.len() == 3)
-        });
+        cluster.replace_and_rejoin(id, binary);
         let made = format!("made-{step}");
         client.create_topic(&made, 1, 3);
         client.produce(&made, 0, -1, batch(&values(0)));
-        load_goes_on();
+        load.goes_on();
     }
     assert_eq!(client.delete_topic(1, "spare"), 0);
     assert_eq!(
         client.alter((TOPIC, "load"), "max.message.bytes", SET, "5000"),
         0
     );
-    load_goes_on();
-    load.stop.store(true, Ordering::Relaxed);
-    producer.join().expect("nothing was refused");
-
-    let expected: Vec<_> = (0..)
-        .zip((0..load.rounds.load(Ordering::Relaxed)).flat_map(values))
-        .collect();
-    for partition in 0..PARTITIONS {
-        assert_eq!(client.offset("load", partition, -1), expected.len() as i64);
-        assert!(
-            client.read_all("load", partition) == expected,
-            "partition {partition}"
-        );
-    }
-    println!(
-        "{} records in each of {PARTITIONS} partitions",
-        expected.len()
-    );
-
-    cluster.replace(3, &old);
-    let child = cluster.running.get_mut(&3).expect("it was started");
-    wait_until("the old broker to refuse what it cannot read", || {
-        child
-            .try_wait()
-            .expect("our child")
-            .is_some_and(|status| status.code() == Some(74))
-    });
+    load.goes_on();
+    load.stop_and_check(&mut client);
+    cluster.expect_refusal(3, &old);
 }

@@ -1,14 +1,11 @@
-//! The broker of metadata format 1, built from git's history.
+//! Earlier releases of the broker, built from git's history.
 //!
-//! Its sources are compiled with today's versions of the dependencies and in today's target
-//! directory, so that only one crate is built.
+//! Their sources are compiled with today's versions of the dependencies and in today's target
+//! directory, so that only their own crates are built.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-const COMMIT: &str = "4ce238e";
-const NAME: &str = "broker-format-1";
 
 fn run(command: &mut Command) {
     let status = command.status().expect("it can be started");
@@ -22,37 +19,77 @@ fn read(manifest: &Path) -> toml::Table {
         .expect("TOML")
 }
 
-/// Builds the old broker, and returns its path.
-pub fn build() -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("a workspace");
-    let scratch = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let (dir, target) = (
-        scratch.join(NAME),
-        scratch.parent().expect("a target directory"),
-    );
+fn root() -> &'static Path {
+    let broker = Path::new(env!("CARGO_MANIFEST_DIR"));
+    broker.parent().expect("a workspace")
+}
+
+/// Unpacks `paths` of `commit` into a directory called `name`, and returns that.
+fn unpack(commit: &str, paths: &[&str], name: &str) -> PathBuf {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     fs::create_dir_all(&dir).expect("a directory");
     let archive = dir.join("sources.tar");
-    println!("building {COMMIT}; a shallow clone needs `git fetch --unshallow` first");
+    println!("building {commit}; a shallow clone needs `git fetch --unshallow` first");
     run(Command::new("git")
-        .current_dir(root)
+        .current_dir(root())
         .args(["archive", "-o"])
         .arg(&archive)
-        .args([COMMIT, "broker/src", "broker/Cargo.toml"]));
+        .arg(commit)
+        .args(paths));
     run(Command::new("tar")
         .current_dir(&dir)
         .arg("xf")
         .arg(&archive));
+    dir
+}
 
-    let mut manifest = read(&root.join("Cargo.toml"));
+/// Today's workspace without its members. Its features and profiles make cargo reuse the builds of
+/// the dependencies.
+fn workspace() -> toml::Table {
+    let mut manifest = read(&root().join("Cargo.toml"));
     let workspace = &mut manifest["workspace"];
     workspace["dependencies"]["workspace-hack"]["path"] =
-        root.join("workspace-hack").display().to_string().into();
+        root().join("workspace-hack").display().to_string().into();
     workspace
         .as_table_mut()
         .expect("a table")
         .retain(|key, _| !key.ends_with("members"));
+    manifest
+}
+
+/// Builds the binary `name` of the workspace in `dir`, and returns its path.
+fn build(dir: &Path, name: &str) -> PathBuf {
+    let scratch = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let target = scratch.parent().expect("a target directory");
+    fs::copy(root().join("Cargo.lock"), dir.join("Cargo.lock")).expect("copied");
+    // Cargo sets these for a test. The build script of ring watches them, so with them it and all
+    // that depends on it would be built again, and once more by the next ordinary build.
+    let mut cargo = Command::new(env!("CARGO"));
+    for (variable, _) in std::env::vars_os() {
+        let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+        if prefixes
+            .iter()
+            .any(|it| variable.to_string_lossy().starts_with(it))
+        {
+            cargo.env_remove(variable);
+        }
+    }
+    // Without `--bin`, cargo would also put the old library where today's is.
+    run(cargo
+        .current_dir(root())
+        .args(["build", "--offline", "--quiet", "--bin", name])
+        .arg("--manifest-path")
+        .arg(dir.join("Cargo.toml"))
+        .arg("--target-dir")
+        .arg(target));
+    target.join("debug").join(name)
+}
+
+/// Builds the broker of metadata format 1, which was a single crate.
+pub fn build_format_1() -> PathBuf {
+    const NAME: &str = "broker-format-1";
+    let dir = unpack("4ce238e", &["broker/src", "broker/Cargo.toml"], NAME);
+    let mut manifest = workspace();
     let old = read(&dir.join("broker/Cargo.toml"));
     for part in ["package", "features", "dependencies"] {
         manifest.insert(part.to_owned(), old[part].clone());
@@ -66,12 +103,23 @@ pub fn build() -> PathBuf {
          [[bin]]\nname = '{NAME}'\npath = 'broker/src/main.rs'\n"
     );
     fs::write(dir.join("Cargo.toml"), format!("{manifest}\n{targets}")).expect("written");
-    fs::copy(root.join("Cargo.lock"), dir.join("Cargo.lock")).expect("copied");
-    run(Command::new(env!("CARGO"))
-        .current_dir(root)
-        .args(["build", "--offline", "--quiet", "--manifest-path"])
-        .arg(dir.join("Cargo.toml"))
-        .arg("--target-dir")
-        .arg(target));
-    target.join("debug").join(NAME)
+    build(&dir, NAME)
+}
+
+/// Builds the last broker without transactions, whose crates have the names and paths of today's.
+pub fn build_without_transactions() -> PathBuf {
+    const NAME: &str = "broker-format-3";
+    let dir = unpack("821a160", &["broker"], NAME);
+    let mut manifest = workspace();
+    let workspace = manifest["workspace"].as_table_mut().expect("a table");
+    workspace.insert("members".to_owned(), vec!["broker"].into());
+    // Cargo tells artifacts apart by name, version and path within the workspace. With today's
+    // version, each build would replace the other's.
+    workspace["package"]["version"] = "0.0.3".into();
+    fs::write(dir.join("Cargo.toml"), manifest.to_string()).expect("written");
+
+    let path = dir.join("broker/Cargo.toml");
+    let binary = format!("[[bin]]\nname = '{NAME}'\npath = 'src/main.rs'\n");
+    fs::write(&path, format!("{}\n{binary}", read(&path))).expect("written");
+    build(&dir, NAME)
 }
