@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use checker::report::text::plural;
 use serde::Serialize;
 
 use super::args::BenchArgs;
