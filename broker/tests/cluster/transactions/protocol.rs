@@ -190,7 +190,7 @@ pub fn a_timeout_aborts_and_fences(client: &mut Client, mut producer: Producer) 
             producer.produce(12, name, 0, "rest"),
             Err(InvalidProducerEpoch)
         );
-        assert_eq!(producer.decide(true), Err(InvalidTxnState));
+        assert_eq!(producer.decide(true), Err(ProducerFenced));
         // Acknowledging the abort tells the producer its new epoch.
         producer.end(false);
         assert_eq!(producer.epoch, 1);
