@@ -219,7 +219,8 @@ impl<'a> Occupant<'a> {
             if completed.is_unexpected {
                 clients.failed_sends.fetch_add(1, Ordering::Relaxed);
             }
-            at_once = completed.is_gone;
+            // The faults wait for the first commit, so an abort must not postpone it.
+            at_once = completed.is_gone || !completed.is_unexpected && !lock(writer).begun;
             if !self.session.is_usable() && clients.wait(BACKOFF).await {
                 break;
             }
