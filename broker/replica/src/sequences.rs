@@ -384,7 +384,7 @@ impl Producers {
 
 /// The error while the producer state cannot be rebuilt.
 pub(super) fn unreadable() -> Refusal {
-    let why = "the log cannot be read now, so that nobody knows what is in it already";
+    let why = "the producer state cannot be rebuilt while the log is unreadable; retry";
     (ResponseError::KafkaStorageError, why.to_owned())
 }
 

@@ -35,6 +35,14 @@ pub(crate) fn named(topic: &str, partition: i32) -> Named {
     (topic.chars().take(256).collect(), partition)
 }
 
+pub(crate) fn position(offset: i64, leader_epoch: i32, metadata: Option<&str>) -> Position {
+    Position {
+        offset,
+        leader_epoch,
+        metadata: metadata.unwrap_or_default().to_owned(),
+    }
+}
+
 /// OffsetCommit. The retention time of v2 to v4 is ignored; v6 adds leader epochs, v7 static
 /// members, v9 member epochs.
 #[must_use]
@@ -42,15 +50,8 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest
     let topics = std::mem::take(&mut request.topics);
     let positions = topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|one| {
-            let position = Position {
-                offset: one.committed_offset,
-                leader_epoch: one.committed_leader_epoch,
-                metadata: one
-                    .committed_metadata
-                    .as_deref()
-                    .unwrap_or_default()
-                    .to_owned(),
-            };
+            let metadata = one.committed_metadata.as_deref();
+            let position = position(one.committed_offset, one.committed_leader_epoch, metadata);
             (named(&topic.name, one.partition_index), position)
         })
     });

@@ -21,7 +21,7 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::for_abortable_since;
 use crate::group::code;
-use crate::group::offsets::named;
+use crate::group::offsets::{named, position};
 use crate::{Context, Pending, encode};
 
 /// Handles TxnOffsetCommit.
@@ -30,15 +30,8 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: TxnOffsetCommitRequ
     let topics = std::mem::take(&mut request.topics);
     let positions = topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|one| {
-            let position = Position {
-                offset: one.committed_offset,
-                leader_epoch: one.committed_leader_epoch,
-                metadata: one
-                    .committed_metadata
-                    .as_deref()
-                    .unwrap_or_default()
-                    .to_owned(),
-            };
+            let metadata = one.committed_metadata.as_deref();
+            let position = position(one.committed_offset, one.committed_leader_epoch, metadata);
             (named(&topic.name, one.partition_index), position)
         })
     });
