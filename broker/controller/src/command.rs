@@ -160,6 +160,16 @@ pub enum Command {
     /// Finalizes the feature `transaction.version`, and starts metadata format 4. It names the
     /// registrations of all voters, each of which has reported support.
     EnableTransactions(Vec<(BrokerId, BrokerEpoch)>),
+    /// Raises the finalized metadata version, like Kafka's `metadata.version`. Starts metadata
+    /// format 5, or a later one.
+    FinalizeVersion {
+        /// The highest version that all voters support.
+        version: u8,
+        /// The registrations that reported their support, one for each voter.
+        voters: Vec<(BrokerId, BrokerEpoch)>,
+    },
+    /// Several ISR proposals, each decided on its own and in order. Requires metadata format 5.
+    AlterPartitions(Vec<AlterPartition>),
 }
 
 /// A starting broker's claim about the completeness of its log (invariant I16).
@@ -226,6 +236,8 @@ pub enum Applied {
         /// Size of the block.
         count: i32,
     },
+    /// The decision on each proposal of a [`Command::AlterPartitions`].
+    Each(Vec<Result<Applied, Rejected>>),
 }
 
 /// The reason why a command was rejected. Each maps to one Kafka error code. A rejected command
@@ -346,6 +358,8 @@ impl Command {
             | Self::SetConfigs { .. }
             | Self::SetUser { .. }
             | Self::EnableTransactions(_)
+            | Self::FinalizeVersion { .. }
+            | Self::AlterPartitions(_)
             | Self::ElectPreferred(_)
             | Self::ReorderReplicas { .. } => true,
         }

@@ -139,6 +139,9 @@ impl BrokerImage {
     }
 }
 
+/// The highest metadata version that this broker supports.
+pub const METADATA_VERSION: u8 = 5;
+
 /// The cluster metadata as committed up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MetadataImage {
@@ -180,6 +183,10 @@ pub struct MetadataImage {
     /// epoch. Starts metadata format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transactions_since: Option<u64>,
+    /// The finalized metadata version, which is also the format of the snapshot. Formats before 5
+    /// have none. Never decreases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata_version: Option<u8>,
 }
 
 impl MetadataImage {
@@ -195,6 +202,18 @@ impl MetadataImage {
     #[must_use]
     pub fn may_enable_transactions(&self) -> bool {
         self.transactions_since.is_none() && !self.topic_ids.contains_key(TRANSACTION_STATE_TOPIC)
+    }
+
+    /// Whether every broker can read a compacted log, and reports how far it has compacted.
+    #[must_use]
+    pub fn compaction_enabled(&self) -> bool {
+        self.metadata_version >= Some(5)
+    }
+
+    /// Whether every broker can apply several ISR proposals from one command.
+    #[must_use]
+    pub fn batches_isr_proposals(&self) -> bool {
+        self.metadata_version >= Some(5)
     }
 
     /// The rack that a broker reported.

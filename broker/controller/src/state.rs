@@ -9,10 +9,10 @@
 //! * `DeleteTopic`: identified by topic id, which is never reused;
 //! * `CreatePartitions`: gives the total count;
 //! * `SetProfiles`, `ElectPreferred`: tied to broker epochs and leader epochs, respectively;
-//! * `EnableTransactions`: only the first has an effect;
+//! * `EnableTransactions`, `FinalizeVersion`: only the first has an effect;
 //! * `SetConfigs`, `SetUser`, `ReorderReplicas`: compare-and-swap;
-//! * `AlterPartition`: compare-and-swap on the partition epoch, which is also bumped by the one
-//!   rejection that lets the leader roll back;
+//! * `AlterPartition`, `AlterPartitions`: compare-and-swap on the partition epoch, which is also
+//!   bumped by the one rejection that lets the leader roll back;
 //! * `ElectUnclean`: applies only without a leader;
 //! * `AllocateProducerIds`: a duplicate wastes a block.
 
@@ -26,7 +26,7 @@ use crate::codec::{CodecError, Format};
 use crate::command::{AlterPartition, Applied, Command, LogClaim, Rejected};
 use crate::controller;
 use crate::controller::Rules;
-use crate::image::{BrokerImage, MetadataImage, PartitionImage};
+use crate::image::{BrokerImage, METADATA_VERSION, MetadataImage, PartitionImage};
 
 mod configs;
 mod features;
@@ -48,23 +48,12 @@ pub const SNAPSHOT_FORMAT: Format = Format {
     version: 1,
 };
 
-/// The format once all brokers are upgraded. An older broker must reject it, not read part of it.
-const UPGRADED_SNAPSHOT_FORMAT: Format = Format {
-    version: 2,
-    ..SNAPSHOT_FORMAT
-};
-
-/// The format once there are users.
-const USERS_SNAPSHOT_FORMAT: Format = Format {
-    version: 3,
-    ..SNAPSHOT_FORMAT
-};
-
-/// The format once transactions are enabled.
-const TRANSACTIONS_SNAPSHOT_FORMAT: Format = Format {
-    version: 4,
-    ..SNAPSHOT_FORMAT
-};
+fn snapshot_format(version: u8) -> Format {
+    Format {
+        version,
+        ..SNAPSHOT_FORMAT
+    }
+}
 
 /// The state after applying all commands up to `image().index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -95,19 +84,19 @@ impl MetadataState {
         self.image.clone()
     }
 
-    /// Encodes a snapshot.
+    /// Encodes a snapshot in the oldest format that holds it. A broker that lacks that format must
+    /// reject the snapshot, not read part of it.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        if self.image.transactions_since.is_some() {
-            return TRANSACTIONS_SNAPSHOT_FORMAT.encode(&*self.image);
-        }
-        if !self.image.users.is_empty() {
-            return USERS_SNAPSHOT_FORMAT.encode(&*self.image);
-        }
-        match self.image.all_upgraded() {
-            true => UPGRADED_SNAPSHOT_FORMAT.encode(&*self.image),
-            false => SNAPSHOT_FORMAT.encode(&*self.image),
-        }
+        let image = &*self.image;
+        let version = match image.metadata_version {
+            Some(finalized) => finalized,
+            None if image.transactions_since.is_some() => 4,
+            None if !image.users.is_empty() => 3,
+            None if image.all_upgraded() => 2,
+            None => 1,
+        };
+        snapshot_format(version).encode(image)
     }
 
     /// Decodes a snapshot.
@@ -115,17 +104,9 @@ impl MetadataState {
     /// # Errors
     /// [`CodecError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let older = [
-            SNAPSHOT_FORMAT,
-            UPGRADED_SNAPSHOT_FORMAT,
-            USERS_SNAPSHOT_FORMAT,
-        ];
-        let format = older
-            .into_iter()
-            .find(|format| bytes.first() == Some(&format.version));
-        let image = format
-            .unwrap_or(TRANSACTIONS_SNAPSHOT_FORMAT)
-            .decode(bytes)?;
+        let version = bytes.first().copied();
+        let known = version.filter(|version| (1..METADATA_VERSION).contains(version));
+        let image = snapshot_format(known.unwrap_or(METADATA_VERSION)).decode(bytes)?;
         Ok(Self::from_image(Arc::new(image)))
     }
 
@@ -207,6 +188,7 @@ impl MetadataState {
                 credentials,
             } => self.set_user(name, seen, credentials),
             Command::EnableTransactions(voters) => self.enable_transactions(&voters),
+            Command::FinalizeVersion { version, voters } => self.finalize_version(version, &voters),
             Command::Barrier => Ok(Applied::Done),
             Command::ElectPreferred(leaderships) => Ok(self.elect_preferred(&leaderships)),
             Command::ReorderReplicas {
@@ -217,6 +199,10 @@ impl MetadataState {
                 controller::reorder(old, partition_epoch, &replicas)
             }),
             Command::AlterPartition(proposal) => self.alter_partition(&proposal),
+            Command::AlterPartitions(proposals) => {
+                let decisions = proposals.iter().map(|one| self.alter_partition(one));
+                Ok(Applied::Each(decisions.collect()))
+            }
             Command::Resign {
                 partition,
                 leader,

@@ -58,8 +58,8 @@ pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerE
             if !changed.is_empty() {
                 profiles.push(core.propose_here(Command::SetProfiles(changed)));
             }
-            if let Some(ready) = sessions.ready_for_transactions(voters, &image) {
-                profiles.push(core.propose_here(Command::EnableTransactions(ready)));
+            for command in sessions.new_features(voters, &image) {
+                profiles.push(core.propose_here(command));
             }
         }
     }

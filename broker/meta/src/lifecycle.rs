@@ -189,7 +189,7 @@ async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatResp
         epoch,
         applied: core.image().index,
         reads_users: true,
-        supports_transactions: true,
+        metadata_version: broker_controller::image::METADATA_VERSION,
         profile: Some(Profile {
             rack: core.config.rack.clone(),
             min_insync_replicas: usize::try_from(core.config.min_insync_replicas).unwrap_or(1),

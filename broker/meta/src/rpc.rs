@@ -85,9 +85,9 @@ pub struct Heartbeat {
     /// The broker supports metadata format 3.
     #[serde(default)]
     pub reads_users: bool,
-    /// The broker supports transactions, and metadata format 4.
+    /// The highest metadata version that the broker supports; 0 from a broker before version 5.
     #[serde(default)]
-    pub supports_transactions: bool,
+    pub metadata_version: u8,
 }
 
 /// The response to the request of the same name.

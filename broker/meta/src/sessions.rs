@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{BrokerEpoch, BrokerId};
+use broker_controller::command::Command;
 use broker_controller::image::{MetadataImage, Profile};
 
 use crate::rpc::{Heartbeat, HeartbeatResponse};
@@ -35,10 +36,8 @@ pub struct Sessions {
     brokers: BTreeMap<BrokerId, Session>,
     /// Each broker's reported profile, with the epoch in which it was reported.
     profiles: BTreeMap<BrokerId, (BrokerEpoch, Profile)>,
-    /// The registrations that have reported support for metadata format 3.
-    read_users: BTreeMap<BrokerId, BrokerEpoch>,
-    /// The registrations that have reported support for transactions.
-    support_transactions: BTreeMap<BrokerId, BrokerEpoch>,
+    /// The metadata version that each broker supports, with the epoch in which it was reported.
+    versions: BTreeMap<BrokerId, (BrokerEpoch, u8)>,
     /// The enabled seeded bugs.
     bugs: BugSet,
 }
@@ -62,8 +61,7 @@ impl Sessions {
             last_check: Duration::ZERO,
             brokers: BTreeMap::new(),
             profiles: BTreeMap::new(),
-            read_users: BTreeMap::new(),
-            support_transactions: BTreeMap::new(),
+            versions: BTreeMap::new(),
             bugs: BugSet::NONE,
         }
     }
@@ -151,18 +149,34 @@ impl Sessions {
     /// Whether the current registrations of all `voters` support metadata format 3.
     #[must_use]
     pub fn all_read_users(&self, voters: usize, image: &MetadataImage) -> bool {
-        still_registered(&self.read_users, image).len() == voters
+        self.common_version(voters, image) >= 3
     }
 
-    /// The registrations of all `voters`, if all support transactions and `image` lacks them.
-    pub(crate) fn ready_for_transactions(
-        &self,
-        voters: usize,
-        image: &MetadataImage,
-    ) -> Option<Vec<(BrokerId, BrokerEpoch)>> {
-        (self.term.is_some() && image.may_enable_transactions())
-            .then(|| still_registered(&self.support_transactions, image))
-            .filter(|reported| reported.len() == voters)
+    /// The highest metadata version that the current registrations of all `voters` support.
+    fn common_version(&self, voters: usize, image: &MetadataImage) -> u8 {
+        let reported = self.versions.iter();
+        let current = reported.filter(|(id, (epoch, _))| is_registered(image, **id, *epoch));
+        let versions: Vec<u8> = current.map(|(_, (_, version))| *version).collect();
+        let lowest = versions.iter().min().filter(|_| versions.len() == voters);
+        lowest.copied().unwrap_or(1)
+    }
+
+    /// The commands that finalize what all `voters` support and `image` lacks.
+    pub(crate) fn new_features(&self, voters: usize, image: &MetadataImage) -> Vec<Command> {
+        let version = self.common_version(voters, image);
+        let mut commands = Vec::new();
+        if self.term.is_none() || version < 5 {
+            return commands;
+        }
+        let reported = self.versions.iter();
+        let voters: Vec<_> = reported.map(|(id, (epoch, _))| (*id, *epoch)).collect();
+        if image.may_enable_transactions() {
+            commands.push(Command::EnableTransactions(voters.clone()));
+        }
+        if image.metadata_version < Some(version) {
+            commands.push(Command::FinalizeVersion { version, voters });
+        }
+        commands
     }
 
     /// Keeps exactly one session for each registration in `image`.
@@ -209,12 +223,9 @@ impl Sessions {
             && is_registered(image, id, heartbeat.epoch)
         {
             self.profiles.insert(id, (heartbeat.epoch, profile));
-            if heartbeat.reads_users {
-                self.read_users.insert(id, heartbeat.epoch);
-            }
-            if heartbeat.supports_transactions {
-                self.support_transactions.insert(id, heartbeat.epoch);
-            }
+            let implied = if heartbeat.reads_users { 3 } else { 2 };
+            let version = heartbeat.metadata_version.max(implied);
+            self.versions.insert(id, (heartbeat.epoch, version));
         }
         match self.brokers.get_mut(&id) {
             Some(Session::Open { epoch, deadline }) if *epoch == heartbeat.epoch => {
@@ -232,16 +243,6 @@ impl Sessions {
             _ => response(HeartbeatResponse::UnknownRegistration),
         }
     }
-}
-
-fn still_registered(
-    reported: &BTreeMap<BrokerId, BrokerEpoch>,
-    image: &MetadataImage,
-) -> Vec<(BrokerId, BrokerEpoch)> {
-    let reported = reported.iter().map(|(id, epoch)| (*id, *epoch));
-    reported
-        .filter(|(id, epoch)| is_registered(image, *id, *epoch))
-        .collect()
 }
 
 fn is_registered(image: &MetadataImage, id: BrokerId, epoch: BrokerEpoch) -> bool {
@@ -296,7 +297,7 @@ mod tests {
             applied,
             profile: None,
             reads_users: false,
-            supports_transactions: false,
+            metadata_version: 0,
         }
     }
 
@@ -318,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_wait_for_the_current_process_of_every_voter() {
+    fn features_wait_for_the_current_process_of_every_voter() {
         let mut sessions = Sessions::new(TIMEOUT);
         let (first, restarted) = (image(7, 7, false), image(9, 9, true));
         sessions.check_expiry(at(0), 1, true, &first);
@@ -328,21 +329,23 @@ mod tests {
             min_insync_replicas: 2,
         });
         sessions.heartbeat(at(1), heartbeat.clone(), &first);
-        assert_eq!(sessions.ready_for_transactions(1, &first), None);
-        heartbeat.supports_transactions = true;
+        assert_eq!(sessions.new_features(1, &first), []);
+        heartbeat.metadata_version = 5;
         sessions.heartbeat(at(2), heartbeat, &first);
-        let ready = vec![(ONE, BrokerEpoch(7))];
-        assert_eq!(sessions.ready_for_transactions(1, &first), Some(ready));
-        assert_eq!(
-            sessions.ready_for_transactions(2, &first),
-            None,
-            "one is silent"
-        );
-        assert_eq!(
-            sessions.ready_for_transactions(1, &restarted),
-            None,
-            "rolled back"
-        );
+        let voters = vec![(ONE, BrokerEpoch(7))];
+        let ready = [
+            Command::EnableTransactions(voters.clone()),
+            Command::FinalizeVersion { version: 5, voters },
+        ];
+        assert_eq!(sessions.new_features(1, &first), ready);
+        assert_eq!(sessions.new_features(2, &first), [], "one is silent");
+        assert_eq!(sessions.new_features(1, &restarted), [], "rolled back");
+        let finalized = MetadataImage {
+            transactions_since: Some(7),
+            metadata_version: Some(5),
+            ..first
+        };
+        assert_eq!(sessions.new_features(1, &finalized), []);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Finalized features (KIP-584). The only one is `transaction.version`.
+//! Finalized features (KIP-584): `transaction.version` and the metadata version.
 
 use std::sync::Arc;
 
@@ -21,6 +21,19 @@ impl MetadataState {
         }
         Ok(Applied::Done)
     }
+
+    pub(super) fn finalize_version(
+        &mut self,
+        version: u8,
+        voters: &[(BrokerId, BrokerEpoch)],
+    ) -> Result<Applied, Rejected> {
+        for (id, epoch) in voters {
+            self.registered(*id, *epoch)?;
+        }
+        let image = Arc::make_mut(&mut self.image);
+        image.metadata_version = image.metadata_version.max(Some(version));
+        Ok(Applied::Done)
+    }
 }
 
 #[cfg(test)]
@@ -41,6 +54,19 @@ mod tests {
         }
         assert_eq!(state.image().transactions_since, Some(2));
         assert_eq!(state.encode()[0], 4);
+        assert_eq!(MetadataState::decode(&state.encode()).unwrap(), state);
+    }
+
+    #[test]
+    fn the_metadata_version_needs_current_registrations_and_is_the_snapshot_format() {
+        let mut state = MetadataState::default();
+        let finalize = |version, voters| Command::FinalizeVersion { version, voters };
+        let stale = vec![(BrokerId(1), BrokerEpoch(1))];
+        assert!(state.apply(1, finalize(5, stale)).is_err());
+        assert!(!state.image().compaction_enabled());
+        assert_eq!(state.apply(2, finalize(5, Vec::new())), Ok(Applied::Done));
+        assert!(state.image().compaction_enabled());
+        assert_eq!(state.encode()[0], 5);
         assert_eq!(MetadataState::decode(&state.encode()).unwrap(), state);
     }
 
