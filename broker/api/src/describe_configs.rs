@@ -9,6 +9,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use broker_config::cleaner::CLEANER_SETTINGS;
 use broker_config::dynamic::GROUP_SETTINGS;
 use broker_config::in_force::{EffectiveConfig, Layer, Source, defaults_of};
 use broker_config::settings::{Kind, SETTINGS};
@@ -184,7 +185,7 @@ fn broker_settings(
         };
         all.insert(name, shown);
     }
-    for setting in TOPIC_SETTINGS {
+    for setting in TOPIC_SETTINGS.iter().chain(CLEANER_SETTINGS) {
         if let Some(name) = setting.broker_name {
             all.insert(
                 name,

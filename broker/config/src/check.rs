@@ -15,6 +15,14 @@ pub fn problems(config: &BrokerConfig, given: &dyn Fn(&str) -> bool) -> Vec<Stri
     listeners(config, &mut found);
     sizes(config, given, &mut found);
     times(config, &mut found);
+    let compaction = config.cleaner.topic_defaults;
+    if compaction.min_lag_ms > compaction.max_lag_ms {
+        found.push(format!(
+            "log-cleaner-min-compaction-lag-ms: {} is above log-cleaner-max-compaction-lag-ms \
+             ({}); lower the one or raise the other",
+            compaction.min_lag_ms, compaction.max_lag_ms
+        ));
+    }
     let security = &config.security;
     let tls = [
         &security.certificate_file,

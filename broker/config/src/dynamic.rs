@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use broker_controller::image::{Configs, MIN_INSYNC_REPLICAS, MetadataImage, Resource};
 
+use crate::cleaner::CLEANER_SETTINGS;
 use crate::in_force::EffectiveConfig;
 use crate::settings::Kind;
 use crate::topic::{Allowed, TOPIC_SETTINGS, TopicSetting, items, shown};
@@ -33,8 +34,6 @@ pub static GROUP_SETTINGS: &[TopicSetting] = &[
 /// set them routinely, so they are stored and described.
 const TUNING_NAMES: &[&str] = &[
     "background.threads",
-    "log.cleaner.backoff.ms",
-    "log.cleaner.dedupe.buffer.size",
     "log.cleaner.io.buffer.size",
     "log.cleaner.threads",
     "num.io.threads",
@@ -99,6 +98,7 @@ pub enum AlterConfigError {
 pub fn of_brokers(name: &str) -> Option<&'static TopicSetting> {
     let default = TOPIC_SETTINGS
         .iter()
+        .chain(CLEANER_SETTINGS)
         .find(|setting| setting.broker_name == Some(name));
     default.or(TUNING_NAMES.contains(&name).then_some(&TUNING))
 }
@@ -170,8 +170,15 @@ pub fn altered(
             |allowed| AlterConfigError::Config(format!("{name}={}: {allowed}", shown(&value)));
         own.insert((*name).to_owned(), read.map_err(wrong)?);
     }
-    if let Resource::Topic(_) = resource {
-        EffectiveConfig::new(config, image, &own)
+    // A broker's overrides are checked as those of a topic that has the same values.
+    let as_topic = |setting: &TopicSetting| {
+        let name = setting.broker_name.filter(|_| of_broker);
+        let value = own.get(name.unwrap_or(setting.name))?;
+        Some((setting.name.to_owned(), value.clone()))
+    };
+    if !matches!(resource, Resource::Group(_)) {
+        let values = TOPIC_SETTINGS.iter().filter_map(as_topic).collect();
+        EffectiveConfig::new(config, image, &values)
             .check()
             .map_err(AlterConfigError::Config)?;
     }

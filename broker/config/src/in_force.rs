@@ -2,12 +2,14 @@
 //! dynamic broker config, dynamic cluster default, static broker config, default.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
-use broker_base::types::Retention;
+use broker_base::types::{Compaction, Retention};
 use broker_controller::image::{Configs, MIN_INSYNC_REPLICAS, MetadataImage, is_internal};
 use broker_records::admission::Admission;
 use broker_records::codec::Codec;
 
+use crate::cleaner::{self, CleanerConfig};
 use crate::topic::{TOPIC_SETTINGS, TopicSetting};
 use crate::{BrokerConfig, settings, topic};
 
@@ -152,6 +154,41 @@ impl<'a> EffectiveConfig<'a> {
         }
     }
 
+    /// Returns the compaction settings of the named topic, if the log cleaner compacts it.
+    /// Coordinators compact the internal topics themselves.
+    #[must_use]
+    pub fn compaction_of(&self, name: &str) -> Option<Compaction> {
+        (self.has_policy("compact") && !is_internal(name)).then(|| self.compaction())
+    }
+
+    fn compaction(&self) -> Compaction {
+        let mut compaction = Compaction::default();
+        if let Ok(ratio) = self.value("min.cleanable.dirty.ratio").parse() {
+            compaction.min_cleanable_dirty_ratio = ratio;
+        }
+        compaction.min_lag_ms = self.limit("min.compaction.lag.ms");
+        compaction.max_lag_ms = self.limit("max.compaction.lag.ms");
+        compaction.delete_retention_ms = self.limit("delete.retention.ms");
+        compaction
+    }
+
+    /// Returns the log cleaner's settings on this broker. They do not depend on the topic.
+    #[must_use]
+    pub fn cleaner(&self) -> CleanerConfig {
+        let altered = |name| self.altered(name).next().map(|layer| layer.value);
+        let integer = |name| altered(name)?.parse::<u64>().ok();
+        let started = self.config.cleaner;
+        CleanerConfig {
+            backoff: integer(cleaner::BACKOFF).map_or(started.backoff, Duration::from_millis),
+            dedupe_buffer_bytes: integer(cleaner::DEDUPE_BUFFER)
+                .unwrap_or(started.dedupe_buffer_bytes),
+            io_max_bytes_per_second: altered(cleaner::IO_MAX)
+                .and_then(|value| value.parse().ok())
+                .unwrap_or(started.io_max_bytes_per_second),
+            ..started
+        }
+    }
+
     /// Returns the topic's record validation settings.
     #[must_use]
     pub fn admission(&self) -> Admission {
@@ -172,15 +209,16 @@ impl<'a> EffectiveConfig<'a> {
     /// # Errors
     /// A description of the conflict.
     pub fn check(&self) -> Result<(), String> {
-        let deadline = self.limit("max.compaction.lag.ms");
-        if self.has_policy("compact") && deadline < i64::MAX {
+        let Compaction {
+            min_lag_ms,
+            max_lag_ms,
+            ..
+        } = self.compaction();
+        if min_lag_ms > max_lag_ms {
             return Err(format!(
-                "max.compaction.lag.ms={deadline} cannot be kept: this broker does not remove the \
-                 older records of a key; use cleanup.policy=compact,delete and retention.ms"
+                "min.compaction.lag.ms={min_lag_ms} is above max.compaction.lag.ms={max_lag_ms}: \
+                 lower the one or raise the other"
             ));
-        }
-        if self.limit("min.compaction.lag.ms") > deadline {
-            return Err("min.compaction.lag.ms is above max.compaction.lag.ms".to_owned());
         }
         Ok(())
     }
@@ -193,9 +231,59 @@ pub type InForce<'a> = EffectiveConfig<'a>;
 
 #[cfg(test)]
 mod tests {
-    use broker_controller::image::OFFSETS_TOPIC;
+    use broker_controller::image::{OFFSETS_TOPIC, Resource};
 
     use super::*;
+    use crate::dynamic::{self, Change};
+
+    #[test]
+    fn compaction_settings_come_from_the_topic_the_cluster_and_the_flags() {
+        let (mut config, mut image) = (settings::defaults(true), MetadataImage::default());
+        let flag = settings::find("log.cleaner.delete.retention.ms").unwrap();
+        (flag.set)(&mut config, "7").unwrap();
+        let alter = |image: &MetadataImage, resource, changes: &[(&str, &str)]| {
+            let changes = changes.iter().map(|(name, to)| (*name, Change::Set(to)));
+            let changes: Vec<_> = changes.collect();
+            dynamic::altered(&config, image, &resource, Configs::new(), &changes)
+        };
+        let defaults = [
+            ("log.cleaner.max.compaction.lag.ms", "900"),
+            ("log.cleaner.min.cleanable.ratio", "0.9"),
+            ("log.cleaner.backoff.ms", "100"),
+            ("log.cleaner.io.max.bytes.per.second", "1.5e6"),
+        ];
+        image.cluster_configs = alter(&image, Resource::Cluster, &defaults).unwrap();
+        let own = [
+            ("cleanup.policy", Some("compact,delete")),
+            ("min.cleanable.dirty.ratio", Some("0.01")),
+        ];
+        let own = topic::check(&config, own).unwrap();
+        let settings = EffectiveConfig::new(&config, &image, &own);
+        let mut expected = Compaction::default();
+        expected.min_cleanable_dirty_ratio = 0.01;
+        (expected.max_lag_ms, expected.delete_retention_ms) = (900, 7);
+        assert_eq!(settings.compaction_of("t"), Some(expected));
+        assert!(settings.retention_of("t").deletes());
+        assert_eq!(settings.compaction_of(OFFSETS_TOPIC), None);
+        let expected = CleanerConfig {
+            backoff: Duration::from_millis(100),
+            io_max_bytes_per_second: 1_500_000.0,
+            ..config.cleaner
+        };
+        assert_eq!(settings.cleaner(), expected);
+        let none = Configs::new();
+        let plain = EffectiveConfig::new(&config, &image, &none);
+        assert_eq!(plain.compaction_of("t"), None);
+        for wrong in [
+            ("log.cleaner.min.compaction.lag.ms", "901"),
+            ("log.cleaner.io.max.bytes.per.second", "NaN"),
+            ("log.cleaner.backoff.ms", "-1"),
+            ("log.cleaner.enable", "false"),
+        ] {
+            let refused = alter(&image, Resource::Broker(config.id), &[wrong]);
+            assert!(refused.is_err(), "{wrong:?}");
+        }
+    }
 
     #[test]
     fn no_default_of_the_brokers_deletes_committed_offsets() {

@@ -8,6 +8,7 @@
 //! * [`in_force`]: precedence among all of these.
 
 pub mod check;
+pub mod cleaner;
 pub mod dynamic;
 pub mod group;
 pub mod in_force;
@@ -15,6 +16,7 @@ pub mod security;
 pub mod settings;
 pub mod topic;
 pub mod transaction;
+mod values;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -126,6 +128,8 @@ pub struct BrokerConfig {
     pub raft_heartbeat_interval: Duration,
     /// Raft's election timeout is drawn from this range.
     pub raft_election_timeout: (Duration, Duration),
+    /// Log cleaner settings.
+    pub cleaner: cleaner::CleanerConfig,
     /// Consumer group settings.
     pub groups: group::GroupConfig,
     /// Transaction settings.
@@ -194,6 +198,7 @@ impl Default for BrokerConfig {
             broker_heartbeat_interval: Duration::from_millis(250),
             raft_heartbeat_interval: Duration::from_millis(200),
             raft_election_timeout: (Duration::from_millis(1000), Duration::from_millis(2000)),
+            cleaner: cleaner::CleanerConfig::default(),
             groups: group::GroupConfig::default(),
             transactions: transaction::TransactionConfig::default(),
             security: security::SecurityConfig::default(),

@@ -4,15 +4,17 @@
 //! Each name is a flag (`--wal-roll-bytes`), an environment variable (`BROKER_WAL_ROLL_BYTES`) and
 //! a file key (`wal-roll-bytes`, or Kafka's name where there is one).
 
-use std::fmt::Display;
-use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
-use broker_base::types::{BrokerId, Durability, Endpoint};
+use broker_base::types::BrokerId;
 
-use crate::{BrokerConfig, Voter, security};
+use crate::values::{
+    address, boolean, directory, double, durability, endpoint, file, integer, millis, rack, range,
+    show, show_double, show_durability, show_endpoint, show_file, show_millis, show_range,
+    show_voters, voters,
+};
+use crate::{BrokerConfig, security};
 
 /// A setting's type, as reported by DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -282,6 +284,33 @@ pub static SETTINGS: &[Setting] = &[
     setting!("log-retention-check-interval-ms", Some("log.retention.check.interval.ms"), Long,
         "MS", "How often it is looked for segments to delete",
         log_retention_check_interval: |v| millis(v, 10), show_millis),
+    setting!("log-cleaner-enable", Some("log.cleaner.enable"), Boolean, "BOOL",
+        "Whether topics with cleanup.policy=compact are compacted",
+        cleaner.enable: boolean, show),
+    setting!("log-cleaner-backoff-ms", Some("log.cleaner.backoff.ms"), Long, "MS",
+        "How long the log cleaner pauses when there is nothing to compact",
+        cleaner.backoff: |v| integer(v, 0, i64::MAX as u64).map(Duration::from_millis),
+        show_millis),
+    setting!("log-cleaner-dedupe-buffer-size", Some("log.cleaner.dedupe.buffer.size"), Long,
+        "BYTES", "Most memory for the log cleaner's map from keys to offsets",
+        cleaner.dedupe_buffer_bytes: |v| integer(v, 0, i64::MAX as u64), show),
+    setting!("log-cleaner-io-max-bytes-per-second", Some("log.cleaner.io.max.bytes.per.second"),
+        Double, "BYTES", "The log cleaner reads and writes at most this much in a second",
+        cleaner.io_max_bytes_per_second: |v| double(v, 1.0, f64::MAX), show_double),
+    setting!("log-cleaner-min-cleanable-ratio", Some("log.cleaner.min.cleanable.ratio"), Double,
+        "RATIO", "A log is compacted when this share of it is dirty; a topic may say otherwise",
+        cleaner.topic_defaults.min_cleanable_dirty_ratio: |v| double(v, 0.0, 1.0), show_double),
+    setting!("log-cleaner-min-compaction-lag-ms", Some("log.cleaner.min.compaction.lag.ms"), Long,
+        "MS", "Records stay uncompacted at least this long; a topic may say otherwise",
+        cleaner.topic_defaults.min_lag_ms: |v| integer(v, 0, i64::MAX), show),
+    setting!("log-cleaner-max-compaction-lag-ms", Some("log.cleaner.max.compaction.lag.ms"), Long,
+        "MS", "A log with an older dirty record is compacted whatever its dirty ratio; a topic may \
+         say otherwise",
+        cleaner.topic_defaults.max_lag_ms: |v| integer(v, 1, i64::MAX), show),
+    setting!("log-cleaner-delete-retention-ms", Some("log.cleaner.delete.retention.ms"), Long,
+        "MS", "Compaction keeps tombstones and transaction markers at least this long; a topic may \
+         say otherwise",
+        cleaner.topic_defaults.delete_retention_ms: |v| integer(v, 0, i64::MAX), show),
     setting!("log-timestamp-after-max-ms", Some("log.message.timestamp.after.max.ms"), Long, "MS",
         "A record whose timestamp is further ahead of this broker's clock is refused; a topic may \
          say otherwise",
@@ -388,155 +417,6 @@ pub static SETTINGS: &[Setting] = &[
         "Seed of every random draw of this broker; 0 draws one",
         seed: |v| integer(v, 0, u64::MAX), show),
 ];
-
-fn show<T: Display>(value: &T) -> String {
-    value.to_string()
-}
-
-fn show_millis(value: &Duration) -> String {
-    value.as_millis().to_string()
-}
-
-fn show_range((low, high): &(Duration, Duration)) -> String {
-    format!("{}-{}", low.as_millis(), high.as_millis())
-}
-
-fn show_endpoint(endpoint: &Endpoint) -> String {
-    if endpoint.host.contains(':') {
-        format!("[{}]:{}", endpoint.host, endpoint.port)
-    } else {
-        format!("{}:{}", endpoint.host, endpoint.port)
-    }
-}
-
-fn show_durability(durability: &Durability) -> String {
-    match durability {
-        Durability::Fsync => "fsync".to_owned(),
-        Durability::Replicated => "replicated".to_owned(),
-    }
-}
-
-#[expect(
-    clippy::ptr_arg,
-    reason = "a row of the table hands on the field as it is"
-)]
-fn show_voters(voters: &Vec<Voter>) -> String {
-    let one = |voter: &Voter| format!("{}@{}", voter.id, show_endpoint(&voter.controller));
-    voters.iter().map(one).collect::<Vec<_>>().join(",")
-}
-
-fn integer<T>(value: &str, low: T, high: T) -> Result<T, String>
-where
-    T: FromStr + PartialOrd + Display,
-{
-    match value.replace('_', "").parse::<T>() {
-        Ok(number) if low <= number && number <= high => Ok(number),
-        _ => Err(format!(
-            "{value:?} is not a whole number from {low} to {high}"
-        )),
-    }
-}
-
-fn millis(value: &str, low: u64) -> Result<Duration, String> {
-    let day = 24 * 60 * 60 * 1000;
-    match value.replace('_', "").parse::<u64>() {
-        Ok(ms) if (low..=day).contains(&ms) => Ok(Duration::from_millis(ms)),
-        _ => Err(format!(
-            "{value:?} is not a number of milliseconds from {low} to {day}"
-        )),
-    }
-}
-
-fn range(value: &str) -> Result<(Duration, Duration), String> {
-    let expected = || format!("{value:?} is not a range of milliseconds such as 1000-2000");
-    let (low, high) = value.split_once('-').ok_or_else(expected)?;
-    let low = millis(low, 10).map_err(|_| expected())?;
-    let high = millis(high, 10).map_err(|_| expected())?;
-    if low < high {
-        Ok((low, high))
-    } else {
-        Err(expected())
-    }
-}
-
-fn boolean(value: &str) -> Result<bool, String> {
-    value
-        .parse()
-        .map_err(|_| format!("{value:?} is neither true nor false"))
-}
-
-fn rack(value: &str) -> Result<Option<String>, String> {
-    match value.len() {
-        0 => Ok(None),
-        1..=255 => Ok(Some(value.to_owned())),
-        length => Err(format!("{length} bytes: a rack's name has at most 255")),
-    }
-}
-
-fn file(value: &str) -> Result<Option<PathBuf>, String> {
-    if value.contains("-----BEGIN") {
-        return Err("give the path of a file, not what it holds".to_owned());
-    }
-    Ok((!value.is_empty()).then(|| value.into()))
-}
-
-fn show_file(path: &Option<PathBuf>) -> String {
-    path.as_ref()
-        .map(|path| path.display().to_string())
-        .unwrap_or_default()
-}
-
-fn directory(value: &str) -> Result<PathBuf, String> {
-    if value.is_empty() {
-        return Err("an empty path is no directory".to_owned());
-    }
-    Ok(PathBuf::from(value))
-}
-
-fn address(value: &str) -> Result<SocketAddr, String> {
-    value
-        .parse()
-        .map_err(|_| format!("{value:?} is not an IP address and a port, such as 127.0.0.1:9092"))
-}
-
-fn durability(value: &str) -> Result<Durability, String> {
-    match value {
-        "fsync" => Ok(Durability::Fsync),
-        "replicated" => Ok(Durability::Replicated),
-        _ => Err(format!("{value:?} is neither fsync nor replicated")),
-    }
-}
-
-fn endpoint(value: &str) -> Result<Endpoint, String> {
-    let expected = || format!("{value:?} is not a host and a port, such as broker-1:9092");
-    let (host, port) = value.rsplit_once(':').ok_or_else(expected)?;
-    let port = port.parse().map_err(|_| expected())?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    // Characters valid in a hosts file, an address or a URL. The length fits a protocol string.
-    let sane = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
-    if host.is_empty() || host.len() > 255 || !host.chars().all(sane) {
-        return Err(expected());
-    }
-    Ok(Endpoint {
-        host: host.to_owned(),
-        port,
-    })
-}
-
-fn voters(value: &str) -> Result<Vec<Voter>, String> {
-    value.split(',').map(voter).collect()
-}
-
-fn voter(value: &str) -> Result<Voter, String> {
-    let expected = || format!("{value:?} is not a voter, such as 1@broker-1:9094");
-    let (id, controller) = value.trim().split_once('@').ok_or_else(expected)?;
-    let id = integer::<i32>(id, 0, i32::MAX).map_err(|_| expected())?;
-    let controller = endpoint(controller).map_err(|_| expected())?;
-    Ok(Voter {
-        id: BrokerId(id),
-        controller,
-    })
-}
 
 #[cfg(test)]
 mod tests {

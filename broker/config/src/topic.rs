@@ -1,14 +1,16 @@
 //! The table of topic settings: all those of Apache Kafka 4, with their allowed values.
 //!
-//! A setting for a feature that this broker lacks accepts only Kafka's default. Any other value is
-//! rejected with the reason, instead of being silently ignored.
+//! A setting that only tunes files or codecs is accepted without effect: MirrorMaker copies such
+//! settings, and one refusal would lose the topic's others. A setting that promises something
+//! that this broker lacks accepts only Kafka's default, and any other value is rejected with the
+//! reason.
 
 use std::collections::BTreeMap;
 
 use broker_base::types::{Durability, Retention};
 
 use crate::settings::Kind;
-use crate::{BrokerConfig, settings};
+use crate::{BrokerConfig, settings, values};
 
 const RETENTION_BYTES: &str = "retention.bytes";
 const RETENTION_MS: &str = "retention.ms";
@@ -16,12 +18,14 @@ const SEGMENT_BYTES: &str = "segment.bytes";
 const SEGMENT_MS: &str = "segment.ms";
 
 const INT_MAX: i64 = i32::MAX as i64;
+const BOOLEAN: Allowed = Allowed::OneOf(&["true", "false"]);
 const NEVER: &str = "9223372036854775807";
 
-const ONE_LEVEL: &str = "The broker has one level for each codec; producers may use any";
+const ONE_LEVEL: &str = "Without effect: the broker has one level for each codec";
 const NO_QUOTAS: &str = "Replication is not throttled";
-const NO_FILES: &str = "Segments and their indexes are no files here: partitions share one log";
+const NO_FILES: &str = "Without effect: segments are not files, since partitions share one log";
 const NO_TIERS: &str = "There is no tiered storage";
+const ONLY_TIERED: &str = "Without effect: it applies only with tiered storage";
 const ONLY_CLEAN: &str = "A replica that may lack records leads only by an operator's order";
 
 /// One setting of a topic.
@@ -42,7 +46,7 @@ pub struct TopicSetting {
 
 /// The values that a setting may have.
 pub enum Allowed {
-    /// An integer in this inclusive range.
+    /// An integer in this inclusive range. For [`Kind::Double`], any number from the first on.
     Whole(i64, i64),
     /// In fsync mode, an integer of at least this; otherwise only the default.
     WhenSynced(i64),
@@ -72,10 +76,15 @@ impl TopicSetting {
         let (value, default) = (value.trim(), self.kafka_default);
         let integer = |least: i64, most: i64| match value.parse::<i64>() {
             Ok(number) if (least..=most).contains(&number) => Ok(number.to_string()),
+            _ if least == i64::MIN => Err("a whole number is needed".to_owned()),
             _ if most == i64::MAX => Err(format!("a whole number from {least} on is needed")),
             _ => Err(format!("a whole number from {least} to {most} is needed")),
         };
         match self.allowed {
+            Allowed::Whole(least, _) if self.kind == Kind::Double => {
+                let least = f64::from(i32::try_from(least).unwrap_or(i32::MIN));
+                values::double(value, least, f64::MAX).map(|number| values::show_double(&number))
+            }
             Allowed::Whole(least, most) => integer(least, most),
             Allowed::WhenSynced(least) if config.durability == Durability::Fsync => {
                 integer(least, i64::MAX)
@@ -91,6 +100,9 @@ impl TopicSetting {
                 Ok(ratio) if (0.0..=1.0).contains(&ratio) => Ok(format!("{ratio:?}")),
                 _ => Err("a number from 0 to 1 is needed".to_owned()),
             },
+            Allowed::OneOf(_) if self.kind == Kind::Boolean => {
+                values::boolean(&value.to_ascii_lowercase()).map(|value| value.to_string())
+            }
             Allowed::OneOf(known) if known.contains(&value) => Ok(value.to_owned()),
             Allowed::OneOf(known) => Err(format!("one of {} is needed", known.join(", "))),
             Allowed::SomeOf(known) => {
@@ -165,23 +177,25 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         broker_name: Some("log.cleanup.policy"),
         kind: Kind::List,
         kafka_default: "delete",
-        help: "delete: retention applies. compact: records need keys; older ones of a key are not removed",
+        help: "delete: retention applies. compact: the latest record of each key is kept",
         allowed: Allowed::SomeOf(&["compact", "delete"]),
     },
-    only(
-        "compression.gzip.level",
-        Some("compression.gzip.level"),
-        Kind::Int,
-        "-1",
-        ONE_LEVEL,
-    ),
-    only(
-        "compression.lz4.level",
-        Some("compression.lz4.level"),
-        Kind::Int,
-        "9",
-        ONE_LEVEL,
-    ),
+    TopicSetting {
+        name: "compression.gzip.level",
+        broker_name: Some("compression.gzip.level"),
+        kind: Kind::Int,
+        kafka_default: "-1",
+        help: ONE_LEVEL,
+        allowed: Allowed::OneOf(&["-1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]),
+    },
+    TopicSetting {
+        name: "compression.lz4.level",
+        broker_name: Some("compression.lz4.level"),
+        kind: Kind::Int,
+        kafka_default: "9",
+        help: ONE_LEVEL,
+        allowed: Allowed::Whole(1, 17),
+    },
     TopicSetting {
         name: "compression.type",
         broker_name: Some("compression.type"),
@@ -190,19 +204,20 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         help: "The codec in which batches are stored; producer: as they came",
         allowed: Allowed::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
     },
-    only(
-        "compression.zstd.level",
-        Some("compression.zstd.level"),
-        Kind::Int,
-        "3",
-        ONE_LEVEL,
-    ),
+    TopicSetting {
+        name: "compression.zstd.level",
+        broker_name: Some("compression.zstd.level"),
+        kind: Kind::Int,
+        kafka_default: "3",
+        help: ONE_LEVEL,
+        allowed: Allowed::Whole(-131_072, 22),
+    },
     TopicSetting {
         name: "delete.retention.ms",
         broker_name: Some("log.cleaner.delete.retention.ms"),
         kind: Kind::Long,
         kafka_default: "86400000",
-        help: "Tombstones are kept at least this long: compaction removes none",
+        help: "Compaction keeps tombstones and transaction markers at least this long",
         allowed: Allowed::Whole(0, i64::MAX),
     },
     TopicSetting {
@@ -236,13 +251,14 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         "",
         NO_QUOTAS,
     ),
-    only(
-        "index.interval.bytes",
-        Some("log.index.interval.bytes"),
-        Kind::Int,
-        "4096",
-        NO_FILES,
-    ),
+    TopicSetting {
+        name: "index.interval.bytes",
+        broker_name: Some("log.index.interval.bytes"),
+        kind: Kind::Int,
+        kafka_default: "4096",
+        help: NO_FILES,
+        allowed: Allowed::Whole(0, INT_MAX),
+    },
     only(
         "leader.replication.throttled.replicas",
         None,
@@ -250,26 +266,28 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         "",
         NO_QUOTAS,
     ),
-    only(
-        "local.retention.bytes",
-        Some("log.local.retention.bytes"),
-        Kind::Long,
-        "-2",
-        NO_TIERS,
-    ),
-    only(
-        "local.retention.ms",
-        Some("log.local.retention.ms"),
-        Kind::Long,
-        "-2",
-        NO_TIERS,
-    ),
+    TopicSetting {
+        name: "local.retention.bytes",
+        broker_name: Some("log.local.retention.bytes"),
+        kind: Kind::Long,
+        kafka_default: "-2",
+        help: ONLY_TIERED,
+        allowed: Allowed::Whole(-2, i64::MAX),
+    },
+    TopicSetting {
+        name: "local.retention.ms",
+        broker_name: Some("log.local.retention.ms"),
+        kind: Kind::Long,
+        kafka_default: "-2",
+        help: ONLY_TIERED,
+        allowed: Allowed::Whole(-2, i64::MAX),
+    },
     TopicSetting {
         name: "max.compaction.lag.ms",
-        broker_name: None,
+        broker_name: Some("log.cleaner.max.compaction.lag.ms"),
         kind: Kind::Long,
         kafka_default: NEVER,
-        help: "Refused with cleanup.policy=compact, which would not keep it",
+        help: "A log with an older dirty record is compacted whatever its dirty ratio",
         allowed: Allowed::Whole(1, i64::MAX),
     },
     TopicSetting {
@@ -309,7 +327,7 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         broker_name: Some("log.cleaner.min.cleanable.ratio"),
         kind: Kind::Double,
         kafka_default: "0.5",
-        help: "Nothing is compacted below this ratio: compaction removes nothing",
+        help: "A log is compacted when this share of it is dirty",
         allowed: Allowed::Ratio,
     },
     TopicSetting {
@@ -317,7 +335,7 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         broker_name: Some("log.cleaner.min.compaction.lag.ms"),
         kind: Kind::Long,
         kafka_default: "0",
-        help: "Records stay uncompacted at least this long: compaction removes none",
+        help: "Records stay uncompacted at least this long",
         allowed: Allowed::Whole(0, i64::MAX),
     },
     TopicSetting {
@@ -328,27 +346,30 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         help: "Replicas that must hold a record before acks=all is answered",
         allowed: Allowed::Whole(1, INT_MAX),
     },
-    only(
-        "preallocate",
-        Some("log.preallocate"),
-        Kind::Boolean,
-        "false",
-        NO_FILES,
-    ),
-    only(
-        "remote.log.copy.disable",
-        None,
-        Kind::Boolean,
-        "false",
-        NO_TIERS,
-    ),
-    only(
-        "remote.log.delete.on.disable",
-        None,
-        Kind::Boolean,
-        "false",
-        NO_TIERS,
-    ),
+    TopicSetting {
+        name: "preallocate",
+        broker_name: Some("log.preallocate"),
+        kind: Kind::Boolean,
+        kafka_default: "false",
+        help: NO_FILES,
+        allowed: BOOLEAN,
+    },
+    TopicSetting {
+        name: "remote.log.copy.disable",
+        broker_name: None,
+        kind: Kind::Boolean,
+        kafka_default: "false",
+        help: ONLY_TIERED,
+        allowed: BOOLEAN,
+    },
+    TopicSetting {
+        name: "remote.log.delete.on.disable",
+        broker_name: None,
+        kind: Kind::Boolean,
+        kafka_default: "false",
+        help: ONLY_TIERED,
+        allowed: BOOLEAN,
+    },
     only(
         "remote.storage.enable",
         None,
@@ -362,7 +383,7 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         kind: Kind::Long,
         kafka_default: "-1",
         help: "The oldest segments are deleted while this much of a partition is left; -1: none is",
-        allowed: Allowed::Whole(-1, i64::MAX),
+        allowed: Allowed::Whole(i64::MIN, i64::MAX),
     },
     TopicSetting {
         name: "retention.ms",
@@ -380,20 +401,22 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         help: "Records are deleted in segments of at most this size",
         allowed: Allowed::Whole(14, i64::MAX),
     },
-    only(
-        "segment.index.bytes",
-        Some("log.index.size.max.bytes"),
-        Kind::Int,
-        "10485760",
-        NO_FILES,
-    ),
-    only(
-        "segment.jitter.ms",
-        Some("log.roll.jitter.ms"),
-        Kind::Long,
-        "0",
-        NO_FILES,
-    ),
+    TopicSetting {
+        name: "segment.index.bytes",
+        broker_name: Some("log.index.size.max.bytes"),
+        kind: Kind::Int,
+        kafka_default: "10485760",
+        help: NO_FILES,
+        allowed: Allowed::Whole(4, INT_MAX),
+    },
+    TopicSetting {
+        name: "segment.jitter.ms",
+        broker_name: Some("log.roll.jitter.ms"),
+        kind: Kind::Long,
+        kafka_default: "0",
+        help: NO_FILES,
+        allowed: Allowed::Whole(0, i64::MAX),
+    },
     TopicSetting {
         name: "segment.ms",
         broker_name: Some("log.roll.ms"),
@@ -495,7 +518,10 @@ mod tests {
                 durability,
                 ..settings::defaults(true)
             };
-            for setting in TOPIC_SETTINGS {
+            for setting in TOPIC_SETTINGS
+                .iter()
+                .chain(crate::cleaner::CLEANER_SETTINGS)
+            {
                 let read = setting.read(&config, setting.kafka_default);
                 assert_eq!(read, Ok(setting.default(&config)), "{}", setting.name);
             }
@@ -516,6 +542,17 @@ mod tests {
             ("retention.bytes", "0"),
             ("segment.bytes", "1048576"),
             ("segment.ms", "1"),
+            ("retention.bytes", "-2"),
+            ("max.compaction.lag.ms", "86400000"),
+            ("segment.index.bytes", "52428800"),
+            ("segment.jitter.ms", "1000"),
+            ("index.interval.bytes", "0"),
+            ("preallocate", "true"),
+            ("compression.gzip.level", "9"),
+            ("compression.lz4.level", "17"),
+            ("compression.zstd.level", "-5"),
+            ("local.retention.ms", "1000"),
+            ("remote.log.copy.disable", "true"),
         ] {
             assert_eq!(checked(name, Some(value)).unwrap()[name], value);
         }
@@ -530,7 +567,10 @@ mod tests {
             ("segment.ms", Some("0")),
             ("max.message.bytes", Some("-1")),
             ("cleanup.policy", Some("shred")),
-            ("preallocate", Some("true")),
+            ("preallocate", Some("yes")),
+            ("compression.gzip.level", Some("0")),
+            ("segment.index.bytes", Some("3")),
+            ("remote.storage.enable", Some("true")),
             ("min.cleanable.dirty.ratio", Some("NaN")),
             ("no.such.setting", Some("1")),
         ] {

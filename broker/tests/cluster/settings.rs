@@ -87,7 +87,7 @@ fn retention_reaches_old_topics_but_not_compacted_ones() {
     assert_eq!(client.alter(T, "cleanup.policy", APPEND, "compact"), 0);
     assert_eq!(client.setting(T, "cleanup.policy"), "delete,compact from 1");
     assert_eq!(client.alter(T, "cleanup.policy", SUBTRACT, "delete"), 0);
-    assert_eq!(client.alter(T, "max.compaction.lag.ms", SET, "1000"), 40);
+    assert_eq!(client.alter(T, "max.compaction.lag.ms", SET, "1000"), 0);
     let keyless = client.offer(9, "t", batch(&values));
     assert_eq!((keyless.error_code, keyless.record_errors.len()), (87, 3));
     assert_eq!(client.delete_records("t", 0, -1).0, 44);
