@@ -13,6 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_coordinator::transactions::TransactionRouter;
+use broker_net::gate::Gate;
+use broker_net::transport::Transport;
+use broker_security::inter_broker::InterBrokerTls;
 use broker_security::tls::Tls;
 use broker_security::users_file::{self, Passwords};
 use tokio::sync::watch;
@@ -149,6 +152,7 @@ struct Sockets {
 /// The contents of the TLS and SASL files.
 struct Secrets {
     tls: Option<Tls>,
+    inter_broker: Option<InterBrokerTls>,
     first_users: Passwords,
 }
 
@@ -160,6 +164,8 @@ impl Secrets {
                 .transpose()
                 .map_err(NodeError::Security)?
                 .unwrap_or_default(),
+            inter_broker: InterBrokerTls::start(&config.inter_broker_tls)
+                .map_err(NodeError::Security)?,
             tls: Tls::start(&config.security).map_err(NodeError::Security)?,
         })
     }
@@ -180,7 +186,8 @@ impl Node {
             log: store.found(),
             ..MetaOptions::new(config.clone(), true)
         };
-        let meta = meta_node::start_with(options).await?;
+        let transport = secrets.inter_broker.clone().map(Transport::secured);
+        let meta = meta_node::start_over(transport.unwrap_or_default(), options).await?;
         Ok(Self::assemble(config, store, meta, sockets, secrets))
     }
 
@@ -200,6 +207,10 @@ impl Node {
             sync_time,
             snapshot_every,
         } = environment;
+        if config.inter_broker_tls.is_enabled() {
+            let why = "inter-broker-tls-*: a simulated broker has no TLS between brokers";
+            return Err(NodeError::Security(why.to_owned()));
+        }
         let secrets = Secrets::read(&config)?;
         let store =
             LogStore::open_manual(log_config(&config, incarnation), storage.clone(), on_fatal)?;
@@ -245,6 +256,7 @@ impl Node {
         let mut sources = BTreeMap::new();
         let mut listeners = Vec::new();
         let replication_budget = Budget::new(REPLICATION_REQUEST_BYTES);
+        let inter_broker = secrets.inter_broker.clone();
         let endpoints = [
             (
                 ListenerKind::Client,
@@ -271,14 +283,18 @@ impl Node {
             };
             sources.insert(kind, ListenerSources { counts, requests });
             let stop = stop_listeners.subscribe();
-            let (gate, users) = secrets
-                .map(|Secrets { tls, first_users }| {
-                    (
-                        login::gate(context.clone(), listener.service.clone(), tls),
-                        first_users,
-                    )
-                })
-                .unzip();
+            let (gate, users) = match secrets {
+                Some(secrets) => {
+                    let gate = login::gate(context.clone(), listener.service.clone(), secrets.tls);
+                    (gate, Some(secrets.first_users))
+                }
+                None => (
+                    inter_broker
+                        .clone()
+                        .map(|tls| Box::new(tls) as Box<dyn Gate>),
+                    None,
+                ),
+            };
             let known = wait_until_ready(context.clone(), users);
             listeners.push(exec::spawn("listener", async move {
                 let mut stop_early = stop.clone();
@@ -287,7 +303,7 @@ impl Node {
                     () = net::stopped(&mut stop_early) => return,
                     () = known => {}
                 }
-                listener.run_behind(gate.flatten(), socket, stop).await;
+                listener.run_behind(gate, socket, stop).await;
             }));
         }
         let sources = Arc::new(Sources {
@@ -297,7 +313,7 @@ impl Node {
             listeners: sources,
             budget,
         });
-        let admin = admin::serve(sockets.admin, sources, stop_admin.subscribe());
+        let admin = admin::serve_with(inter_broker, sockets.admin, sources, stop_admin.subscribe());
         Self {
             config,
             store,

@@ -8,6 +8,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use broker_config::security::InterBrokerTlsConfig;
+use broker_net::transport::Transport;
+use broker_security::inter_broker::InterBrokerTls;
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -33,16 +36,20 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let text = |(name, value): (OsString, OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };
-    match cli::parse(arguments, std::env::vars_os().filter_map(text)) {
-        Ok(Invocation::Serve(settings)) => serve(*settings),
-        Ok(Invocation::DumpLog { dir, records }) => dump_log(&dir, DumpOptions { records }),
-        Ok(Invocation::ElectUnclean { admin, order }) => elect_unclean(&admin, &order),
-        Ok(Invocation::Print(text)) => {
+    let environment = std::env::vars_os().filter_map(text);
+    let (invocation, tls) = match cli::parse_with_tls(arguments, environment) {
+        Ok(parsed) => parsed,
+        Err(error) => return fail(&error.to_string(), error.exit_code()),
+    };
+    match invocation {
+        Invocation::Serve(settings) => serve(*settings),
+        Invocation::DumpLog { dir, records } => dump_log(&dir, DumpOptions { records }),
+        Invocation::ElectUnclean { admin, order } => elect_unclean(&admin, &order, &tls),
+        Invocation::Print(text) => {
             // A closed pipe is not an error.
             let _ = std::io::stdout().write_all(text.as_bytes());
             ExitCode::SUCCESS
         }
-        Err(error) => fail(&error.to_string(), error.exit_code()),
     }
 }
 
@@ -63,15 +70,19 @@ fn dump_log(dir: &Path, options: DumpOptions) -> ExitCode {
     }
 }
 
-fn elect_unclean(admin: &Endpoint, order: &Order) -> ExitCode {
+fn elect_unclean(admin: &Endpoint, order: &Order, tls: &InterBrokerTlsConfig) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let sent = match runtime {
-        Ok(runtime) => runtime.block_on(elect::send(admin, order)),
-        Err(error) => Err(error.to_string()),
+    let runtime = match runtime {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(&format!("broker elect-unclean: {error}"), EXIT_IO),
     };
-    match sent {
+    let transport = match runtime.block_on(async { InterBrokerTls::start(tls) }) {
+        Ok(tls) => tls.map(Transport::secured).unwrap_or_default(),
+        Err(why) => return fail(&format!("broker elect-unclean: {why}"), cli::EXIT_CONFIG),
+    };
+    match runtime.block_on(elect::send_over(&transport, admin, order)) {
         Ok(response) => {
             // A closed pipe is not an error.
             let _ = std::io::stdout().write_all(response.as_bytes());

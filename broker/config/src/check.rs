@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::BrokerConfig;
-use crate::security::Mechanism;
+use crate::security::{Mechanism, TlsMode};
 
 /// Returns every conflict in `config`, each with its fix. `given` returns whether the named setting
 /// was set explicitly.
@@ -32,6 +32,16 @@ pub fn problems(config: &BrokerConfig, given: &dyn Fn(&str) -> bool) -> Vec<Stri
     if tls.iter().any(|file| file.is_some()) && tls[..2].iter().any(|file| file.is_none()) {
         found.push("TLS needs both tls-certificate-file and tls-key-file".to_owned());
     }
+    let inner = &config.inter_broker_tls;
+    let files = [&inner.certificate_file, &inner.key_file, &inner.ca_file];
+    let wanted = inner.is_enabled() || given("inter-broker-tls-mode");
+    if wanted && files.iter().any(|file| file.is_none()) {
+        found.push(
+            "TLS between brokers needs inter-broker-tls-certificate-file, \
+             inter-broker-tls-key-file and inter-broker-tls-ca-file"
+                .to_owned(),
+        );
+    }
     found
 }
 
@@ -51,22 +61,24 @@ pub fn exposure(config: &BrokerConfig) -> Option<String> {
         }
         (false, true) => Some("records travel in clear: see --tls-certificate-file"),
     };
+    let inner = &config.inter_broker_tls;
+    let is_open = !inner.is_enabled() || inner.mode != TlsMode::Require;
     let listeners = [
         ("client", config.client_listen, clients),
         (
             "replication",
             config.replication_listen,
-            Some("anybody may read records and pose as a follower"),
+            is_open.then_some("anybody may read records and pose as a follower"),
         ),
         (
             "controller",
             config.controller_listen,
-            Some("anybody may change metadata and users"),
+            is_open.then_some("anybody may change metadata and users: see --inter-broker-tls-*"),
         ),
         (
             "admin",
             config.admin_listen,
-            Some("anybody may read metrics and order unclean elections"),
+            is_open.then_some("anybody may read metrics and order unclean elections"),
         ),
     ];
     let open: Vec<_> = listeners
@@ -206,7 +218,7 @@ mod tests {
     fn problems_of(change: impl FnOnce(&mut BrokerConfig)) -> Vec<String> {
         let mut config = BrokerConfig::default();
         change(&mut config);
-        problems(&config, &|_| true)
+        problems(&config, &|name| name != "inter-broker-tls-mode")
     }
 
     #[test]
@@ -250,6 +262,11 @@ mod tests {
         assert!(problems(&config, &|_| false)[0].contains("tls-key-file"));
         assert_eq!(exposure(&config), None);
         config.controller_listen.set_ip([0; 4].into());
+        assert!(exposure(&config).unwrap().contains("controller port"));
+        config.inter_broker_tls.ca_file = Some("ca.pem".into());
+        assert!(problems(&config, &|_| false)[1].contains("inter-broker-tls-key-file"));
+        assert_eq!(exposure(&config), None);
+        config.inter_broker_tls.mode = TlsMode::Prefer;
         assert!(exposure(&config).unwrap().contains("controller port"));
     }
 }

@@ -136,6 +136,8 @@ pub struct BrokerConfig {
     pub transactions: transaction::TransactionConfig,
     /// TLS and SASL settings of the client port.
     pub security: security::SecurityConfig,
+    /// Mutual TLS between brokers.
+    pub inter_broker_tls: security::InterBrokerTlsConfig,
     /// Seed of every random draw of this process.
     pub seed: u64,
     /// Enabled seeded bugs; always empty in release builds.
@@ -202,6 +204,7 @@ impl Default for BrokerConfig {
             groups: group::GroupConfig::default(),
             transactions: transaction::TransactionConfig::default(),
             security: security::SecurityConfig::default(),
+            inter_broker_tls: security::InterBrokerTlsConfig::default(),
             seed: 0,
             bugs: BugSet::NONE,
         }

@@ -1,10 +1,10 @@
-//! TLS and SASL settings of the client port. They name files and never hold a secret themselves.
+//! TLS and SASL settings. They name files and never hold a secret themselves.
 
 use std::path::PathBuf;
 
 use broker_controller::users::ScramHash;
 
-/// TLS and SASL settings. Both are off by default.
+/// The client port's TLS and SASL settings. Both are off by default.
 #[derive(Clone, Debug, Default)]
 pub struct SecurityConfig {
     /// The broker's certificate and its chain, as PEM.
@@ -17,6 +17,71 @@ pub struct SecurityConfig {
     pub mechanisms: Vec<Mechanism>,
     /// Initial users. Each is added unless the cluster has ever had that user.
     pub users_file: Option<PathBuf>,
+}
+
+/// Mutual TLS on the replication and controller ports, and for the admin port's commands. It is
+/// off by default.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct InterBrokerTlsConfig {
+    /// This broker's certificate and its chain, as PEM. It is shown as a server and as a client.
+    pub certificate_file: Option<PathBuf>,
+    /// Its private key, as PEM.
+    pub key_file: Option<PathBuf>,
+    /// CA certificates, one of which must have signed a peer's certificate.
+    pub ca_file: Option<PathBuf>,
+    /// The DNS name for which every broker's certificate is valid.
+    pub name: String,
+    /// Whether plaintext is still used or accepted.
+    pub mode: TlsMode,
+}
+
+impl Default for InterBrokerTlsConfig {
+    fn default() -> Self {
+        Self {
+            certificate_file: None,
+            key_file: None,
+            ca_file: None,
+            name: "broker.internal".to_owned(),
+            mode: TlsMode::Require,
+        }
+    }
+}
+
+impl InterBrokerTlsConfig {
+    /// Whether any of its files is given.
+    #[must_use]
+    pub const fn is_enabled(&self) -> bool {
+        self.certificate_file.is_some() || self.key_file.is_some() || self.ca_file.is_some()
+    }
+}
+
+/// The steps by which a running cluster turns on TLS. Brokers in adjacent steps work together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TlsMode {
+    /// Accepts TLS and plaintext, and connects in plaintext.
+    Allow,
+    /// Accepts both, and connects with TLS.
+    Prefer,
+    /// Accepts only TLS.
+    Require,
+}
+
+impl TlsMode {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Prefer => "prefer",
+            Self::Require => "require",
+        }
+    }
+
+    pub(crate) fn parse(value: &str) -> Result<Self, String> {
+        let mut all = [Self::Allow, Self::Prefer, Self::Require].into_iter();
+        all.find(|mode| mode.name() == value)
+            .ok_or_else(|| format!("{value:?} is none of allow, prefer and require"))
+    }
 }
 
 /// A SASL mechanism.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use broker_base::types::BrokerId;
 
+use crate::security::TlsMode;
 use crate::values::{
     address, boolean, directory, double, durability, endpoint, file, integer, millis, rack, range,
     show, show_double, show_durability, show_endpoint, show_file, show_millis, show_range,
@@ -207,6 +208,23 @@ pub static SETTINGS: &[Setting] = &[
         "First users, as lines of name=password. Each is added at the start unless the cluster \
          has had a user of that name; change and delete them with kafka-configs",
         security.users_file: file, show_file),
+    setting!("inter-broker-tls-certificate-file", None, Text, "PEM",
+        "Brokers use mutual TLS with each other, and the admin port's commands need it. This \
+         certificate and its chain are shown as a server and as a client",
+        inter_broker_tls.certificate_file: file, show_file),
+    setting!("inter-broker-tls-key-file", None, Text, "PEM",
+        "The private key of the inter-broker certificate, not encrypted",
+        inter_broker_tls.key_file: file, show_file),
+    setting!("inter-broker-tls-ca-file", None, Text, "PEM",
+        "One of these authorities must have signed every broker's certificate",
+        inter_broker_tls.ca_file: file, show_file),
+    setting!("inter-broker-tls-name", None, Text, "NAME",
+        "The DNS name in every broker's certificate, and in nobody else's. It need not resolve",
+        inter_broker_tls.name: |v: &str| Ok::<_, String>(v.to_owned()), show),
+    setting!("inter-broker-tls-mode", None, Text, "MODE",
+        "To turn TLS on in a running cluster, restart all brokers with each of these in turn. \
+         allow: TLS is accepted. prefer: it is used. require: plaintext is refused",
+        inter_broker_tls.mode: TlsMode::parse, |mode: &TlsMode| mode.name().to_owned()),
     setting!("replication-listen", None, Text, "IP:PORT",
         "Where the other brokers fetch from this one",
         replication_listen: address, show),

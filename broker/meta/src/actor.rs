@@ -12,6 +12,7 @@ use broker_base::types::{BrokerEpoch, BrokerId};
 use broker_config::BrokerConfig;
 use broker_controller::command::LogClaim;
 use broker_controller::image::MetadataImage;
+use broker_net::transport::Transport;
 use broker_storage::room::FULL_POLL;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -63,6 +64,7 @@ pub struct ActorHandles {
 /// thread, to be joined after the rest of the actor is dropped.
 pub async fn run(
     options: MetaOptions,
+    transport: Transport,
     mode: WriterMode,
     mut ready: oneshot::Sender<Result<ActorHandles, MetaError>>,
     stop: oneshot::Receiver<Stop>,
@@ -79,7 +81,7 @@ pub async fn run(
             return None;
         }
     };
-    match Actor::start(options, store).await {
+    match Actor::start(options, transport, store).await {
         Err(error) => {
             let _ = ready.send(Err(error));
         }
@@ -159,6 +161,7 @@ struct Actor {
 impl Actor {
     async fn start(
         options: MetaOptions,
+        transport: Transport,
         store: MetaStore,
     ) -> Result<(Self, ActorHandles), MetaError> {
         let config = options.config.clone();
@@ -179,7 +182,7 @@ impl Actor {
         let seed = config.seed.wrapping_add(node_id(config.id) << 32);
         seed_thread(seed);
         let (unfence, unfenced) = mpsc::channel(64);
-        let core = join_quorum(&options, store, unfence).await?;
+        let core = join_quorum(&options, &transport, store, unfence).await?;
 
         let (proposals, inbox) = mpsc::channel(INBOX);
         let (set_epoch, epoch) = latest::channel(None);
@@ -204,8 +207,9 @@ impl Actor {
             epoch: set_epoch,
         };
         let (quorum_sender, quorum_requests) = mpsc::channel(QUORUM_REQUESTS);
+        let serving = rpc_server::serve(core.clone(), listener, transport.clone());
         let tasks = vec![
-            OwnedTask::spawn("controller", rpc_server::serve(core.clone(), listener)),
+            OwnedTask::spawn("controller", serving),
             OwnedTask::spawn("election", election::run(core.clone(), rng, elections)),
             OwnedTask::spawn("fencing", fencing::run(core.clone(), unfenced)),
             OwnedTask::spawn("proposals", proposals::serve(core.clone(), inbox)),
@@ -220,6 +224,7 @@ impl Actor {
         let image = core.images.clone();
         let handle = MetadataHandle::new(proposals, image, epoch.clone(), controller)
             .with_quorum(quorum_sender)
+            .with_transport(transport)
             .with_log_claim(log);
         let handles = ActorHandles {
             handle,
@@ -261,6 +266,7 @@ impl Actor {
 /// Starts Raft from the content of `store`.
 async fn join_quorum(
     options: &MetaOptions,
+    transport: &Transport,
     store: MetaStore,
     unfence: mpsc::Sender<(BrokerId, BrokerEpoch)>,
 ) -> Result<Arc<Core>, MetaError> {
@@ -271,7 +277,7 @@ async fn join_quorum(
         path: config.data_dir.join(DIR).display().to_string(),
         reason: error.to_string(),
     })?;
-    let peers = peers_of(&config);
+    let peers = peers_of(&config, transport);
     let raft = Raft::new(
         node_id(config.id),
         raft::raft_config(&config, options.snapshot_every)?,
@@ -287,14 +293,21 @@ async fn join_quorum(
     )))
 }
 
-fn peers_of(config: &BrokerConfig) -> Peers {
+fn peers_of(config: &BrokerConfig, transport: &Transport) -> Peers {
     let mut voters: Vec<BrokerId> = config.voters.iter().map(|voter| voter.id).collect();
     voters.sort_unstable();
     let others = config.voters.iter().filter(|voter| voter.id != config.id);
     let silence = config.raft_heartbeat_interval * 3;
     let peer = |voter: &broker_config::Voter| {
         let endpoint = voter.controller.clone();
-        Peer::new(config.id, voter.id, endpoint, voters.clone(), silence)
+        Peer::new(
+            config.id,
+            voter.id,
+            endpoint,
+            voters.clone(),
+            silence,
+            transport.clone(),
+        )
     };
     let backoff = config.raft_heartbeat_interval / 2;
     Peers::new(config.id, others.map(peer).collect(), backoff)

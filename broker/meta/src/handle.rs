@@ -5,6 +5,7 @@ use std::sync::Arc;
 use broker_base::types::{BrokerEpoch, BrokerId};
 use broker_controller::command::{Applied, Command, LogClaim, Rejected};
 use broker_controller::image::MetadataImage;
+use broker_net::transport::Transport;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -60,6 +61,7 @@ pub struct MetadataHandle {
     /// Sends quorum status requests to the actor.
     quorum: Option<mpsc::Sender<oneshot::Sender<Quorum>>>,
     started_uncleanly: bool,
+    transport: Transport,
 }
 
 impl MetadataHandle {
@@ -78,12 +80,23 @@ impl MetadataHandle {
             controller,
             quorum: None,
             started_uncleanly: false,
+            transport: Transport::default(),
         }
     }
 
     pub(super) fn with_quorum(self, requests: mpsc::Sender<oneshot::Sender<Quorum>>) -> Self {
         let quorum = Some(requests);
         Self { quorum, ..self }
+    }
+
+    pub(super) fn with_transport(self, transport: Transport) -> Self {
+        Self { transport, ..self }
+    }
+
+    /// How to connect to the brokers of the image.
+    #[must_use]
+    pub const fn transport(&self) -> &Transport {
+        &self.transport
     }
 
     pub(super) fn with_log_claim(mut self, claim: LogClaim) -> Self {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_base::types::BrokerId;
 use broker_config::BrokerConfig;
 use broker_controller::command::Command;
+use broker_net::transport::Transport;
 use broker_runtime::exec;
 use tokio::sync::{oneshot, watch};
 
@@ -101,11 +102,19 @@ pub async fn start(config: Arc<BrokerConfig>, recovered: bool) -> Result<MetaNod
 /// # Errors
 /// [`MetaError`].
 pub async fn start_with(options: MetaOptions) -> Result<MetaNode, MetaError> {
+    start_over(Transport::default(), options).await
+}
+
+/// Like [`start_with`], but connections between brokers use `transport`.
+///
+/// # Errors
+/// [`MetaError`].
+pub async fn start_over(transport: Transport, options: MetaOptions) -> Result<MetaNode, MetaError> {
     let id = options.config.id;
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel();
     let (close, closed) = oneshot::channel();
-    let run = move || actor::run(options, WriterMode::Thread, ready, stopped);
+    let run = move || actor::run(options, transport, WriterMode::Thread, ready, stopped);
     let thread = exec::spawn_runtime("meta", run, move |writer: Option<WriterThread>| {
         if let Some(writer) = writer {
             writer.join();
@@ -128,7 +137,14 @@ pub async fn start_here(options: MetaOptions) -> Result<MetaNode, MetaError> {
     let (stop, stopped) = oneshot::channel();
     let (close, closed) = oneshot::channel();
     exec::spawn("meta", async move {
-        actor::run(options, WriterMode::Inline, ready, stopped).await;
+        actor::run(
+            options,
+            Transport::default(),
+            WriterMode::Inline,
+            ready,
+            stopped,
+        )
+        .await;
         // The node may have been dropped.
         let _ = close.send(());
     });

@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_base::types::{BrokerId, Endpoint};
-use broker_net::{OwnedReadHalf, OwnedWriteHalf, frame};
+use broker_net::frame;
+use broker_net::transport::{self, ReadHalf, Transport, WriteHalf};
 use broker_runtime::exec;
 use broker_runtime::locks::{AsyncMutex, Lock, Mutex, MutexGuard};
 use bytes::Bytes;
@@ -24,7 +25,7 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, RPCTypes, RaftNetwork, RaftNetworkFactory};
-use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::io::BufReader;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -121,8 +122,7 @@ struct Link {
 }
 
 impl Link {
-    fn start(peer: BrokerId, stream: broker_net::TcpStream) -> Self {
-        let (reader, writer) = stream.into_split();
+    fn start(peer: BrokerId, (reader, writer): (ReadHalf, WriteHalf)) -> Self {
         let (frames, queue) = mpsc::channel(QUEUE);
         let state = Arc::new(LinkState {
             waiting: Mutex::new(Lock::PeerCalls, Some(BTreeMap::new())),
@@ -146,7 +146,7 @@ impl Link {
     }
 }
 
-async fn read_responses(peer: BrokerId, reader: OwnedReadHalf, state: Arc<LinkState>) {
+async fn read_responses(peer: BrokerId, reader: ReadHalf, state: Arc<LinkState>) {
     let mut reader = BufReader::with_capacity(16 << 10, reader);
     while let Ok(Some(frame)) = frame::read_frame(&mut reader, MAX_FRAME_BYTES).await {
         let (call, response) = match rpc::decode::<Response>(frame) {
@@ -171,12 +171,12 @@ async fn read_responses(peer: BrokerId, reader: OwnedReadHalf, state: Arc<LinkSt
 }
 
 async fn write_frames(
-    mut writer: OwnedWriteHalf,
+    mut writer: WriteHalf,
     mut queue: mpsc::Receiver<Bytes>,
     state: Arc<LinkState>,
 ) {
     while let Some(frame) = queue.recv().await {
-        if writer.write_all(&frame).await.is_err() {
+        if transport::send(&mut writer, &frame).await.is_err() {
             break;
         }
     }
@@ -209,6 +209,7 @@ pub struct Peer {
     /// The peer's broker id.
     pub id: BrokerId,
     endpoint: Endpoint,
+    transport: Transport,
     hello: Hello,
     /// The connection is closed if it is silent for this long while a response is due.
     silence: Duration,
@@ -227,6 +228,7 @@ impl Peer {
         endpoint: Endpoint,
         voters: Vec<BrokerId>,
         silence: Duration,
+        transport: Transport,
     ) -> Self {
         let hello = Hello {
             from: me,
@@ -236,6 +238,7 @@ impl Peer {
         Self {
             id,
             endpoint,
+            transport,
             hello,
             silence,
             link: AsyncMutex::new(Lock::PeerConnection, None),
@@ -283,7 +286,7 @@ impl Peer {
             return Ok(link.clone());
         }
         *link = None;
-        let stream = broker_net::connect(&self.endpoint, timeout).await;
+        let stream = self.transport.connect(&self.endpoint, timeout).await;
         let stream = stream.map_err(|error| CallError::Connect {
             peer: self.id,
             endpoint: format!("{}:{}", self.endpoint.host, self.endpoint.port),

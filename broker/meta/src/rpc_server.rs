@@ -12,12 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::BrokerId;
-use broker_net::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, frame};
+use broker_net::transport::{self, ReadHalf, Transport, WriteHalf};
+use broker_net::{TcpListener, TcpStream, frame};
 use broker_runtime::locks::{Lock, Mutex};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::io::BufReader;
 use tokio::sync::mpsc;
 
 use crate::raft::Core;
@@ -37,7 +38,7 @@ const IO_TIMEOUT: Duration = Duration::from_secs(5);
 type InProgress = FuturesUnordered<Pin<Box<dyn Future<Output = Bytes> + Send>>>;
 
 /// Accepts connections until it is dropped, which closes all of them.
-pub async fn serve(core: Arc<Core>, listener: TcpListener) {
+pub async fn serve(core: Arc<Core>, listener: TcpListener, transport: Transport) {
     let newest = Arc::new(Newest::default());
     let mut connections: BTreeMap<u64, OwnedTask> = BTreeMap::new();
     let (ended, mut ends) = mpsc::channel::<u64>(MAX_CONNECTIONS);
@@ -61,10 +62,10 @@ pub async fn serve(core: Arc<Core>, listener: TcpListener) {
                     newest: newest.clone(),
                     serial,
                 };
-                let ended = ended.clone();
+                let (ended, transport) = (ended.clone(), transport.clone());
                 let task = async move {
                     let serial = connection.serial;
-                    connection.run(stream).await;
+                    connection.run(stream, &transport).await;
                     // The listener may be gone.
                     let _ = ended.send(serial).await;
                 };
@@ -100,11 +101,17 @@ struct Connection {
 }
 
 impl Connection {
-    async fn run(self, stream: TcpStream) {
+    async fn run(self, stream: TcpStream, transport: &Transport) {
         if broker_net::tune(&stream).is_err() {
             return;
         }
-        let (reader, mut writer) = stream.into_split();
+        let (reader, mut writer) = match transport.accept(stream).await {
+            Ok(halves) => halves,
+            Err(reason) if reason.kind() == io::ErrorKind::InvalidData => {
+                return tracing::warn!(%reason, "connection to the controller port refused");
+            }
+            Err(_) => return,
+        };
         let mut reader = BufReader::with_capacity(16 << 10, reader);
         let hello = tokio::time::timeout(IO_TIMEOUT, read_hello(&mut reader)).await;
         let peer = match hello.unwrap_or_else(|_| Err("it did not say who it is".to_owned())) {
@@ -117,7 +124,8 @@ impl Connection {
             Err(reason) => {
                 tracing::warn!(reason, "connection to the controller port refused");
                 let refusal = rpc::encode(0, &Response::Refused(reason), b"");
-                let _ = tokio::time::timeout(IO_TIMEOUT, writer.write_all(&refusal)).await;
+                let _ =
+                    tokio::time::timeout(IO_TIMEOUT, transport::send(&mut writer, &refusal)).await;
             }
         }
     }
@@ -142,7 +150,7 @@ impl Connection {
         Ok(())
     }
 
-    async fn serve(self, peer: BrokerId, reader: BufReader<OwnedReadHalf>, writer: OwnedWriteHalf) {
+    async fn serve(self, peer: BrokerId, reader: BufReader<ReadHalf>, writer: WriteHalf) {
         if !self.newest.is(peer, self.serial) {
             return;
         }
@@ -181,7 +189,7 @@ impl Connection {
         &self,
         peer: BrokerId,
         mut queue: mpsc::Receiver<(u64, Request)>,
-        mut writer: OwnedWriteHalf,
+        mut writer: WriteHalf,
     ) {
         let mut in_progress = InProgress::new();
         let proposals = Arc::new(());
@@ -189,7 +197,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 Some(response) = in_progress.next(), if !in_progress.is_empty() => {
-                    let write = writer.write_all(&response);
+                    let write = transport::send(&mut writer, &response);
                     let written = tokio::time::timeout(IO_TIMEOUT, write).await;
                     if !matches!(written, Ok(Ok(()))) {
                         return;
@@ -229,7 +237,7 @@ impl Connection {
     }
 }
 
-async fn read_hello(reader: &mut BufReader<OwnedReadHalf>) -> Result<Option<Hello>, String> {
+async fn read_hello(reader: &mut BufReader<ReadHalf>) -> Result<Option<Hello>, String> {
     let frame = frame::read_frame(reader, MAX_FRAME_BYTES).await;
     let Some(frame) = frame.map_err(|error| error.to_string())? else {
         return Ok(None);
@@ -240,7 +248,7 @@ async fn read_hello(reader: &mut BufReader<OwnedReadHalf>) -> Result<Option<Hell
 
 async fn read_requests(
     peer: BrokerId,
-    mut reader: BufReader<OwnedReadHalf>,
+    mut reader: BufReader<ReadHalf>,
     requests: mpsc::Sender<(u64, Request)>,
 ) {
     loop {

@@ -7,10 +7,10 @@ use broker_base::types::Endpoint;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::io::BufReader;
 
-use crate::frame::FrameError;
-use crate::{TcpStream, frame};
+use crate::frame::{self, FrameError};
+use crate::transport::{self, ReadHalf, Transport, WriteHalf};
 
 /// Why a call got no response. None of these says whether the request took effect.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +57,8 @@ pub enum CallError {
 
 /// One connection, used by one task.
 pub struct Connection {
-    stream: BufReader<TcpStream>,
+    reader: BufReader<ReadHalf>,
+    writer: WriteHalf,
     peer: String,
     client_id: StrBytes,
     next_correlation_id: i32,
@@ -65,8 +66,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to `endpoint`. `client_id` appears in the peer's logs. A response larger than
-    /// `max_response_bytes` is rejected.
+    /// Connects to `endpoint` in plaintext. `client_id` appears in the peer's logs. A response
+    /// larger than `max_response_bytes` is rejected.
     ///
     /// # Errors
     /// [`CallError::Connect`], also when `timeout` expires.
@@ -76,11 +77,28 @@ impl Connection {
         max_response_bytes: usize,
         timeout: Duration,
     ) -> Result<Self, CallError> {
-        let stream = crate::connect(endpoint, timeout)
+        let plaintext = Transport::default();
+        Self::open_over(&plaintext, endpoint, client_id, max_response_bytes, timeout).await
+    }
+
+    /// Like [`Self::open`], over the cluster's transport.
+    ///
+    /// # Errors
+    /// [`CallError::Connect`].
+    pub async fn open_over(
+        transport: &Transport,
+        endpoint: &Endpoint,
+        client_id: &str,
+        max_response_bytes: usize,
+        timeout: Duration,
+    ) -> Result<Self, CallError> {
+        let (reader, writer) = transport
+            .connect(endpoint, timeout)
             .await
             .map_err(CallError::Connect)?;
         Ok(Self {
-            stream: BufReader::with_capacity(16 << 10, stream),
+            reader: BufReader::with_capacity(16 << 10, reader),
+            writer,
             peer: format!("{}:{}", endpoint.host, endpoint.port),
             client_id: StrBytes::from_string(client_id.to_owned()),
             next_correlation_id: 0,
@@ -114,11 +132,11 @@ impl Connection {
     }
 
     async fn exchange(&mut self, frame: &[u8]) -> Result<Bytes, CallError> {
-        if let Err(error) = self.stream.write_all(frame).await {
+        if let Err(error) = transport::send(&mut self.writer, frame).await {
             let peer = self.peer.clone();
             return Err(CallError::Send { peer, error });
         }
-        match frame::read_frame(&mut self.stream, self.max_response_bytes).await {
+        match frame::read_frame(&mut self.reader, self.max_response_bytes).await {
             Ok(Some(response)) => Ok(response),
             Ok(None) => Err(CallError::Closed(self.peer.clone())),
             Err(error) => {

@@ -19,6 +19,7 @@ pub mod frame;
 pub mod gate;
 pub mod listener;
 mod stream;
+pub mod transport;
 
 pub use stream::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream};
 

@@ -220,7 +220,8 @@ impl Fetcher {
         };
         let name = format!("replica-{}", self.parts.settings.me);
         let endpoint = &leader.replication;
-        Connection::open(endpoint, &name, MAX_RESPONSE_BYTES, self.timeout).await
+        let transport = self.parts.meta.transport();
+        Connection::open_over(transport, endpoint, &name, MAX_RESPONSE_BYTES, self.timeout).await
     }
 
     fn request(&self, fetches: &[PartitionFetch], wait: Duration) -> FetchRequest {

@@ -1,7 +1,10 @@
-//! TLS and SASL for the client listener. Their Kafka framing is in `broker-api`.
+//! TLS and SASL for the client listener, and mutual TLS between brokers. SASL's Kafka framing is
+//! in `broker-api`.
 
 mod file;
+pub mod inter_broker;
 pub mod sasl;
 pub mod scram;
 pub mod tls;
+mod tls_files;
 pub mod users_file;

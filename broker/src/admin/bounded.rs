@@ -1,4 +1,4 @@
-//! Limits the number and the lifetime of connections to the admin listener.
+//! Accepts connections to the admin listener, with limits on their number and lifetime.
 //!
 //! An idle connection holds its slot for only a few seconds. A scraper that uses keep-alive
 //! reconnects.
@@ -10,11 +10,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::extract::connect_info::Connected;
+use axum::serve::IncomingStream;
+use broker_net::gate::Stream;
+use broker_security::inter_broker::InterBrokerTls;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 
-use crate::net::{TcpListener, TcpStream};
+use crate::net::TcpListener;
 
 /// Maximum concurrent connections.
 const MAX_CONNECTIONS: usize = 64;
@@ -23,10 +30,15 @@ const LIFETIME: Duration = Duration::from_secs(10);
 /// Backoff after `accept` fails.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
+type Handshake = BoxFuture<'static, Option<(BoundedStream, SocketAddr)>>;
+
 /// A listener with a limit on concurrent connections.
 pub struct BoundedListener {
     socket: TcpListener,
     slots: Arc<Semaphore>,
+    tls: Option<InterBrokerTls>,
+    /// They run side by side, so that a silent peer delays nobody.
+    handshakes: FuturesUnordered<Handshake>,
 }
 
 impl BoundedListener {
@@ -36,8 +48,56 @@ impl BoundedListener {
         Self {
             socket,
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
+            tls: None,
+            handshakes: FuturesUnordered::new(),
         }
     }
+
+    pub(super) fn with_tls(self, tls: Option<InterBrokerTls>) -> Self {
+        Self { tls, ..self }
+    }
+}
+
+/// Waits for a free slot and a connection.
+async fn next(socket: &TcpListener, slots: Arc<Semaphore>) -> (BoundedStream, SocketAddr) {
+    let slot = slots.acquire_owned().await;
+    let slot = slot.expect("this semaphore is never closed");
+    loop {
+        match socket.accept().await {
+            Ok((stream, peer)) => {
+                let stream = BoundedStream {
+                    stream: Box::new(stream),
+                    caller: Caller { may_command: true },
+                    lifetime: Box::pin(tokio::time::sleep(LIFETIME)),
+                    _slot: slot,
+                };
+                return (stream, peer);
+            }
+            Err(error) => {
+                tracing::warn!(listener = "admin", %error, "cannot accept a connection");
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+            }
+        }
+    }
+}
+
+async fn authenticate(
+    tls: InterBrokerTls,
+    (bounded, peer): (BoundedStream, SocketAddr),
+) -> Option<(BoundedStream, SocketAddr)> {
+    let accepted = tls.accept_admin(bounded.stream).await;
+    let failed =
+        |why: &io::Error| tracing::debug!(listener = "admin", %peer, %why, "connection ended");
+    let (stream, may_command) = accepted.inspect_err(failed).ok()?;
+    let caller = Caller { may_command };
+    Some((
+        BoundedStream {
+            stream,
+            caller,
+            ..bounded
+        },
+        peer,
+    ))
 }
 
 impl axum::serve::Listener for BoundedListener {
@@ -45,22 +105,18 @@ impl axum::serve::Listener for BoundedListener {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (BoundedStream, SocketAddr) {
-        let slot = self.slots.clone().acquire_owned().await;
-        let slot = slot.expect("this semaphore is never closed");
         loop {
-            match self.socket.accept().await {
-                Ok((stream, peer)) => {
-                    let stream = BoundedStream {
-                        stream,
-                        lifetime: Box::pin(tokio::time::sleep(LIFETIME)),
-                        _slot: slot,
-                    };
-                    return (stream, peer);
+            tokio::select! {
+                biased;
+                Some(ended) = self.handshakes.next(), if !self.handshakes.is_empty() => {
+                    if let Some(accepted) = ended {
+                        return accepted;
+                    }
                 }
-                Err(error) => {
-                    tracing::warn!(listener = "admin", %error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_BACKOFF).await;
-                }
+                accepted = next(&self.socket, self.slots.clone()) => match self.tls.clone() {
+                    Some(tls) => self.handshakes.push(Box::pin(authenticate(tls, accepted))),
+                    None => return accepted,
+                },
             }
         }
     }
@@ -70,9 +126,22 @@ impl axum::serve::Listener for BoundedListener {
     }
 }
 
+/// What the other end of a connection may do.
+#[derive(Clone, Copy)]
+pub(super) struct Caller {
+    pub may_command: bool,
+}
+
+impl Connected<IncomingStream<'_, BoundedListener>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, BoundedListener>) -> Self {
+        stream.io().caller
+    }
+}
+
 /// A connection that times out at the end of its lifetime.
 pub struct BoundedStream {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
+    caller: Caller,
     lifetime: Pin<Box<Sleep>>,
     _slot: OwnedSemaphorePermit,
 }

@@ -13,13 +13,13 @@ use axum::BoxError;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
 use axum::http::{Request, StatusCode, header};
+use broker_net::transport::Transport;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 
 use super::Shared;
 use crate::meta::command::{Applied, Command};
 use crate::meta::image::Endpoint;
-use crate::net;
 use crate::types::{BrokerId, TopicPartition};
 
 /// A request for an unclean election.
@@ -93,19 +93,31 @@ fn lost(order: &Order) -> String {
 /// # Errors
 /// A message for the operator, if no election was confirmed.
 pub async fn send(admin: &Endpoint, order: &Order) -> Result<String, String> {
-    match tokio::time::timeout(TIMEOUT * 2, post(admin, order)).await {
-        Ok(response) => response.map_err(|error| error.to_string()),
+    send_over(&Transport::default(), admin, order).await
+}
+
+pub(crate) async fn send_over(
+    transport: &Transport,
+    admin: &Endpoint,
+    order: &Order,
+) -> Result<String, String> {
+    match tokio::time::timeout(TIMEOUT * 2, post(transport, admin, order)).await {
+        Ok(response) => response.map_err(|error| match error.source() {
+            Some(cause) => format!("{error}: {cause}"),
+            None => error.to_string(),
+        }),
         Err(_) => Err(format!("no answer within {:?}", TIMEOUT * 2)),
     }
 }
 
-async fn post(admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
+async fn post(transport: &Transport, admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
     let Order {
         topic,
         partition,
         leader,
     } = order;
-    let stream = net::connect(admin, TIMEOUT).await?;
+    let (reader, writer) = transport.connect(admin, TIMEOUT).await?;
+    let stream = tokio::io::join(reader, writer);
     let request = Request::post(format!("/elect-unclean/{topic}/{partition}/{leader}"))
         .header(header::HOST, &admin.host)
         .header(header::CONNECTION, "close")
@@ -118,7 +130,7 @@ async fn post(admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
         let body = String::from_utf8(body.into())?;
         match head.status {
             StatusCode::OK => Ok(body),
-            status => Err(format!("{:?} {status}{body}", head.version).into()),
+            status => Err(format!("{:?} {status}: {body}", head.version).into()),
         }
     };
     // The connection needs no task: it ends with `sender`, which also reports its errors.

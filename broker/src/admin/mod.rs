@@ -1,7 +1,8 @@
 //! The admin HTTP listener: `/healthz`, `/metrics`, and manual unclean elections ([`elect`]).
 //!
 //! The first two read published state (images, views, atomics), and share no lock with the data
-//! path.
+//! path. Anybody may read them. With mutual TLS between brokers, a command needs a broker's
+//! certificate.
 
 pub mod bounded;
 pub mod elect;
@@ -12,16 +13,18 @@ use std::future::Future;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use broker_security::inter_broker::InterBrokerTls;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use crate::admin::bounded::BoundedListener;
+use crate::admin::bounded::{BoundedListener, Caller};
 use crate::admin::exposition::{Exposition, Sources};
 use crate::net::{self, TcpListener};
 
@@ -46,29 +49,54 @@ pub struct Health {
 pub fn serve(
     socket: TcpListener,
     sources: Arc<Sources>,
+    stop: watch::Receiver<bool>,
+) -> impl Future<Output = ()> + Send {
+    serve_with(None, socket, sources, stop)
+}
+
+pub(crate) fn serve_with(
+    tls: Option<InterBrokerTls>,
+    socket: TcpListener,
+    sources: Arc<Sources>,
     mut stop: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + Send {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Exposition::new(sources.clone())));
     let shared = Arc::new(Shared { sources, registry });
-    let router = Router::new()
-        .route("/healthz", get(healthz))
-        .route("/metrics", get(metrics))
+    let commands = Router::new()
         .route(
             "/elect-unclean/{topic}/{partition}/{leader}",
             post(elect::handle),
         )
-        .with_state(shared);
+        .route_layer(middleware::from_fn(authorize));
+    let router = Router::new()
+        .route("/healthz", get(healthz))
+        .route("/metrics", get(metrics))
+        .merge(commands)
+        .with_state(shared)
+        .into_make_service_with_connect_info::<Caller>();
     let stopped = async move {
         net::stopped(&mut stop).await;
     };
     async move {
-        let served =
-            axum::serve(BoundedListener::new(socket), router).with_graceful_shutdown(stopped);
+        let listener = BoundedListener::new(socket).with_tls(tls);
+        let served = axum::serve(listener, router).with_graceful_shutdown(stopped);
         if let Err(error) = served.await {
             tracing::warn!(%error, "the admin listener ended");
         }
     }
+}
+
+async fn authorize(
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if caller.may_command {
+        return next.run(request).await;
+    }
+    let why = "a command needs a broker's certificate: give the --inter-broker-tls-* files\n";
+    (StatusCode::FORBIDDEN, why).into_response()
 }
 
 /// Checks whether the broker can serve clients.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use broker_config::security::InterBrokerTlsConfig;
 use clap::{Arg, ArgMatches, Command};
 
 use crate::admin::elect::{self, Order};
@@ -114,22 +115,52 @@ where
     A: Into<OsString> + Clone,
     E: IntoIterator<Item = (String, String)>,
 {
+    parse_with_tls(arguments, environment).map(|(invocation, _)| invocation)
+}
+
+/// Like [`parse`]. Also returns the TLS settings with which a command reaches the admin listener.
+pub(crate) fn parse_with_tls(
+    arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<(Invocation, InterBrokerTlsConfig), CliError> {
+    let plain = |invocation| (invocation, InterBrokerTlsConfig::default());
     let matches = match command().try_get_matches_from(arguments) {
         Ok(matches) => matches,
         Err(error) if error.use_stderr() => return Err(CliError::Usage(error.to_string())),
-        Err(help) => return Ok(Invocation::Print(help.to_string())),
+        Err(help) => return Ok(plain(Invocation::Print(help.to_string()))),
     };
     if let Some(("dump-log", dump)) = matches.subcommand() {
         let dir = dump.get_one::<PathBuf>("dir").cloned();
         let dir = dir.expect("clap requires it");
         let records = !dump.get_flag("partitions");
-        return Ok(Invocation::DumpLog { dir, records });
-    }
-    if let Some(("elect-unclean", elect)) = matches.subcommand() {
-        return elect_unclean(elect);
+        return Ok(plain(Invocation::DumpLog { dir, records }));
     }
     let environment: BTreeMap<String, String> = environment.into_iter().collect();
-    serve(&matches, &environment).map(|serve| Invocation::Serve(Box::new(serve)))
+    if let Some(("elect-unclean", elect)) = matches.subcommand() {
+        return Ok((elect_unclean(elect)?, command_tls(elect, &environment)?));
+    }
+    serve(&matches, &environment).map(|serve| plain(Invocation::Serve(Box::new(serve))))
+}
+
+/// The broker's settings that a command takes too.
+fn command_settings() -> impl Iterator<Item = &'static Setting> {
+    let of_tls = |name: &str| name.starts_with("inter-broker-tls-") && !name.ends_with("-mode");
+    SETTINGS.iter().filter(move |setting| of_tls(setting.name))
+}
+
+fn command_tls(
+    matches: &ArgMatches,
+    environment: &BTreeMap<String, String>,
+) -> Result<InterBrokerTlsConfig, CliError> {
+    let mut config = BrokerConfig::default();
+    for setting in command_settings() {
+        let flag = matches.get_one::<String>(setting.name);
+        if let Some(value) = flag.or_else(|| environment.get(&setting.variable())) {
+            (setting.set)(&mut config, value)
+                .map_err(|why| CliError::Config(vec![format!("{}: {why}", setting.name)]))?;
+        }
+    }
+    Ok(config.inter_broker_tls)
 }
 
 fn elect_unclean(matches: &ArgMatches) -> Result<Invocation, CliError> {
@@ -168,6 +199,12 @@ fn elect_unclean_command() -> Command {
                 .default_value("127.0.0.1:9095")
                 .help("The admin listener of any broker"),
         )
+        .args(command_settings().map(|setting| {
+            Arg::new(setting.name)
+                .long(setting.name)
+                .value_name(setting.placeholder)
+                .help(format!("As for a broker [env: {}]", setting.variable()))
+        }))
         .arg(Arg::new("topic").value_name("TOPIC").required(true))
         .arg(
             Arg::new("partition")

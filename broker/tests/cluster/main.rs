@@ -2,9 +2,11 @@
 //! metadata quorum, and a minimal Kafka client.
 
 mod admin;
+mod authority;
 mod client;
 mod deletion;
 mod groups;
+mod mutual_tls;
 mod nodes;
 mod settings;
 mod topics;

@@ -2,6 +2,8 @@
 
 #[path = "../cluster/admin.rs"]
 pub mod admin;
+#[path = "../cluster/authority.rs"]
+mod authority;
 #[path = "../wire/batch.rs"]
 mod batch;
 #[path = "../cluster/client.rs"]
@@ -12,6 +14,7 @@ mod groups;
 mod hex;
 mod hostile;
 mod lifecycle;
+mod mutual_tls;
 #[path = "../cluster/transactions/producer.rs"]
 pub mod producer;
 #[path = "../wire/raw.rs"]

@@ -255,7 +255,7 @@ impl Drop for Running {
     }
 }
 
-fn field(line: &str, name: &str) -> SocketAddr {
+pub fn field(line: &str, name: &str) -> SocketAddr {
     let rest = line.split(name).nth(1).expect("the field is there");
     let value = rest.split_whitespace().next().expect("a value");
     value.parse().expect("an address")

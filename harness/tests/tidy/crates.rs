@@ -51,7 +51,10 @@ pub const CRATES: &[Crate] = &[
         &["broker/meta", "broker/replication", "broker/txn"],
     ),
     layer("broker/coordinator", &["broker/group", "broker/replica"]),
-    layer("broker/security", &["broker/config", "broker/storage"]),
+    layer(
+        "broker/security",
+        &["broker/config", "broker/net", "broker/storage"],
+    ),
     layer("broker/api", &["broker/coordinator", "broker/security"]),
     layer(
         "broker/model",

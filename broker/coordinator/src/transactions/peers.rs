@@ -152,7 +152,8 @@ impl Peer {
                 let broker = self.meta.image().brokers.get(&self.id).cloned();
                 let broker =
                     broker.ok_or_else(|| CallError::Closed(format!("broker {}", self.id)))?;
-                Connection::open(
+                Connection::open_over(
+                    self.meta.transport(),
                     &broker.replication,
                     &self.client_id,
                     MAX_RESPONSE_BYTES,

@@ -4,7 +4,7 @@
 mod durability;
 mod offsets;
 mod operator;
-mod producer;
+pub mod producer;
 mod protocol;
 mod reader;
 mod seeded;
