@@ -52,12 +52,17 @@ impl Keys {
     pub fn for_reference(&self, dir: &PrivateDir) -> io::Result<Vec<String>> {
         let certificate = dir.write("certificate.pem", &self.broker.certificate)?;
         let key = dir.write("key.pem", &self.broker.key)?;
+        let authority = dir.write("authority.pem", &self.authority)?;
         let users = dir.write("users", &format!("{USER}={}\n", self.password))?;
         Ok(vec![
             format!("--tls-certificate-file={certificate}"),
             format!("--tls-key-file={key}"),
             format!("--sasl-mechanisms={MECHANISM}"),
             format!("--sasl-users-file={users}"),
+            format!("--inter-broker-tls-certificate-file={certificate}"),
+            format!("--inter-broker-tls-key-file={key}"),
+            format!("--inter-broker-tls-ca-file={authority}"),
+            format!("--inter-broker-tls-name={NAME}"),
         ])
     }
 
