@@ -93,6 +93,14 @@ impl Service for Dispatcher {
         !is_produce(frame)
     }
 
+    /// Only these two handlers may overlap with themselves. Clients send them without waiting, and
+    /// they enqueue all their work before they return, so it can share one sync of the log.
+    fn pipeline(&self, frame: &Bytes) -> Option<i16> {
+        let key = i16::from_be_bytes(*frame.first_chunk()?);
+        let pipelined = [ApiKey::Produce, ApiKey::OffsetCommit].map(|key| key as i16);
+        pipelined.contains(&key).then_some(key)
+    }
+
     fn call(&self, frame: Bytes) -> PendingResponse {
         self.call_from(frame, None)
     }

@@ -1,11 +1,12 @@
 //! The Kafka request handlers: one file per API, named as in the protocol guide, with version notes
 //! at the top.
 //!
-//! A handler has two phases. The first runs synchronously on the connection's task, in request
-//! order, and does everything order-sensitive, such as handing batches to the partitions. It
-//! returns the second phase: a future that waits (for the high watermark, for more bytes) and
-//! yields a [`Reply`]. The connection awaits these futures in order, so responses are sent in
-//! request order (invariant I25) while later requests are already in progress.
+//! A handler has two phases. The first runs synchronously on the connection's task. It returns the
+//! second: a future that waits (for the high watermark, for more bytes) and yields a [`Reply`].
+//!
+//! A connection's next request starts only after both, so a handler may do its work in either. The
+//! exceptions are consecutive Produce requests and consecutive OffsetCommit requests, which overlap
+//! and must enqueue their work in the first phase.
 
 pub mod alter_configs;
 pub mod alter_partition_reassignments;

@@ -1,10 +1,11 @@
-//! Serves one connection with pipelining: requests start in arrival order, several are in flight at
-//! once, and responses are sent in request order (invariant I25).
+//! Serves one connection: requests take effect in arrival order, and responses are sent in that
+//! order (invariant I25).
 //!
-//! The reader passes each frame to the [`Service`], which does the order-sensitive work at once and
-//! returns a future for the rest. The writer awaits these futures in order. There are limits on the
-//! queue length, the frame size and the memory of large frames over all connections ([`Budget`]),
-//! and a timeout for every wait on the peer.
+//! The reader passes each frame to the [`Service`], which returns a future for the response. The
+//! writer awaits these futures in order. As in Kafka, a request starts only when the one before it
+//! has completed, unless the service says that they may overlap ([`Service::pipeline`]). There are
+//! limits on the queue length, the frame size and the memory of large frames over all connections
+//! ([`Budget`]), and a timeout for every wait on the peer.
 //!
 //! A failure closes only this connection, be it a malformed frame, a peer that stops reading, or a
 //! panic in a handler.
@@ -26,7 +27,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub use crate::budget::Budget;
@@ -61,8 +62,14 @@ pub trait Service: Send + Sync + 'static {
         true
     }
 
-    /// Starts the request in `frame` (without its length field). The order-sensitive work is done
-    /// when this returns; the future does the rest.
+    /// Consecutive requests with the same value may be in progress together, so [`Service::call`]
+    /// must fix their order before it returns. With `None`, a request overlaps with no other.
+    fn pipeline(&self, frame: &Bytes) -> Option<i16> {
+        let _ = frame;
+        Some(0)
+    }
+
+    /// Starts the request in `frame` (without its length field). The future does the rest.
     fn call(&self, frame: Bytes) -> PendingResponse;
 
     /// Like [`Service::call`], with the peer's address.
@@ -174,6 +181,36 @@ struct InFlight {
     response: PendingResponse,
     /// Released when the response is written.
     memory: Option<Reservation>,
+    /// Released when the response is ready.
+    turn: OwnedSemaphorePermit,
+}
+
+/// Decides when the next request of a connection may start.
+struct Turns {
+    /// Each request in progress holds one permit.
+    permits: Arc<Semaphore>,
+    pipeline: Option<i16>,
+}
+
+impl Turns {
+    /// More than a connection can have in flight.
+    const PERMITS: u32 = 1 << 24;
+
+    fn new() -> Self {
+        Self {
+            permits: Arc::new(Semaphore::new(Self::PERMITS as usize)),
+            pipeline: None,
+        }
+    }
+
+    async fn next(&mut self, pipeline: Option<i16>) -> OwnedSemaphorePermit {
+        if pipeline.is_none() || pipeline != self.pipeline {
+            drop(self.permits.acquire_many(Self::PERMITS).await);
+        }
+        self.pipeline = pipeline;
+        let permit = self.permits.clone().try_acquire_owned();
+        permit.expect("the queue is shorter than the number of permits")
+    }
 }
 
 /// Serves `stream` until either side closes it. When `stop` turns true, in-flight requests get
@@ -242,6 +279,7 @@ async fn read_requests<S: Service>(
     let mut reader = BufReader::with_capacity(READ_BUFFER, read_half);
     let mut idle_timeout = limits.first_request;
     let mut number = 0;
+    let mut turns = Turns::new();
     loop {
         // Reserve a queue slot first: while the queue is full, TCP applies backpressure.
         let Ok(slot) = queue.reserve().await else {
@@ -254,12 +292,14 @@ async fn read_requests<S: Service>(
         };
         match frame {
             Ok(Some((frame, memory))) => {
+                let turn = turns.next(service.pipeline(&frame)).await;
                 service.admit(&frame).await;
                 let memory = service.keeps(&frame).then_some(memory);
                 slot.send(InFlight {
                     number,
                     response: service.call_from(frame, peer),
                     memory,
+                    turn,
                 });
                 number += 1;
             }
@@ -367,6 +407,7 @@ async fn write_responses<W: AsyncWrite + Unpin>(
                     return Err(End::Refused(why));
                 }
             }
+            drop(next.turn);
             if should_flush(&buffers) {
                 break;
             }

@@ -15,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Echoes each request as a frame. The first byte selects the behaviour: `w` waits until the test
 /// releases it, `p` panics at once, `P` panics later, `c` closes, `s` sends nothing, `k` is `w`
-/// without keeping the request, and anything else responds at once.
+/// without keeping the request, and anything else responds at once. A request that ends in `!`
+/// overlaps with no other, and those that end in `?` only with each other.
 #[derive(Default)]
 struct Echo {
     started: Mutex<Vec<Bytes>>,
@@ -25,6 +26,10 @@ struct Echo {
 impl Service for Echo {
     fn keeps(&self, frame: &Bytes) -> bool {
         !frame.starts_with(b"k")
+    }
+
+    fn pipeline(&self, frame: &Bytes) -> Option<i16> {
+        (!frame.ends_with(b"!")).then(|| frame.ends_with(b"?").into())
     }
 
     fn call(&self, frame: Bytes) -> PendingResponse {
@@ -129,6 +134,25 @@ impl Served {
             .await
             .expect("an end")
             .expect("no panic escapes")
+    }
+}
+
+#[tokio::test]
+async fn only_requests_of_one_pipeline_are_in_progress_together() {
+    let mut served = served(limits()).await;
+    let steps: [&[&str]; 5] = [&["w1", "w2"], &["w3!"], &["w4!"], &["w5?", "w6?"], &["w7"]];
+    for request in steps.concat() {
+        served.send(request.as_bytes()).await;
+    }
+    let mut started = 0;
+    for step in steps {
+        started += step.len();
+        served.echo.started(started).await;
+        for request in step {
+            assert_eq!(served.echo.started.lock().unwrap().len(), started);
+            assert!(served.echo.release());
+            assert_eq!(served.receive().await.unwrap(), *request);
+        }
     }
 }
 
@@ -419,6 +443,7 @@ async fn a_response_is_not_built_before_the_large_ones_ahead_are_written() {
             Response::Frame(vec![Bytes::from(vec![b'x'; BYTES_PER_WRITE])])
         };
         let started = started.try_send(InFlight {
+            turn: Turns::new().next(None).await,
             number,
             response: Box::pin(response),
             memory: None,

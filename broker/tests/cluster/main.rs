@@ -8,6 +8,7 @@ mod deletion;
 mod groups;
 mod mutual_tls;
 mod nodes;
+mod order;
 mod settings;
 mod topics;
 mod transactions;

@@ -6,7 +6,7 @@ mod offsets;
 mod operator;
 pub mod producer;
 mod protocol;
-mod reader;
+pub mod reader;
 mod seeded;
 
 use std::time::Duration;
