@@ -12,6 +12,7 @@ mod stored;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use broker_base::types::TopicPartition;
 use broker_controller::image::MetadataImage;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response as described;
@@ -89,6 +90,23 @@ pub struct Current {
     pub assigned: Partitions,
     /// Partitions pending revocation. The member owns them until it confirms their release.
     pub revoking: Partitions,
+    /// The member epoch since which it has owned each partition of both sets (KIP-1251).
+    pub assignment_epochs: BTreeMap<TopicPartition, i32>,
+}
+
+impl Current {
+    /// Returns the assignment epochs of `partitions`: `new` for those that are not assigned now.
+    fn epochs_of(&self, partitions: &Partitions, new: i32) -> BTreeMap<TopicPartition, i32> {
+        let epoch = |tp| {
+            self.assignment_epochs
+                .get(tp)
+                .filter(|_| self.assigned.contains(tp))
+        };
+        let each = partitions
+            .iter()
+            .map(|tp| (*tp, *epoch(tp).unwrap_or(&new)));
+        each.collect()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -246,9 +264,11 @@ impl ConsumerGroup {
             Current {
                 assigned: &current.assigned & target,
                 revoking: surplus,
+                assignment_epochs: current.epochs_of(&current.assigned, current.epoch),
                 ..*current
             }
         } else {
+            let assigned = self.released_to(id);
             Current {
                 epoch: self.epoch,
                 previous_epoch: if current.epoch == self.epoch {
@@ -256,7 +276,8 @@ impl ConsumerGroup {
                 } else {
                     current.epoch
                 },
-                assigned: self.released_to(id),
+                assignment_epochs: current.epochs_of(&assigned, self.epoch),
+                assigned,
                 revoking: Partitions::new(),
             }
         };
@@ -337,7 +358,7 @@ impl ConsumerGroup {
         self.remove(&overdue, turn);
     }
 
-    /// Returns the member if `who` has its current epoch, as needed to commit or fetch offsets.
+    /// Returns the member if `who` has its current epoch, as needed to fetch offsets.
     pub fn current_member(&self, who: Identity) -> Result<&Member, ResponseError> {
         let member = member::identify(&self.members, who.member, who.instance)?;
         match member.profile.classic {
@@ -347,6 +368,24 @@ impl ConsumerGroup {
             Some(_) => Err(ResponseError::IllegalGeneration),
             None => Err(ResponseError::StaleMemberEpoch),
         }
+    }
+
+    /// Accepts a commit in the member's epoch, or in an older one if the member has owned all of
+    /// `partitions` since then (KIP-1251). A commit can cross the heartbeat that raises the epoch.
+    pub fn admit_commit(
+        &self,
+        who: Identity,
+        mut partitions: impl Iterator<Item = TopicPartition>,
+    ) -> Result<(), ResponseError> {
+        let current = &member::identify(&self.members, who.member, who.instance)?.current;
+        let owned_since = |tp| {
+            let assigned = current.assignment_epochs.get(&tp);
+            assigned.is_some_and(|epoch| *epoch <= who.generation)
+        };
+        if who.generation < current.epoch && partitions.all(owned_since) {
+            return Ok(());
+        }
+        self.current_member(who).map(drop)
     }
 
     /// Returns the topics that any member subscribes to.

@@ -325,7 +325,9 @@ impl Groups {
         let mut pending = std::mem::take(&mut self.pending);
         let outcomes = self.with(id, turn, |group, room, turn| {
             let current = match known || who.generation < 0 {
-                true => group.membership.admit_commit(who, turn),
+                true => group
+                    .membership
+                    .admit_commit(who, valid(id, &positions, turn), turn),
                 false => Err(ResponseError::IllegalGeneration),
             };
             let most = group.offsets.size() + room.to_grow;
@@ -545,6 +547,21 @@ fn check_position(id: &str, named: &Named, position: &Position, turn: &Turn) -> 
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
     Ok(topic)
+}
+
+/// Returns the partitions of a commit that pass [`check_position`].
+fn valid(
+    id: &str,
+    positions: &[(Named, Position)],
+    turn: &Turn,
+) -> impl Iterator<Item = TopicPartition> {
+    positions.iter().filter_map(move |(named, position)| {
+        let topic = check_position(id, named, position, turn).ok()?;
+        Some(TopicPartition {
+            topic,
+            partition: named.1,
+        })
+    })
 }
 
 fn topic_of(&(ref name, partition): &Named, turn: &Turn) -> Outcome<TopicId> {

@@ -115,13 +115,18 @@ impl Membership {
     }
 
     /// Checks that `who` may commit: a current member, or any client while the group is empty.
-    pub fn admit_commit(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
+    pub fn admit_commit(
+        &mut self,
+        who: Identity,
+        partitions: impl Iterator<Item = TopicPartition>,
+        turn: &Turn,
+    ) -> Result<(), ResponseError> {
         if who.generation < 0 && self.is_empty() {
             return Ok(());
         }
         match self {
             Self::Classic(group) => group.admit_commit(who, turn),
-            Self::Consumer(group) => group.current_member(who).map(drop),
+            Self::Consumer(group) => group.admit_commit(who, partitions),
         }
     }
 

@@ -43,7 +43,7 @@ pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
                 epoch: old.generation,
                 previous_epoch: old.generation,
                 assigned,
-                revoking: Partitions::new(),
+                ..Current::default()
             },
             last_heartbeat: turn.now,
             action_deadline: None,
@@ -53,6 +53,8 @@ pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
     // Between the two rounds of a cooperative rebalance a member owns more than it is assigned.
     for (member, mut owned) in group.members.values_mut().zip(claims) {
         owned.retain(|tp| taken.insert(*tp));
+        let all = member.current.assigned.union(&owned);
+        member.current.assignment_epochs = all.map(|tp| (*tp, old.generation)).collect();
         member.current.revoking = owned;
     }
     turn.write(&old.id, Subject::Classic, None);

@@ -125,7 +125,9 @@ impl ConsumerGroup {
         if request.member_epoch == LEAVING_STATIC {
             let member = self.member(id);
             member.current.epoch = LEAVING_STATIC;
-            member.current.revoking.clear();
+            for revoked in std::mem::take(&mut member.current.revoking) {
+                member.current.assignment_epochs.remove(&revoked);
+            }
             member.action_deadline = None;
             member.last_heartbeat = turn.now;
             self.store_current(id, turn);

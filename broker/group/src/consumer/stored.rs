@@ -1,6 +1,8 @@
 //! Persists a consumer-protocol group as Kafka's records: two per group, three per member.
 
-use broker_base::types::TopicId;
+use std::collections::BTreeMap;
+
+use broker_base::types::{TopicId, TopicPartition};
 use broker_records::fields::{Reader, Writer};
 
 use super::{ConsumerGroup, Current, Member, Profile, Subscription};
@@ -89,8 +91,8 @@ impl ConsumerGroup {
             .int32(current.epoch)
             .int32(current.previous_epoch)
             .int8(state);
-        write_partitions(&mut writer, &current.assigned);
-        write_partitions(&mut writer, &current.revoking);
+        write_owned(&mut writer, &current.assigned, current);
+        write_owned(&mut writer, &current.revoking, current);
         turn.write(
             &self.id,
             Subject::Current(id.to_owned()),
@@ -129,15 +131,16 @@ impl ConsumerGroup {
             Subject::Current(id) => {
                 let (epoch, previous_epoch, _state) =
                     (reader.int32()?, reader.int32()?, reader.int8()?);
-                let (assigned, revoking) = (read_partitions(reader)?, read_partitions(reader)?);
+                let (assigned, revoking) = (read_owned(reader, epoch)?, read_owned(reader, epoch)?);
                 let member = self.members.get_mut(id)?;
                 member.action_deadline =
                     (!revoking.is_empty()).then(|| turn.now + member.profile.rebalance_timeout);
                 member.current = Current {
                     epoch,
                     previous_epoch,
-                    assigned,
-                    revoking,
+                    assigned: assigned.keys().copied().collect(),
+                    revoking: revoking.keys().copied().collect(),
+                    assignment_epochs: assigned.into_iter().chain(revoking).collect(),
                 };
             }
             Subject::Offset(..)
@@ -196,4 +199,35 @@ fn read_partitions(reader: &mut Reader) -> Option<Partitions> {
         reader.tags().map(|_| topic)
     })?;
     Some(flatten(topics))
+}
+
+/// Like [`write_partitions`], with each topic's assignment epochs as a tagged field.
+fn write_owned(writer: &mut Writer, partitions: &Partitions, current: &Current) {
+    writer.array(by_topic(partitions), |writer, (topic, numbers)| {
+        let epoch = |&partition| current.assignment_epochs[&TopicPartition { topic, partition }];
+        writer
+            .uuid(topic.0)
+            .array(numbers.iter().copied(), Writer::int32)
+            .tag(0, |writer| {
+                writer.array(numbers.iter().map(epoch), Writer::int32)
+            })
+    });
+}
+
+/// Returns partitions with their assignment epochs. Without the field, that is the member epoch.
+fn read_owned(reader: &mut Reader, epoch: i32) -> Option<BTreeMap<TopicPartition, i32>> {
+    let topics: Vec<_> = reader.array(|reader| {
+        let topic = TopicId(reader.uuid()?);
+        let numbers: Vec<_> = reader.array(Reader::int32)?;
+        let epochs: Vec<_> = match reader.tags()? {
+            Some(mut tagged) => tagged.array(Reader::int32)?,
+            None => vec![epoch.max(0); numbers.len()],
+        };
+        let whole = epochs.len() == numbers.len();
+        let each = numbers
+            .into_iter()
+            .map(move |partition| TopicPartition { topic, partition });
+        whole.then(|| each.zip(epochs))
+    })?;
+    Some(topics.into_iter().flatten().collect())
 }

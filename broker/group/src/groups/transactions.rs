@@ -4,7 +4,7 @@ use broker_base::seeded_bug::SeededBug;
 use broker_base::types::{ProducerId, TransactionNumber};
 use kafka_protocol::ResponseError;
 
-use super::{Groups, Outcome, check_position};
+use super::{Groups, Outcome, check_position, valid};
 use crate::member::{GROUP_MAX, Identity};
 use crate::offsets::{Named, Position};
 use crate::pending;
@@ -23,20 +23,22 @@ impl Groups {
     ) -> Vec<Outcome> {
         let size = |(named, position): &(Named, Position)| pending::size(id, named, position);
         let size: usize = positions.iter().map(size).sum();
-        let admitted = self.admit_in_transaction(id, who, turn).and_then(|()| {
-            // The marker cannot be refused, so the offsets must also fit once they are committed.
-            let own = self.groups.get(id).map_or(0, |group| group.size());
-            if size > (2 * GROUP_MAX).min(self.max_size / 4) || own > self.max_size / 4 {
-                return Err(ResponseError::InvalidCommitOffsetSize);
-            }
-            let is_full =
-                self.pending.size() + size > self.max_size / 4 || self.size + size > self.max_size;
-            // The client retries: other transactions end, and a late verification is repeated.
-            match is_full || self.pending.has_ended(transaction.0, transaction.1) {
-                true => Err(ResponseError::CoordinatorLoadInProgress),
-                false => Ok(()),
-            }
-        });
+        let admitted = self
+            .admit_in_transaction(id, who, &positions, turn)
+            .and_then(|()| {
+                // The marker cannot be refused, so the offsets must also fit once committed.
+                let own = self.groups.get(id).map_or(0, |group| group.size());
+                if size > (2 * GROUP_MAX).min(self.max_size / 4) || own > self.max_size / 4 {
+                    return Err(ResponseError::InvalidCommitOffsetSize);
+                }
+                let is_full = self.pending.size() + size > self.max_size / 4
+                    || self.size + size > self.max_size;
+                // The client retries: other transactions end, and a late verification is repeated.
+                match is_full || self.pending.has_ended(transaction.0, transaction.1) {
+                    true => Err(ResponseError::CoordinatorLoadInProgress),
+                    false => Ok(()),
+                }
+            });
         let one = |(named, position): (Named, Position)| {
             let topic = check_position(id, &named, &position, turn)?;
             admitted?;
@@ -55,14 +57,23 @@ impl Groups {
 
     /// Fences a zombie by its generation or member epoch. A producer that names no member relies on
     /// the fencing of its transactional id alone.
-    fn admit_in_transaction(&mut self, id: &str, who: Identity, turn: &mut Turn) -> Outcome {
+    fn admit_in_transaction(
+        &mut self,
+        id: &str,
+        who: Identity,
+        positions: &[(Named, Position)],
+        turn: &Turn,
+    ) -> Outcome {
         if who.generation < 0 && who.member.is_empty() && who.instance.is_none() {
             return Ok(());
         }
         let group = self.groups.get_mut(id);
         let group = group.ok_or(ResponseError::IllegalGeneration)?;
         // These are Kafka's rules: producers know neither error.
-        match group.membership.admit_commit(who, turn) {
+        match group
+            .membership
+            .admit_commit(who, valid(id, positions, turn), turn)
+        {
             Err(ResponseError::RebalanceInProgress) => Ok(()),
             Err(ResponseError::StaleMemberEpoch) => Err(ResponseError::IllegalGeneration),
             outcome => outcome,

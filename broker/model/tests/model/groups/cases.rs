@@ -1,7 +1,9 @@
 //! Example-based tests: behavior that applications rely on beyond safety, and invalid input.
 
 use broker_base::seeded_bug::BugSet;
+use broker_base::types::{ProducerId, TransactionNumber};
 use broker_config::group::GroupConfig;
+use broker_group::Identity;
 use broker_group::offsets::Position;
 use broker_group::turn::{DelayedResponse, Ticket, text};
 use kafka_protocol::ResponseError::*;
@@ -83,6 +85,61 @@ fn a_group_changes_its_protocol_and_back_while_a_member_stays() {
             kind
         );
         assert_eq!(world.consumers[0].id, stays);
+    }
+}
+
+/// The expected values are those of `ConsumerGroup.validateOffsetCommit` in Kafka 4.3 (KIP-1251).
+#[test]
+fn an_older_epoch_commits_only_partitions_that_the_member_has_owned_since() {
+    let mut world = settled(&[(Kip848, false); 2]);
+    let before = world.consumers[0].clone();
+    let kept = *before.owned.first().unwrap();
+    // The other member leaves and does not return, so this one gains a partition.
+    world.consumers.remove(1).close(&mut world.coordinator);
+    assert!(world.settles());
+    let (old, now, gained) = (before.generation, world.consumers[0].generation, 1 - kept);
+    assert!(old < now);
+    for _ in 0..2 {
+        for (generation, partitions, accepted) in [
+            (old, &[kept][..], true),
+            (old, &[gained], false),
+            (old, &[kept, gained], false),
+            (now, &[kept, gained], true),
+            (now + 1, &[kept], false),
+            (0, &[kept], false),
+        ] {
+            let who = Identity {
+                generation,
+                ..before.identity()
+            };
+            let position = Position {
+                offset: 1,
+                leader_epoch: -1,
+                metadata: String::new(),
+            };
+            let each = partitions
+                .iter()
+                .map(|at| (("t".to_owned(), *at), position.clone()));
+            let positions: Vec<_> = each.collect();
+            let expected = |error| vec![accepted.then_some(()).ok_or(error); positions.len()];
+            world.coordinator.decide(|groups, turn| {
+                let plain = groups.commit(GROUP, who, positions.clone(), turn);
+                assert_eq!(
+                    plain,
+                    expected(StaleMemberEpoch),
+                    "{generation} {partitions:?}"
+                );
+                let transaction = (ProducerId(1), TransactionNumber(1));
+                let pending =
+                    groups.commit_in_transaction(GROUP, who, transaction, positions.clone(), turn);
+                assert_eq!(
+                    pending,
+                    expected(IllegalGeneration),
+                    "{generation} {partitions:?}"
+                );
+            });
+        }
+        world.happen(Event::FailOver);
     }
 }
 

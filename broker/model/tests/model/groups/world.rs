@@ -102,15 +102,16 @@ impl World {
     /// Returns the violated guarantee, if any. A removed consumer may think that it owns a
     /// partition; ownership here means that its commits are accepted.
     pub fn violation(&self) -> Option<&'static str> {
-        let counts = |one: &Consumer| {
+        let counts = |one: &Consumer, partition| {
             self.coordinator
                 .clone()
-                .commit(GROUP, one.identity(), 0, 0)
+                .commit(GROUP, one.identity(), partition, 0)
                 .is_ok()
         };
         for (at, one) in self.consumers.iter().enumerate() {
             for other in &self.consumers[..at] {
-                if !one.owned.is_disjoint(&other.owned) && counts(one) && counts(other) {
+                let mut shared = one.owned.intersection(&other.owned);
+                if shared.any(|at| counts(one, *at) && counts(other, *at)) {
                     return Some("two owners of a partition may commit");
                 }
             }
