@@ -7,6 +7,7 @@
 
 mod classic_members;
 mod heartbeat;
+mod regex;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +17,9 @@ use broker_base::types::TopicPartition;
 use broker_controller::image::MetadataImage;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response as described;
-use regex_lite::{Regex, RegexBuilder};
 
 pub use self::heartbeat::check_heartbeat;
+use self::regex::compile;
 use crate::assignor::{Assignor, Subscriber, Topics};
 use crate::member;
 use crate::member::{Client, Identity, Instance, OVERHEAD, Partitions, Protocols};
@@ -60,13 +61,6 @@ impl Subscription {
             })
             .collect()
     }
-}
-
-/// Compiles a subscription regex, which must match a whole topic name.
-fn compile(regex: &str) -> Result<Regex, regex_lite::Error> {
-    let build = |regex: &str| RegexBuilder::new(regex).size_limit(256 << 10).build();
-    // Compile it alone first: the added parentheses would make `a)(b` valid.
-    build(regex).and_then(|_| build(&format!("^(?:{regex})$")))
 }
 
 /// The metadata that a member reported.
