@@ -12,7 +12,7 @@ use std::sync::Arc;
 use broker_config::cleaner::CLEANER_SETTINGS;
 use broker_config::dynamic::GROUP_SETTINGS;
 use broker_config::in_force::{EffectiveConfig, Layer, Source, defaults_of};
-use broker_config::settings::{Kind, SETTINGS};
+use broker_config::settings::{self, Kind, SETTINGS};
 use broker_config::topic::{TOPIC_SETTINGS, TopicSetting};
 use broker_config::{BrokerConfig, dynamic};
 use broker_controller::image::{Configs, MetadataImage, Resource};
@@ -185,6 +185,17 @@ fn broker_settings(
         };
         all.insert(name, shown);
     }
+    for (name, kind, help, value) in in_kafkas_form(config) {
+        let shown = ConfigEntry {
+            name: name.to_owned(),
+            kind,
+            help,
+            layers: vec![Layer::new(name, &value, Source::Static)],
+            read_only: true,
+            sensitive: false,
+        };
+        all.insert(name, shown);
+    }
     for setting in TOPIC_SETTINGS.iter().chain(CLEANER_SETTINGS) {
         if let Some(name) = setting.broker_name {
             all.insert(
@@ -198,6 +209,41 @@ fn broker_settings(
             .or_insert_with(|| ConfigEntry::altered(name, in_force.altered(name).collect()));
     }
     all.into_values().collect()
+}
+
+/// Settings that tools look up, and that have another name or form among this broker's flags.
+fn in_kafkas_form(config: &BrokerConfig) -> [(&'static str, Kind, &'static str, String); 5] {
+    let security = &config.security;
+    let protocol = match (security.mechanisms.is_empty(), &security.certificate_file) {
+        (true, None) => "PLAINTEXT",
+        (true, Some(_)) => "SSL",
+        (false, None) => "SASL_PLAINTEXT",
+        (false, Some(_)) => "SASL_SSL",
+    };
+    let flag = |name| (settings::find(name).expect("a setting of the table").get)(config);
+    let listener = |name| format!("{protocol}://{}", flag(name));
+    [
+        ("node.id", Kind::Int, "See --id", flag("id")),
+        ("log.dirs", Kind::List, "See --data-dir", flag("data-dir")),
+        (
+            "listeners",
+            Kind::List,
+            "See --client-listen",
+            listener("client-listen"),
+        ),
+        (
+            "advertised.listeners",
+            Kind::List,
+            "See --client-advertised",
+            listener("client-advertised"),
+        ),
+        (
+            "delete.topic.enable",
+            Kind::Boolean,
+            "Topics can always be deleted",
+            true.to_string(),
+        ),
+    ]
 }
 
 fn describe(

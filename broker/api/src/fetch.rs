@@ -51,7 +51,8 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pendin
     if request.replica_id.0 >= 0 {
         return refuse(version, ResponseError::InvalidRequest);
     }
-    if request.session_id != 0 {
+    // These two epochs ask for a full fetch, whatever the session id.
+    if ![-1, 0].contains(&request.session_epoch) {
         // This process never issued a session id. The client falls back to full fetches.
         return refuse(version, ResponseError::FetchSessionIdNotFound);
     }

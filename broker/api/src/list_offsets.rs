@@ -148,7 +148,7 @@ fn find(
         EARLIEST => Ok(Some(FoundOffset {
             timestamp: -1,
             offset: view.log_start(),
-            epoch: LeaderEpoch(-1),
+            epoch: view.log_start_epoch(),
         })),
         MAX_TIMESTAMP if version >= 7 => {
             stale()?;

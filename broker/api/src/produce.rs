@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_base::types::Acks;
+use broker_base::types::{Acks, TopicPartition};
 use broker_coordinator::transactions::TransactionRouter;
 use broker_coordinator::transactions::peer_requests::Verification;
 use broker_records::admission::Inadmissible;
@@ -68,7 +68,7 @@ impl Part {
 }
 
 enum State {
-    Waiting(oneshot::Receiver<ProduceOutcome>),
+    Waiting(TopicPartition, oneshot::Receiver<ProduceOutcome>),
     Ended(ProduceOutcome),
 }
 
@@ -198,7 +198,7 @@ impl Intake<'_> {
         };
         Ok(Part {
             index,
-            state: State::Waiting(waiting),
+            state: State::Waiting(partition.tp(), waiting),
             append_time: admission.append_time,
             rejection,
         })
@@ -227,11 +227,11 @@ impl Intake<'_> {
 async fn wait(mut topics: Vec<Topic>, deadline: Instant) -> Vec<Topic> {
     for topic in &mut topics {
         for part in &mut topic.parts {
-            let State::Waiting(waiting) = &mut part.state else {
+            let State::Waiting(tp, waiting) = &mut part.state else {
                 continue;
             };
             let outcome = match tokio::time::timeout_at(deadline, waiting).await {
-                Ok(Ok(outcome)) => outcome,
+                Ok(Ok(outcome)) => outcome.map_err(|failure| by_name(failure, *tp, &topic.name)),
                 Ok(Err(_)) => Err(ended(&topic.name, part.index)),
                 Err(_) => Err(timed_out(&topic.name, part.index)),
             };
@@ -239,6 +239,13 @@ async fn wait(mut topics: Vec<Topic>, deadline: Instant) -> Vec<Topic> {
         }
     }
     topics
+}
+
+/// A partition knows its topic only by id, which means nothing to a producer.
+fn by_name(failure: ProduceFailure, tp: TopicPartition, topic: &str) -> ProduceFailure {
+    let named = format!("{topic}-{}", tp.partition);
+    let message = failure.message.replace(&tp.to_string(), &named);
+    ProduceFailure { message, ..failure }
 }
 
 fn ended(topic: &str, index: i32) -> ProduceFailure {
@@ -348,7 +355,7 @@ fn partition_response(version: i16, part: &Part) -> PartitionProduceResponse {
                 response
             }
         }
-        State::Waiting(_) => response.with_error_code(ResponseError::UnknownServerError.code()),
+        State::Waiting(..) => response.with_error_code(ResponseError::UnknownServerError.code()),
     }
 }
 

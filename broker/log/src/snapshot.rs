@@ -114,6 +114,13 @@ impl LogSnapshot {
         self.state.epochs.last()
     }
 
+    /// Leader epoch of the log start offset, unless the log is empty.
+    #[must_use]
+    pub fn first_epoch(&self) -> Option<LeaderEpoch> {
+        let start = self.log_start();
+        self.state.epochs.at(start).filter(|_| start < self.end())
+    }
+
     /// The end offset of `epoch` in this log.
     #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {

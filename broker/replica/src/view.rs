@@ -175,6 +175,12 @@ impl PartitionView {
         self.log.log_start()
     }
 
+    /// The leader epoch of the log start offset. In an empty log that is the current one.
+    #[must_use]
+    pub fn log_start_epoch(&self) -> LeaderEpoch {
+        self.log.first_epoch().unwrap_or(self.epoch)
+    }
+
     /// Total size of this replica's batches.
     #[must_use]
     pub fn size(&self) -> u64 {
