@@ -8,6 +8,7 @@
 //! exceptions are consecutive Produce requests and consecutive OffsetCommit requests, which overlap
 //! and must enqueue their work in the first phase.
 
+mod acls;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
@@ -174,6 +175,9 @@ fn route(
         Api::AlterUserScramCredentials => {
             alter_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
         }
+        Api::DescribeAcls => acls::describe(version),
+        Api::CreateAcls => acls::create(version, &decode(key, version, body)?),
+        Api::DeleteAcls => acls::delete(version, &decode(key, version, body)?),
         Api::DescribeClientQuotas => describe_client_quotas::handle(version),
         Api::AddPartitionsToTxn => {
             let request = decode(key, version, body)?;

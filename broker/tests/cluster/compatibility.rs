@@ -91,3 +91,21 @@ fn a_broker_describes_itself_in_kafkas_terms() {
     }
     nodes.stop();
 }
+
+#[test]
+fn acl_requests_get_security_disabled() {
+    let (nodes, mut client) = start();
+    let create = CreateAclsRequest::default().with_creations(vec![Default::default(); 2]);
+    let delete = DeleteAclsRequest::default().with_filters(vec![Default::default(); 2]);
+    for version in 1..=3 {
+        let codes = [
+            client
+                .round_trip(1, version, &DescribeAclsRequest::default())
+                .error_code,
+            client.round_trip(1, version, &create).results[1].error_code,
+            client.round_trip(1, version, &delete).filter_results[1].error_code,
+        ];
+        assert_eq!(codes, [54; 3]);
+    }
+    nodes.stop();
+}

@@ -12,7 +12,7 @@ fn expect(broker: &Single, request: &[&str], response: &[&str]) {
 }
 
 /// Key, lowest and highest version of every API, as ApiVersions lists them.
-const LIST: [&str; 49] = [
+const LIST: [&str; 52] = [
     "0000 0000 000c", // Produce: 0-2 advertised, not served (KAFKA-18659)
     "0001 0004 000c", // Fetch
     "0002 0001 000a", // ListOffsets
@@ -62,12 +62,15 @@ const LIST: [&str; 49] = [
     "003d 0000 0000", // DescribeProducers
     "0041 0000 0000", // DescribeTransactions
     "0042 0000 0001", // ListTransactions
+    "001d 0001 0003", // DescribeAcls
+    "001e 0001 0003", // CreateAcls
+    "001f 0001 0003", // DeleteAcls
 ];
 
 #[test]
 fn api_versions() {
     let broker = Single::start();
-    let v0: Vec<&str> = [&["00000007", "0000", "00000031"][..], &LIST].concat();
+    let v0: Vec<&str> = [&["00000007", "0000", "00000034"][..], &LIST].concat();
     expect(&broker, &["0012 0000 00000007 ffff"], &v0);
     let v1 = [&v0[..], &["00000000"]].concat(); // + throttle time
     expect(&broker, &["0012 0001 00000007 ffff"], &v1);
@@ -75,7 +78,7 @@ fn api_versions() {
     // v3 is flexible, but the response header has no tagged fields: there is no byte between the
     // correlation id and the error.
     let tagged = LIST.map(|row| [row, "00"]).concat();
-    let v3 = [&["00000007", "0000", "32"][..], &tagged, &["00000000"]].concat();
+    let v3 = [&["00000007", "0000", "35"][..], &tagged, &["00000000"]].concat();
     // The features are tagged fields: each has its tag, its size, and here a list of one.
     let name = "'transaction.version'";
     let supported = ["00 1a 02 14", name, "0001 0002 00"];
@@ -100,7 +103,7 @@ fn api_versions() {
 #[test]
 fn api_versions_of_an_unknown_version_gets_v0_with_error_35() {
     let broker = Single::start();
-    let response = [&["00000007", "0023", "00000031"][..], &LIST].concat();
+    let response = [&["00000007", "0023", "00000034"][..], &LIST].concat();
     let mut connection = broker.connect();
     // Everything after the correlation id is ignored, because its format is unknown.
     let got = connection.round_trip(&hex(&["0012 0063 00000007", "deadbeef"]));

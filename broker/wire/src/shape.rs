@@ -367,6 +367,9 @@ apis! {
     DescribeProducers: 0..=0, transactions::DESCRIBE_PRODUCERS;
     DescribeTransactions: 0..=0, transactions::DESCRIBE_TRANSACTIONS;
     ListTransactions: 0..=1, transactions::LIST_TRANSACTIONS;
+    DescribeAcls: 1..=3, admin::DESCRIBE_ACLS;
+    CreateAcls: 1..=3, admin::CREATE_OR_DELETE_ACLS;
+    DeleteAcls: 1..=3, admin::CREATE_OR_DELETE_ACLS;
 }
 
 /// Whether a shape is known: every API in the table of versions has one.

@@ -74,6 +74,15 @@ fn sample(key: ApiKey, version: i16) -> Bytes {
             &DescribeClientQuotasRequest::default().with_components(vec![Default::default(); 2]),
             version,
         ),
+        ApiKey::DescribeAcls => encoded(&DescribeAclsRequest::default(), version),
+        ApiKey::CreateAcls => encoded(
+            &CreateAclsRequest::default().with_creations(vec![Default::default(); 2]),
+            version,
+        ),
+        ApiKey::DeleteAcls => encoded(
+            &DeleteAclsRequest::default().with_filters(vec![Default::default(); 2]),
+            version,
+        ),
         other => of_groups::sample(other, version),
     }
 }
@@ -291,6 +300,9 @@ fn decoded_length(key: ApiKey, version: i16, body: &Bytes) -> Option<usize> {
         }
         ApiKey::AlterUserScramCredentials => of::<AlterUserScramCredentialsRequest>(version, body),
         ApiKey::DescribeClientQuotas => of::<DescribeClientQuotasRequest>(version, body),
+        ApiKey::DescribeAcls => of::<DescribeAclsRequest>(version, body),
+        ApiKey::CreateAcls => of::<CreateAclsRequest>(version, body),
+        ApiKey::DeleteAcls => of::<DeleteAclsRequest>(version, body),
         other => of_groups::decoded_length(other, version, body),
     }
 }

@@ -142,3 +142,25 @@ pub(super) const DESCRIBE_CLIENT_QUOTAS: Shape = Shape {
         always(INT8),
     ],
 };
+
+/// An ACL binding, or a filter for them: resource type, name and pattern type, principal, host,
+/// operation and permission.
+const ACL: &[Row] = &[
+    always(INT8),
+    always(Text),
+    always(INT8),
+    always(Text),
+    always(Text),
+    always(INT8),
+    always(INT8),
+];
+
+pub(super) const DESCRIBE_ACLS: Shape = Shape {
+    flexible_since: 2,
+    rows: ACL,
+};
+
+pub(super) const CREATE_OR_DELETE_ACLS: Shape = Shape {
+    flexible_since: 2,
+    rows: &[always(Structs(ACL))],
+};
