@@ -63,8 +63,11 @@ const OTHER_FILES: usize = 256;
 /// Client connections that are allowed however low the file descriptor limit is.
 const CONNECTIONS_MIN: usize = 16;
 
+/// Kafka's default of `max.connections`.
+const UNLIMITED: usize = i32::MAX as usize;
+
 /// Lowers the connection limit to fit `open_files`, so that the log never runs out of file
-/// descriptors. Returns a warning if it did.
+/// descriptors. Returns a warning if it did, unless no limit was wanted.
 pub fn fit_connections(config: &mut BrokerConfig, open_files: usize) -> Option<String> {
     let others = REPLICATION_CONNECTIONS + OTHER_FILES;
     let room = open_files.saturating_sub(others).max(CONNECTIONS_MIN);
@@ -72,7 +75,7 @@ pub fn fit_connections(config: &mut BrokerConfig, open_files: usize) -> Option<S
         return None;
     }
     let wanted = std::mem::replace(&mut config.max_connections, room);
-    Some(format!(
+    (wanted != UNLIMITED).then(|| format!(
         "max-connections: {room} instead of {wanted}, because this process may have {open_files} \
          open files; allow it {} (ulimit -n)",
         wanted.saturating_add(others)

@@ -127,6 +127,9 @@ pub static KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("transaction-state-partitions", "50"),
     ("group-min-session-timeout-ms", "6000"),
     ("group-max-size", "2147483647"),
+    // Kafka has no such limit, so this is the highest value.
+    ("group-max-bytes", "1099511627776"),
+    ("max-connections", "2147483647"),
 ];
 
 /// Returns the default configuration: this broker's own, or Kafka's.
@@ -344,7 +347,7 @@ pub static SETTINGS: &[Setting] = &[
         max_queued_request_bytes: |v| integer(v, 1 << 20, 1 << 40), show),
     setting!("max-connections", Some("max.connections"), Int, "N",
         "Client connections served at once; one more is closed as soon as it is made",
-        max_connections: |v| integer(v, 1, 1 << 20), show),
+        max_connections: |v| integer(v, 1, i32::MAX as usize), show),
     setting!("max-in-flight-per-connection", None, Int, "N",
         "Requests of one connection in progress at once; more are left unread",
         max_in_flight_per_connection: |v| integer(v, 1, 1 << 16), show),

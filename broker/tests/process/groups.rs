@@ -88,3 +88,39 @@ fn kcat_reads_in_a_group_and_goes_on_where_it_committed() {
         .expect("the script starts");
     assert!(output.status.success(), "{output:?}");
 }
+
+#[test]
+fn with_kafkas_defaults_a_group_has_room_for_eighteen_thousand_offsets() {
+    const PARTITIONS: i32 = 2_000;
+    let dir = tempfile::tempdir().expect("a directory");
+    let broker = Running::start(dir.path(), &["--defaults", "kafka"]);
+    let mut connection = broker.connect();
+    connection.round_trip(&hex(&[
+        "0013 0002 00000001 ffff 00000001 0001",
+        "'t'",
+        &format!("{PARTITIONS:08x} 0001 00000000 00000000 00007530 00"),
+    ]));
+    let find = hex(&["000a 0000 00000001 ffff 0001", "'g'"]);
+    wait_until("a coordinator", || {
+        connection.round_trip(&find)[4..6] == [0, 0]
+    });
+    // With this metadata an offset takes the memory of nine, so fewer partitions are needed.
+    let metadata = format!("0800 {}", "6d".repeat(0x800));
+    let each = |rest: &str| {
+        (0..PARTITIONS)
+            .map(|at| format!("{at:08x} {rest} "))
+            .collect::<String>()
+    };
+    let commit = hex(&[
+        "0008 0002 00000001 ffff 0001",
+        "'g'",
+        "ffffffff 0000 ffffffffffffffff 00000001 0001",
+        "'t'",
+        &format!("{PARTITIONS:08x}"),
+        &each(&format!("0000000000000007 {metadata}")),
+    ]);
+    let accepted = hex(&[&each("0000")]);
+    wait_until("every offset is accepted", || {
+        connection.round_trip(&commit).ends_with(&accepted)
+    });
+}

@@ -6,6 +6,9 @@ use std::net::Shutdown;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
+use broker::meta::image::Endpoint;
+
+use crate::client::Client;
 use crate::hex::{hex, show};
 use crate::raw::Raw;
 use crate::requests::{fetch, is_served, one_record, produce};
@@ -120,6 +123,20 @@ fn connections_beyond_the_limit_are_closed_and_slots_are_reused() {
     drop(idle);
     wait_until("they are gone", || running.metric(OPEN) == 1.0);
     is_served(&mut running.connect(), "t");
+}
+
+#[test]
+fn with_kafkas_defaults_only_the_open_files_limit_the_connections() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut running = Running::start_with_open_files(dir.path(), 4096, &["--defaults", "kafka"]);
+    assert!(!running.log().concat().contains("max-connections"));
+    running.topic("t");
+    let broker = Endpoint {
+        host: running.client.ip().to_string(),
+        port: running.client.port(),
+    };
+    let mut client = Client::new([(1, broker)].into());
+    assert_eq!(client.setting((4, "1"), "max.connections"), "3584 from 4");
 }
 
 #[test]
