@@ -12,6 +12,7 @@ use broker_config::security::Mechanism;
 use broker_net::connection::{End, Response, Service};
 use broker_net::frame;
 use broker_net::gate::{Gate, Stream};
+use broker_security::plain::PlainVerifier;
 use broker_security::sasl::{self, Challenge, Step};
 use broker_security::tls::Tls;
 use broker_wire::header::{self, Head, RequestHead};
@@ -49,6 +50,7 @@ pub fn gate(
         context,
         service,
         tls,
+        plain: PlainVerifier::default(),
     }))
 }
 
@@ -56,6 +58,7 @@ struct Login {
     context: Arc<Context>,
     service: Arc<Dispatcher>,
     tls: Option<Tls>,
+    plain: PlainVerifier,
 }
 
 impl Gate for Login {
@@ -119,6 +122,9 @@ impl Login {
             };
             let users = self.context.meta.image().users.clone();
             let step = match pending_challenge.take() {
+                None if mechanism == Mechanism::Plain => {
+                    self.plain.verify(users, message.into()).await
+                }
                 None => sasl::begin(mechanism, &users, &message),
                 Some(challenge) => challenge.finish(&users, &message),
             };

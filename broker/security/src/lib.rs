@@ -3,6 +3,7 @@
 
 mod file;
 pub mod inter_broker;
+pub mod plain;
 pub mod sasl;
 pub mod scram;
 pub mod tls;
