@@ -29,6 +29,7 @@ pub mod describe_user_scram_credentials;
 pub mod dispatch;
 pub mod elect_leaders;
 pub mod fetch;
+mod fetch_sessions;
 mod fetch_wait;
 pub mod find_coordinator;
 pub mod first_users;
@@ -76,6 +77,7 @@ use rand_chacha::rand_core::{RngCore, SeedableRng};
 use uuid::Uuid;
 
 use crate::body::Body;
+use crate::fetch_sessions::FetchSessions;
 use crate::group::{admin, members, offsets};
 use crate::producer_ids::ProducerIds;
 pub use crate::recently_live::RecentlyLive;
@@ -239,6 +241,7 @@ pub struct Context {
     /// Memory budget for records in responses to followers. It is separate, so that stalled
     /// consumers cannot block replication.
     pub replica_answers: ResponseBudget,
+    fetch_sessions: FetchSessions,
     /// Generates topic ids and member ids. The lock is held for one draw.
     random: Mutex<Option<ChaCha8Rng>>,
 }
@@ -261,6 +264,7 @@ impl Context {
                 groups.clone(),
             ),
             groups,
+            fetch_sessions: FetchSessions::new(config.voters.iter().map(|voter| voter.id)),
             config,
             meta,
             replicas,

@@ -216,6 +216,12 @@ impl MetadataImage {
         self.metadata_version >= Some(5)
     }
 
+    /// Whether every broker keeps fetch sessions for its followers.
+    #[must_use]
+    pub fn has_fetch_sessions(&self) -> bool {
+        self.metadata_version >= Some(5)
+    }
+
     /// The rack that a broker reported.
     #[must_use]
     pub fn rack(&self, id: BrokerId) -> Option<&str> {

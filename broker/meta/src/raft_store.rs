@@ -266,6 +266,27 @@ impl RaftLogReader<MetaRaft> for MetaStore {
         let entries = memory.log.range((range.start_bound(), range.end_bound()));
         Ok(entries.map(|(_, entry)| entry.clone()).collect())
     }
+
+    /// The entries for one append, which a follower must store within a heartbeat interval. Large
+    /// commands are thus sent a few at a time.
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, StorageError> {
+        const ENOUGH_BYTES: usize = 128 << 10;
+        let memory = self.memory();
+        let mut bytes = 0;
+        let fits = |entry: &&Entry| {
+            let before = bytes;
+            if let openraft::EntryPayload::Normal(command) = &entry.payload {
+                bytes += command.encode().len();
+            }
+            before < ENOUGH_BYTES
+        };
+        let entries = memory.log.range(start..end).map(|(_, entry)| entry);
+        Ok(entries.take_while(fits).cloned().collect())
+    }
 }
 
 impl RaftLogStorage<MetaRaft> for MetaStore {

@@ -33,6 +33,7 @@ use crate::partition::transactions::TransactionalAppend;
 use crate::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
 use crate::publication::Publication;
 use crate::publish::{facts_of, view_of};
+use crate::repeated_fetches::RepeatedFetches;
 use crate::sequences::{Producers, sequenced, unreadable};
 use crate::shared::Shared;
 use crate::view::{Published, SWEEP_FROM, VisibleHw};
@@ -40,6 +41,7 @@ use crate::waiters::ProduceWaiters;
 
 mod deletion;
 mod following;
+mod idleness;
 mod proposals;
 mod remembering;
 mod repair;
@@ -100,6 +102,11 @@ pub(super) struct Actor {
     responses: Vec<Response>,
     /// The log or its held end changed in this turn.
     grew: bool,
+    /// The alarms have not been checked since the last change.
+    changed_since_tick: bool,
+    /// The next tick has been requested.
+    awaits_tick: bool,
+    repeated: Option<Arc<RepeatedFetches>>,
     alarms: AlarmWatch,
     arrivals: Arrivals,
 }
@@ -163,6 +170,9 @@ impl Actor {
             starts,
             responses: Vec::new(),
             grew: false,
+            changed_since_tick: true,
+            awaits_tick: false,
+            repeated: None,
             arrivals: Arrivals::default(),
             alarms,
         };
@@ -203,6 +213,9 @@ impl Actor {
 
     fn handle(&mut self, message: Message) {
         let now = self.now();
+        self.record_repeated_fetches();
+        // Retention changes the log rarely, and then sets `grew`.
+        self.changed_since_tick |= !matches!(message, Message::Retain { .. });
         match message {
             Message::Append {
                 batch,
@@ -266,6 +279,7 @@ impl Actor {
                 self.apply_effects(effects);
                 self.produces.retain(|waiting| !waiting.reply.is_closed());
                 self.check_alarms(now);
+                (self.changed_since_tick, self.awaits_tick) = (false, false);
             }
             Message::Retain { retention, now } => self.retain(&retention, now),
             Message::Damaged(offset) => {
@@ -300,6 +314,7 @@ impl Actor {
     /// Updates the high watermark, publishes one view and sends the responses for the whole turn.
     fn end_turn(&mut self) {
         if std::mem::take(&mut self.grew) {
+            self.changed_since_tick = true;
             let effects = self.core.log_grew(&self.log, self.now());
             self.apply_effects(effects);
         }
@@ -313,6 +328,7 @@ impl Actor {
         self.publish();
         self.send_responses();
         self.settle();
+        self.request_tick();
     }
 
     /// Notifies fetchers that the next fetch position is available, or that there will be none.
@@ -320,8 +336,8 @@ impl Actor {
         let has_position = self.core.position(&self.log).is_some();
         let newly = has_position && !std::mem::replace(&mut self.has_position, has_position);
         let follows = self.core.as_leader().is_none() && self.core.leader_id().is_some();
-        if newly && self.settling.is_empty() {
-            // No fetcher knows of this partition yet.
+        if newly {
+            // The fetcher for this epoch's leader does not know of this partition yet.
             self.shared.following.send_modify(|version| *version += 1);
         }
         if has_position || !follows {
@@ -464,6 +480,7 @@ impl Actor {
                     self.has_position = false;
                     self.settling.clear();
                     self.starts.clear();
+                    self.reset_repeated_fetches();
                     if self.core.as_leader().is_some() {
                         let partition = self.tp;
                         moments::reached(Moment::LeaderBegan { partition, epoch });
@@ -542,6 +559,7 @@ impl Actor {
     }
 
     fn publish(&mut self) {
+        let repeated = self.repeated.clone();
         let Self {
             shared,
             core,
@@ -554,7 +572,8 @@ impl Actor {
         let before = self.published.load();
         let transactions = self.producers.as_ref().map(Producers::transactions);
         let view = view_of(shared, core, log, starts, alarms, visible_hw)
-            .with_transactions(transactions, &before);
+            .with_transactions(transactions, &before)
+            .with_repeated_fetches(repeated);
         let same_leadership = before.is_leader() && view.is_leader() && before.epoch == view.epoch;
         let monotone = !same_leadership || before.hw <= view.hw;
         let bugs = self.shared.settings.bugs;

@@ -56,6 +56,8 @@ fn bench_on(store: LogStore, bugs: BugSet) -> Bench {
     let shared = Shared {
         settings,
         meta: MetadataHandle::new(proposals, image, epoch, controller),
+        ticks: mpsc::unbounded_channel().0,
+        isr_proposals: mpsc::unbounded_channel().0,
         started: Instant::now() - A_MINUTE,
         following: watch::Sender::new(0),
         alarm_limits: broker_replication::alarm::Limits {
@@ -233,6 +235,28 @@ fn outcome_of(response: &mut PendingResponse) -> Option<Result<i64, ResponseErro
 /// Without and with the bug.
 fn both(bug: SeededBug) -> [BugSet; 2] {
     [BugSet::NONE, BugSet::NONE.with(bug)]
+}
+
+#[test]
+fn an_idle_leader_needs_no_tick_and_no_message_for_a_repeated_fetch() {
+    let mut bench = leading(BugSet::NONE);
+    let view = |bench: &Bench| bench.actor.published.load();
+    let (at_end, later) = (fetch(2, 1, 0, None), Instant::now() + A_MINUTE);
+    bench.turn(vec![Message::Tick]);
+    assert!(bench.actor.awaits_tick, "broker 2 has not fetched");
+    assert!(!view(&bench).repeat_fetch(&at_end, later));
+    bench.fetched(1, 0);
+    bench.turn(vec![Message::Tick]);
+    assert!(!bench.actor.awaits_tick);
+    assert!(!view(&bench).repeat_fetch(&fetch(2, 0, 0, None), later));
+    assert!(view(&bench).repeat_fetch(&at_end, later));
+    bench.produce(Acks::One, &[0]);
+    assert!(bench.actor.awaits_tick);
+    assert!(!view(&bench).repeat_fetch(&at_end, later));
+    let leader = bench.actor.core.as_leader().expect("it leads");
+    let (progress, second) = (&leader.progress()[&BrokerId(2)], Duration::from_secs(1));
+    assert!(!progress.lags(Offset(2), A_MINUTE * 2, second));
+    assert!(progress.lags(Offset(2), A_MINUTE * 3, second));
 }
 
 #[test]

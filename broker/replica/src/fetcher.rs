@@ -7,6 +7,8 @@
 //! offsets acknowledge them. When a partition starts following this leader during a long poll, the
 //! poll is cancelled and a new round starts immediately. The core ignores a response for an older
 //! epoch or another position.
+//!
+//! In a fetch session (KIP-227), a request lists only the partitions that changed since the last.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use broker_replication::follower::{FetchAnswer, FetchPosition, LeaderSaid};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{
-    FetchPartition, FetchRequest, FetchTopic, ReplicaState,
+    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
 };
 use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use tokio::sync::{oneshot, watch};
@@ -32,6 +34,7 @@ use tracing::{debug, info, warn};
 
 use crate::manager::ReplicaManager;
 use crate::partition::{FollowOutcome, Message, Partition};
+use crate::routing::Found;
 
 /// From this version on, a follower reports its high watermark (KIP-1166).
 pub const FETCH_VERSION: i16 = 18;
@@ -47,8 +50,8 @@ const TIMEOUT: (Duration, Duration) = (Duration::from_millis(2500), Duration::fr
 const RECONNECT_BACKOFF: (Duration, Duration) =
     (Duration::from_millis(20), Duration::from_millis(500));
 const PARTITION_BACKOFF: Duration = Duration::from_millis(50);
-/// Leader changes come in bursts. The fetcher waits this long for the rest of one.
-const BURST: Duration = Duration::from_millis(2);
+/// Leader changes come in bursts, which end with a pause this long, or after this many periods.
+const BURST: (Duration, u32) = (Duration::from_millis(2), 25);
 
 /// The dependencies of a fetcher.
 pub(super) struct FetcherParts {
@@ -79,6 +82,8 @@ pub(super) async fn run(parts: FetcherParts) {
         reconnect_backoff: RECONNECT_BACKOFF.0,
         timeout: TIMEOUT.0,
         paused: BTreeMap::new(),
+        session: Session::default(),
+        followers: (None, Vec::new()),
         turn: 0,
     };
     tokio::select! {
@@ -95,43 +100,96 @@ struct Fetcher {
     timeout: Duration,
     /// Partitions whose last response was an error, and the end of their backoff.
     paused: BTreeMap<TopicPartition, Instant>,
+    session: Session,
+    /// The partitions that followed this leader at a version of `following`, in the order of their
+    /// ids.
+    followers: (Option<u64>, Vec<Arc<Partition>>),
     /// Rotates the partition order, so that full responses starve no partition.
     turn: usize,
 }
 
+/// The follower's side of a fetch session. It lasts no longer than its connection, since the leader
+/// may or may not have seen a request that got no response.
+#[derive(Default)]
+struct Session {
+    /// 0 until the leader has created the session.
+    id: i32,
+    /// The number of responses so far.
+    epoch: i32,
+    /// The partitions of the last request, omitted ones included, in the order of their ids.
+    fetches: Vec<PartitionFetch>,
+}
+
 /// One partition's part of a fetch request.
+#[derive(Clone, Copy, PartialEq, Eq)]
 struct PartitionFetch {
-    partition: Arc<Partition>,
+    tp: TopicPartition,
     position: FetchPosition,
     hw: Offset,
     log_start: Offset,
 }
 
+impl Session {
+    fn get(&self, tp: TopicPartition) -> Option<&PartitionFetch> {
+        let at = self.fetches.binary_search_by_key(&tp, |fetch| fetch.tp);
+        self.fetches.get(at.ok()?)
+    }
+
+    /// Replaces the partitions. Returns those that the leader must be told of, and must forget.
+    fn update(
+        &mut self,
+        fetches: Vec<PartitionFetch>,
+    ) -> (Vec<PartitionFetch>, Vec<TopicPartition>) {
+        let mut known = std::mem::replace(&mut self.fetches, fetches);
+        if self.id == 0 {
+            known.clear();
+        }
+        let mut known = known.iter().peekable();
+        let (mut changed, mut gone) = (Vec::new(), Vec::new());
+        for fetch in &self.fetches {
+            while let Some(old) = known.next_if(|old| old.tp < fetch.tp) {
+                gone.push(old.tp);
+            }
+            if known.next_if(|old| old.tp == fetch.tp) != Some(fetch) {
+                changed.push(*fetch);
+            }
+        }
+        gone.extend(known.map(|old| old.tp));
+        (changed, gone)
+    }
+
+    /// Handles a response's session id, which is 0 if the leader keeps no session.
+    fn advance(&mut self, id: i32) {
+        self.id = id;
+        self.epoch = match id {
+            0 => 0,
+            _ => self.epoch.checked_add(1).unwrap_or(1),
+        };
+    }
+}
+
 impl Fetcher {
     async fn fetch_forever(&mut self) {
         loop {
-            self.parts.following.mark_unchanged();
+            let now = Instant::now();
+            self.paused.retain(|_, until| *until > now);
             let fetches = self.ready_partitions();
             if fetches.is_empty() {
                 self.wait_for_work().await;
                 continue;
             }
             self.parts.store.wait_for_room().await;
-            match self.round(&fetches).await {
+            match self.round(fetches).await {
                 Ok(Some(response)) => {
                     self.reconnect_backoff = RECONNECT_BACKOFF.0;
                     self.timeout = (self.timeout * 9 / 10).max(TIMEOUT.0);
-                    self.handle_response(fetches, response).await;
+                    self.handle_response(response).await;
                 }
-                Ok(None) => {
-                    // Another partition started following, so restart with all of them.
-                    self.connection = None;
-                    tokio::time::sleep(BURST).await;
-                }
+                // Another partition started following, so restart with all of them.
+                Ok(None) => {}
                 Err(error) => {
                     let pause = self.reconnect_backoff;
                     info!(leader = %self.parts.leader, %error, ?pause, "fetch failed");
-                    self.connection = None;
                     self.reconnect_backoff = (pause * 2).min(RECONNECT_BACKOFF.1);
                     self.timeout = (self.timeout * 3 / 2).min(TIMEOUT.1);
                     tokio::time::sleep(pause).await;
@@ -142,29 +200,24 @@ impl Fetcher {
 
     /// The partitions that follow this leader, hold their whole log, and are not backing off.
     fn ready_partitions(&mut self) -> Vec<PartitionFetch> {
-        let now = Instant::now();
-        self.paused.retain(|_, until| *until > now);
-        let mut fetches: Vec<_> = self
-            .parts
-            .manager
-            .routing()
-            .partitions()
-            .filter_map(|partition| {
-                let view = partition.view();
-                let position = view.position.filter(|at| at.leader == self.parts.leader)?;
-                (!self.paused.contains_key(&partition.tp())).then(|| PartitionFetch {
-                    partition: Arc::clone(partition),
-                    position,
-                    hw: view.hw,
-                    log_start: view.log_start(),
-                })
-            })
-            .collect();
-        if !fetches.is_empty() {
-            self.turn = (self.turn + 1) % fetches.len();
-            fetches.rotate_left(self.turn);
+        let version = Some(*self.parts.following.borrow_and_update());
+        if self.followers.0 != version {
+            let routing = self.parts.manager.routing();
+            let follows = |it: &&Arc<Partition>| it.view().leader == Some(self.parts.leader);
+            let followers = routing.partitions_from(None).filter(follows);
+            self.followers = (version, followers.cloned().collect());
         }
-        fetches
+        let ready = self.followers.1.iter().filter_map(|partition| {
+            let view = partition.view();
+            let position = view.position.filter(|at| at.leader == self.parts.leader)?;
+            (!self.paused.contains_key(&view.tp)).then(|| PartitionFetch {
+                tp: view.tp,
+                position,
+                hw: view.hw,
+                log_start: view.log_start(),
+            })
+        });
+        ready.collect()
     }
 
     /// Waits until a partition may be ready to fetch from this leader.
@@ -186,22 +239,49 @@ impl Fetcher {
     }
 
     /// Sends one fetch and returns its response; `None` if it was cancelled for a new partition.
+    /// Only a response keeps the connection.
     async fn round(
         &mut self,
-        fetches: &[PartitionFetch],
+        fetches: Vec<PartitionFetch>,
     ) -> Result<Option<FetchResponse>, CallError> {
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => {
+                self.session = Session::default();
+                self.connect().await?
+            }
+        };
         let wait = self.poll_wait();
         let request = self.request(fetches, wait);
-        let timeout = wait + self.timeout;
-        if self.connection.is_none() {
-            self.connection = Some(self.connect().await?);
-        }
-        let connection = self.connection.as_mut().expect("just connected");
-        tokio::select! {
+        let response = tokio::select! {
             biased;
-            response = connection.call(&request, FETCH_VERSION, timeout) => response.map(Some),
-            _ = self.parts.following.changed() => Ok(None),
+            response = connection.call(&request, FETCH_VERSION, wait + self.timeout) => response?,
+            () = self.new_partition() => return Ok(None),
+        };
+        self.connection = Some(connection);
+        Ok(Some(response))
+    }
+
+    /// Completes when a position at this leader is missing from the request in flight.
+    async fn new_partition(&mut self) {
+        while self.parts.following.changed().await.is_ok() {
+            for _ in 0..BURST.1 {
+                self.parts.following.mark_unchanged();
+                tokio::time::sleep(BURST.0).await;
+                if !self.parts.following.has_changed().unwrap_or(false) {
+                    break;
+                }
+            }
+            let ready = self.ready_partitions();
+            let is_new = |fetch: &PartitionFetch| {
+                self.session.get(fetch.tp).map(|sent| sent.position) != Some(fetch.position)
+            };
+            if ready.iter().any(is_new) {
+                return;
+            }
         }
+        // The incarnation is ending, and `ended` is about to be set.
+        std::future::pending().await
     }
 
     /// The long poll's wait, capped at the earliest end of a partition's backoff.
@@ -224,16 +304,26 @@ impl Fetcher {
         Connection::open_over(transport, endpoint, &name, MAX_RESPONSE_BYTES, self.timeout).await
     }
 
-    fn request(&self, fetches: &[PartitionFetch], wait: Duration) -> FetchRequest {
+    /// Builds the request for `fetches`, which become the session's partitions.
+    fn request(&mut self, fetches: Vec<PartitionFetch>, wait: Duration) -> FetchRequest {
+        let (mut changed, gone) = self.session.update(fetches);
+        if !changed.is_empty() {
+            self.turn = (self.turn + 1) % changed.len();
+            changed.rotate_left(self.turn);
+        }
+        let forgotten = gone.chunk_by(|a, b| a.topic == b.topic).map(|topic| {
+            ForgottenTopic::default()
+                .with_topic_id(topic[0].topic.0)
+                .with_partitions(topic.iter().map(|tp| tp.partition).collect())
+        });
         let mut topics: Vec<FetchTopic> = Vec::new();
         for PartitionFetch {
-            partition,
+            tp,
             position,
             hw,
             log_start,
-        } in fetches
+        } in changed
         {
-            let tp = partition.tp();
             let fetch = FetchPartition::default()
                 .with_partition(tp.partition)
                 .with_current_leader_epoch(position.leader_epoch.get())
@@ -256,7 +346,12 @@ impl Fetcher {
             .with_replica_id(settings.me.get().into())
             .with_replica_epoch(settings.broker_epoch.get());
         let wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+        // Epoch -1 asks for no session.
+        let has_sessions = self.parts.meta.image().has_fetch_sessions();
         FetchRequest::default()
+            .with_session_id(self.session.id)
+            .with_session_epoch(if has_sessions { self.session.epoch } else { -1 })
+            .with_forgotten_topics_data(forgotten.collect())
             .with_replica_state(replica)
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(1)
@@ -265,19 +360,19 @@ impl Fetcher {
     }
 
     /// Passes each partition's response to its actor, and waits until the records are held.
-    async fn handle_response(&mut self, fetches: Vec<PartitionFetch>, response: FetchResponse) {
+    async fn handle_response(&mut self, response: FetchResponse) {
         if response.error_code != 0 {
             let error = response.error_code;
-            warn!(leader = %self.parts.leader, error, "the leader refuses all fetches");
-            for fetch in &fetches {
-                self.pause(fetch.partition.tp());
+            let Session { id, fetches, .. } = std::mem::take(&mut self.session);
+            // A lost session is no reason to delay the full fetch.
+            if id == 0 {
+                warn!(leader = %self.parts.leader, error, "the leader refuses all fetches");
+                fetches.iter().for_each(|fetch| self.pause(fetch.tp));
             }
             return;
         }
-        let mut fetches: BTreeMap<_, _> = fetches
-            .into_iter()
-            .map(|fetch| (fetch.partition.tp(), fetch))
-            .collect();
+        self.session.advance(response.session_id);
+        let routing = self.parts.manager.routing();
         let mut settling = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
@@ -285,8 +380,11 @@ impl Fetcher {
                     topic: broker_base::types::TopicId(topic.topic_id),
                     partition: data.partition_index,
                 };
-                if let Some(fetch) = fetches.remove(&tp) {
-                    settling.extend(self.dispatch(&fetch, data).map(|taken| (tp, taken)));
+                if let Some(fetch) = self.session.get(tp).copied()
+                    && let Found::Here(partition) = routing.by_id(tp.topic, tp.partition)
+                {
+                    let taken = self.dispatch(partition, &fetch, data);
+                    settling.extend(taken.map(|taken| (tp, taken)));
                 }
             }
         }
@@ -301,10 +399,11 @@ impl Fetcher {
     /// Passes one partition's response to its actor, unless it is an error or has nothing new.
     fn dispatch(
         &mut self,
+        partition: &Partition,
         fetch: &PartitionFetch,
         data: PartitionData,
     ) -> Option<oneshot::Receiver<FollowOutcome>> {
-        let tp = fetch.partition.tp();
+        let tp = fetch.tp;
         let log_start = Offset(data.log_start_offset);
         let (said, records) = match parse_response(data) {
             Ok(parsed) => parsed,
@@ -329,7 +428,7 @@ impl Fetcher {
             asked: fetch.position,
             said,
         };
-        fetch.partition.send(Message::Fetched {
+        partition.send(Message::Fetched {
             answer,
             records,
             log_start,

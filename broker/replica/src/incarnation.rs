@@ -22,7 +22,7 @@ use crate::manager::ReplicaManager;
 use crate::partition::{Message, Partition};
 use crate::routing::{Routing, TopicRoute};
 use crate::shared::Shared;
-use crate::{fetcher, scrub};
+use crate::{fetcher, isr_proposals, scrub};
 
 /// How often leaders check for lagging followers and retry proposals.
 const TICK: Duration = Duration::from_millis(200);
@@ -61,7 +61,11 @@ struct Incarnation {
     manager: Arc<ReplicaManager>,
     shared: Arc<Shared>,
     held: BTreeMap<TopicPartition, Held>,
+    /// The last image that the partitions were told of.
+    applied: Arc<MetadataImage>,
+    awaiting_tick: mpsc::UnboundedReceiver<mpsc::WeakUnboundedSender<Message>>,
     fetchers: BTreeMap<BrokerId, tokio::task::JoinHandle<()>>,
+    proposer: tokio::task::JoinHandle<()>,
     ended: watch::Sender<bool>,
     /// Number of deleted topics already removed from the store.
     deletions: usize,
@@ -72,6 +76,9 @@ struct Incarnation {
 impl Incarnation {
     fn new(manager: Arc<ReplicaManager>, broker_epoch: BrokerEpoch) -> Self {
         let config = &manager.config;
+        let (isr_proposals, queue) = mpsc::unbounded_channel();
+        let (ticks, awaiting_tick) = mpsc::unbounded_channel();
+        let proposer = isr_proposals::run(manager.meta.clone(), queue);
         let shared = Arc::new(Shared {
             settings: Settings {
                 me: config.id,
@@ -81,6 +88,8 @@ impl Incarnation {
                 bugs: config.bugs,
             },
             meta: manager.meta.clone(),
+            isr_proposals,
+            ticks,
             started: manager.started,
             following: watch::Sender::new(0),
             inbox: Arc::clone(&manager.inbox),
@@ -94,7 +103,10 @@ impl Incarnation {
             manager,
             shared,
             held: BTreeMap::new(),
+            applied: Arc::default(),
+            awaiting_tick,
             fetchers: BTreeMap::new(),
+            proposer: exec::spawn("isr-proposals", proposer),
             ended: watch::Sender::new(false),
             deletions: 0,
             erased: Instant::now(),
@@ -158,16 +170,17 @@ impl Incarnation {
         }
     }
 
-    /// Ticks only leaders with followers. The others have no lag to check and nothing to propose,
-    /// and there may be thousands of them.
-    fn tick(&self) {
-        for held in self.held.values() {
-            // The view lacks a leader that is still in unclean recovery.
-            let leads_others = |meta: &PartitionMeta| {
-                meta.replicas.len() > 1 && meta.leader == Some(self.shared.settings.me)
-            };
-            if held.sent_meta.as_deref().is_some_and(leads_others) {
-                held.partition.send(Message::Tick);
+    /// Ticks the actors that asked for it. Those that ask again meanwhile get the next tick.
+    fn tick(&mut self) {
+        for _ in 0..self.awaiting_tick.len() {
+            if let Some(mailbox) = self
+                .awaiting_tick
+                .try_recv()
+                .ok()
+                .and_then(|it| it.upgrade())
+            {
+                // The actor may have exited.
+                let _ = mailbox.send(Message::Tick);
             }
         }
     }
@@ -195,7 +208,7 @@ impl Incarnation {
         }
     }
 
-    async fn apply(&mut self, image: &MetadataImage) {
+    async fn apply(&mut self, image: &Arc<MetadataImage>) {
         let me = self.shared.settings.me;
         let broker_epoch = self.shared.settings.broker_epoch;
         let registration = image.brokers.get(&me);
@@ -204,7 +217,11 @@ impl Incarnation {
         }
         self.remove_deleted(image).await;
         let mut topics_changed = self.routing_differs(image);
+        let before = std::mem::replace(&mut self.applied, Arc::clone(image));
+        let same_brokers = before.brokers == image.brokers;
         for topic in image.topics.values() {
+            let known = before.topics.get(&topic.id).filter(|_| same_brokers);
+            let unchanged = known.is_some_and(|known| Arc::ptr_eq(known, topic));
             for (index, partition) in topic.partitions.iter().enumerate() {
                 if !partition.replicas.contains(&me) {
                     continue;
@@ -216,6 +233,8 @@ impl Incarnation {
                 };
                 if !self.held.contains_key(&tp) {
                     topics_changed |= self.open(tp, &topic.name);
+                } else if unchanged {
+                    continue;
                 }
                 self.send_metadata(tp, image);
             }
@@ -399,6 +418,7 @@ impl Incarnation {
     /// Stops fetching, then every partition.
     async fn end(self) {
         self.ended.send_replace(true);
+        self.proposer.abort();
         for fetcher in self.fetchers.into_values() {
             // The task finished, or its panic was already reported.
             let _ = fetcher.await;

@@ -7,10 +7,12 @@
 mod actor;
 mod fetcher;
 mod incarnation;
+mod isr_proposals;
 pub mod manager;
 pub mod partition;
 pub mod publication;
 mod publish;
+mod repeated_fetches;
 pub mod routing;
 mod scrub;
 mod sequences;

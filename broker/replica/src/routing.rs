@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_base::types::{Retention, TopicId};
+use broker_base::types::{Retention, TopicId, TopicPartition};
 use broker_records::admission::Admission;
 
 use crate::partition::Partition;
@@ -65,6 +65,21 @@ impl Routing {
         self.by_name
             .values()
             .flat_map(|topic| topic.partitions.iter().flatten())
+    }
+
+    /// This broker's partitions in the order of their ids, starting at `first` if it is given.
+    pub(crate) fn partitions_from(
+        &self,
+        first: Option<TopicPartition>,
+    ) -> impl Iterator<Item = &Arc<Partition>> {
+        let topics = self
+            .by_id
+            .range(first.map(|tp| tp.topic).unwrap_or_default()..);
+        topics.flat_map(move |(id, topic)| {
+            let skipped = first.filter(|tp| tp.topic == *id);
+            let skipped = skipped.map_or(0, |tp| usize::try_from(tp.partition).unwrap_or(0));
+            topic.partitions.iter().skip(skipped).flatten()
+        })
     }
 }
 

@@ -35,10 +35,10 @@ async fn scrub_forever(manager: &ReplicaManager, bytes: usize) {
     loop {
         tokio::time::sleep(PAUSE).await;
         let routing = manager.routing();
-        let mut all: Vec<_> = routing.partitions().collect();
-        all.sort_unstable_by_key(|partition| partition.tp());
-        let from = at.map_or(0, |(tp, _)| all.partition_point(|p| p.tp() < tp));
-        let Some(partition) = all.get(from) else {
+        let mut rest = routing.partitions_from(at.map(|(tp, _)| tp));
+        let (first, second) = (rest.next(), rest.next());
+        drop(rest);
+        let Some(partition) = first else {
             at = None;
             drop(routing);
             tokio::time::sleep(SCAN_INTERVAL).await;
@@ -56,7 +56,7 @@ async fn scrub_forever(manager: &ReplicaManager, bytes: usize) {
         }
         at = match next < view.end() {
             true => Some((tp, next)),
-            false => all.get(from + 1).map(|later| (later.tp(), Offset::ZERO)),
+            false => second.map(|later| (later.tp(), Offset::ZERO)),
         };
         if at.is_none() {
             drop(routing);

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use broker_meta::handle::MetadataHandle;
 use broker_replication::alarm::{AlarmCounts, Limits};
 use broker_replication::core::Settings;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use crate::partition::Inbox;
+use crate::isr_proposals::Queued;
+use crate::partition::{Inbox, Message};
 
 /// State shared by all partition actors of a broker.
 pub struct Shared {
@@ -16,6 +17,10 @@ pub struct Shared {
     pub settings: Settings,
     /// For proposals to the controller.
     pub meta: MetadataHandle,
+    /// The queue of ISR proposals.
+    pub(crate) isr_proposals: mpsc::UnboundedSender<Queued>,
+    /// The mailboxes that the next tick goes to.
+    pub(crate) ticks: mpsc::UnboundedSender<mpsc::WeakUnboundedSender<Message>>,
     /// The process's start time, and the origin of every core's clock.
     pub started: Instant,
     /// Incremented when a partition starts following a leader, to wake the fetchers.

@@ -17,8 +17,10 @@ use broker_replication::leader;
 use broker_txn::aborted::{AbortedIndex, AbortedTransaction};
 use kafka_protocol::ResponseError;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::publication::{Observable, Publication};
+use crate::repeated_fetches::RepeatedFetches;
 use crate::transactions::Transactions;
 
 /// The kind of reader, which determines how far it may read.
@@ -86,6 +88,8 @@ pub struct PartitionView {
     /// `None` while the producer state cannot be rebuilt.
     aborted: Option<AbortedIndex>,
     log: LogSnapshot,
+    /// Set while this replica leads.
+    repeated: Option<Arc<RepeatedFetches>>,
     bugs: BugSet,
 }
 
@@ -131,6 +135,7 @@ impl PartitionView {
             lso: parts.hw,
             aborted: None,
             log: parts.log,
+            repeated: None,
             bugs,
         };
         let ordered =
@@ -149,6 +154,30 @@ impl PartitionView {
             self.aborted = before.aborted.clone().or(self.aborted);
         }
         self
+    }
+
+    pub(crate) fn with_repeated_fetches(self, repeated: Option<Arc<RepeatedFetches>>) -> Self {
+        Self { repeated, ..self }
+    }
+
+    /// Records that a follower repeated, at `now`, a fetch that the actor had accepted. Succeeds
+    /// only if it is in the ISR and at the log end offset, where nothing but the time is new.
+    /// Otherwise the fetch must be sent to the actor.
+    #[must_use]
+    pub fn repeat_fetch(&self, fetch: &leader::FollowerFetch, now: Instant) -> bool {
+        let (Some(leadership), Some(repeated)) = (&self.leadership, &self.repeated) else {
+            return false;
+        };
+        let is_recorded =
+            |known: &FollowerView| known.id == fetch.replica && known.offset == Some(fetch.offset);
+        let is_idle = fetch.leader_epoch == self.epoch
+            && fetch.offset == self.end()
+            && leadership.isr.contains(&fetch.replica)
+            && leadership.followers.iter().any(is_recorded);
+        if is_idle {
+            repeated.note(fetch.replica, now);
+        }
+        is_idle
     }
 
     /// Checks that this replica knows which transactions are open and aborted, if `isolation` needs

@@ -234,6 +234,14 @@ impl ReplicaCore {
         }
     }
 
+    /// R4: records that `follower` repeated its last fetch at the earlier time `at`. Ignored unless
+    /// that fetch is at the log end offset, so it has no effects.
+    pub fn fetch_repeated(&mut self, follower: BrokerId, log: &impl LogFacts, at: Duration) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.fetch_repeated(follower, log.log_end(), at);
+        }
+    }
+
     /// R9: handles the outcome of `proposal`.
     pub fn alter_reply(
         &mut self,

@@ -247,6 +247,23 @@ impl Leader {
         (FetchOutcome::Recorded, self.reconsider(settings, log, now))
     }
 
+    pub(crate) fn fetch_repeated(&mut self, follower: BrokerId, log_end: Offset, at: Duration) {
+        if let Some(progress) = self.progress.get_mut(&follower) {
+            progress.repeat(log_end, at);
+        }
+    }
+
+    /// Whether the passing of time alone changes nothing: no proposal is pending, and the whole log
+    /// is committed and on every ISR member.
+    #[must_use]
+    pub fn is_steady(&self, log: &impl LogFacts) -> bool {
+        let end = log.log_end();
+        let holds_all = |(id, progress): (&BrokerId, &Progress)| {
+            !self.isr.committed().contains(id) || progress.offset() >= Some(end)
+        };
+        self.isr.is_settled() && self.hw.get() >= end && self.progress.iter().all(holds_all)
+    }
+
     fn judge(
         &self,
         settings: &Settings,

@@ -39,6 +39,26 @@ fn proposed(effects: &[Effect]) -> Option<Vec<i32>> {
 }
 
 #[test]
+fn a_repeated_fetch_keeps_a_follower_in_sync_for_as_long_as_a_sent_one() {
+    let (mut core, log) = leader(&[1, 2, 3], &[5]);
+    let is_steady = |core: &ReplicaCore, log| core.as_leader().expect("leads").is_steady(log);
+    recorded(&mut core, &log, 2, 1);
+    assert!(!is_steady(&core, &log), "broker 3 may come to lag");
+    recorded(&mut core, &log, 3, 1);
+    assert!(is_steady(&core, &log));
+    let later = T0 + LAG_MAX * 10;
+    core.fetch_repeated(BrokerId(2), &log, later);
+    let grown = TestLog::of(&[5, 5]);
+    assert!(!is_steady(&core, &grown));
+    // Below the log end offset, a repeated fetch proves nothing.
+    core.fetch_repeated(BrokerId(3), &grown, later);
+    let mut silent = core.clone();
+    assert_eq!(proposed(&core.tick(&grown, later)), Some(vec![1, 2]));
+    let effects = silent.tick(&grown, later + LAG_MAX * 2);
+    assert_eq!(proposed(&effects), Some(vec![1]));
+}
+
+#[test]
 fn the_watermark_is_the_least_of_the_maximal_isr_and_unknown_progress_blocks() {
     let (mut core, log) = leader(&[1, 2, 3], &[4, 4, 4]);
     assert_eq!(recorded(&mut core, &log, 2, 3), vec![]);

@@ -99,6 +99,16 @@ impl Progress {
         self.last_fetch = Some((now, leader_end));
     }
 
+    /// R4: records that it repeated its last fetch at `at`, if that reaches `leader_end`.
+    pub(crate) fn repeat(&mut self, leader_end: Offset, at: Duration) {
+        if let (Some(epoch), Some(offset)) = (self.fetched_by, self.offset)
+            && offset >= leader_end
+            && self.last_fetch.is_some_and(|(last, _)| last < at)
+        {
+            self.record(epoch, offset, leader_end, at);
+        }
+    }
+
     /// R8: whether it has been behind for longer than `lag_max`, and still is.
     #[must_use]
     pub fn lags(&self, leader_end: Offset, now: Duration, lag_max: Duration) -> bool {

@@ -166,6 +166,9 @@ impl Cluster {
         for id in 1..=3 {
             cluster.restart(id).await;
         }
+        let (version, voters) = (broker_controller::image::METADATA_VERSION, Vec::new());
+        let finalize = Command::FinalizeVersion { version, voters };
+        cluster.controller.apply(finalize).expect("finalized");
         let create = Command::CreateTopic {
             name: TOPIC.to_owned(),
             id: TopicId(uuid::Uuid::from_u128(7)),
@@ -218,6 +221,11 @@ impl Cluster {
     }
 
     async fn context(&self, id: i32, epoch: BrokerEpoch) -> Arc<Context> {
+        let voter = |id| {
+            let mut voter = BrokerConfig::default().voters.remove(0);
+            voter.id = BrokerId(id);
+            voter
+        };
         let config = Arc::new(BrokerConfig {
             id: BrokerId(id),
             data_dir: self.dirs[&id].path().to_owned(),
@@ -226,6 +234,7 @@ impl Cluster {
             watermark_alarm: Duration::from_millis(100),
             follower_lag_alarm: 5,
             bugs: self.bugs,
+            voters: (1..=3).map(voter).collect(),
             ..BrokerConfig::default()
         });
         let (proposals, inbox) = mpsc::channel(64);

@@ -5,31 +5,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker_base::types::LeaderEpoch;
-use broker_controller::command::{AlterPartition, Applied, Command, Rejected};
-use broker_meta::handle::ProposeError;
-use broker_replication::isr::{AlterReply, Proposal};
+use broker_controller::command::{AlterPartition, Command};
+use broker_replication::isr::Proposal;
 use broker_runtime::moments;
 use broker_runtime::moments::Moment;
 use tracing::{info, warn};
 
 use super::Actor;
-use crate::partition::Message;
+use crate::isr_proposals::Queued;
 
 impl Actor {
-    /// Sends AlterPartition. The response arrives as a message.
+    /// Queues AlterPartition. The response arrives as a message.
     pub(super) fn propose(&self, proposal: Proposal) {
-        let Some(mailbox) = self.own_mailbox.upgrade() else {
-            return;
-        };
-        let meta = self.shared.meta.clone();
-        let command = Command::AlterPartition(AlterPartition {
+        let command = AlterPartition {
             leader: self.shared.settings.me,
             leader_broker_epoch: self.shared.settings.broker_epoch,
             partition: self.tp,
             leader_epoch: proposal.leader_epoch,
             partition_epoch: proposal.partition_epoch,
             new_isr: proposal.new_isr.clone(),
-        });
+        };
         info!(partition = %self.tp, isr = ?proposal.new_isr, "proposing an ISR");
         if let Some(joiner) = self
             .core
@@ -39,10 +34,11 @@ impl Actor {
             let partition = self.tp;
             moments::reached(Moment::ExpandProposed { partition, joiner });
         }
-        broker_runtime::exec::spawn("alter-partition", async move {
-            let reply = alter_reply(meta.propose(command).await);
-            // The actor may have exited.
-            let _ = mailbox.send(Message::Altered(proposal, reply));
+        // The queue closes only when the incarnation ends.
+        let _ = self.shared.isr_proposals.send(Queued {
+            command,
+            proposal,
+            mailbox: self.own_mailbox.clone(),
         });
     }
 
@@ -71,39 +67,5 @@ impl Actor {
             }
             handing_over.store(false, Ordering::Relaxed);
         });
-    }
-}
-
-/// R9: translates the outcome of a proposal for the core.
-fn alter_reply(outcome: Result<Applied, ProposeError>) -> AlterReply {
-    match outcome {
-        Ok(Applied::PartitionAltered {
-            partition_epoch,
-            isr,
-        }) => AlterReply::Committed {
-            partition_epoch,
-            isr: isr.into_iter().collect(),
-        },
-        Ok(_) => AlterReply::Outdated,
-        Err(ProposeError::Rejected(rejected)) => match rejected {
-            Rejected::IneligibleReplica(_) => AlterReply::Ineligible,
-            Rejected::FencedLeaderEpoch { .. }
-            | Rejected::InvalidUpdateVersion { .. }
-            | Rejected::UnknownPartition
-            | Rejected::InvalidRequest(_) => AlterReply::Outdated,
-            Rejected::UnknownBroker(_)
-            | Rejected::StaleBrokerEpoch { .. }
-            | Rejected::TopicExists(_)
-            | Rejected::InvalidTopicName(_)
-            | Rejected::InvalidPartitions(_)
-            | Rejected::InvalidReplicationFactor { .. }
-            | Rejected::InvalidConfig(_)
-            | Rejected::TooManyPartitions { .. }
-            | Rejected::InvalidAssignment(_)
-            | Rejected::HasPartitions(_)
-            | Rejected::ConfigsChanged
-            | Rejected::NotUpgraded => AlterReply::TryAgain,
-        },
-        Err(ProposeError::Unknown(_) | ProposeError::Stopping) => AlterReply::Unknown,
     }
 }

@@ -1,0 +1,149 @@
+#!/usr/bin/env python3
+"""Measures three brokers with many partitions: idle CPU, and recovery from a restart.
+
+    cargo build --release -p broker
+    BROKER=target/release/broker broker/compat/with-cluster 3 broker/compat/many_partitions.py
+
+Each broker in turn is stopped and started again beside busy processes. The time runs from its start
+until another broker's Metadata response shows every ISR full.
+"""
+
+import argparse
+import os
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+SCRATCH = Path(os.environ.get("SCRATCH") or sys.exit("start this by broker/compat/with-cluster 3"))
+PORTS = [int(address.split(":")[1]) for address in os.environ["BROKERS"].split(",")]
+PER_TOPIC = 100
+TIMEOUT = 120
+METADATA, CREATE_TOPICS = 3, 19
+
+
+def call(broker: int, key: int, version: int, body: bytes) -> bytes:
+    request = struct.pack(">hhih", key, version, 0, -1) + body
+    with socket.create_connection(("127.0.0.1", PORTS[broker]), TIMEOUT) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        stream = connection.makefile("rb")
+        return stream.read(int.from_bytes(stream.read(4), "big"))[4:]
+
+
+def create_topic(name: bytes) -> None:
+    topic = struct.pack(">h", len(name)) + name + struct.pack(">ihii", PER_TOPIC, 3, 0, 0)
+    body = struct.pack(">i", 1) + topic + struct.pack(">i?", TIMEOUT * 1000, False)
+    (error,) = struct.unpack_from(">h", call(0, CREATE_TOPICS, 2, body), 10 + len(name))
+    if error:
+        sys.exit(f"creating topic {name!r} failed with error code {error}")
+
+
+def in_sync(broker: int) -> int:
+    """The number of partitions with three in-sync replicas, in the metadata of `broker`."""
+    response, at = call(broker, METADATA, 1, struct.pack(">i", -1)), 0
+
+    def number(size: int) -> int:
+        nonlocal at
+        at += size
+        return int.from_bytes(response[at - size : at], "big", signed=True)
+
+    def skip(size: int, each: int) -> int:
+        nonlocal at
+        count = max(number(size), 0)
+        at += count * each
+        return count
+
+    for _ in range(number(4)):
+        number(4)  # id
+        skip(2, 1)  # host
+        number(4)  # port
+        skip(2, 1)  # rack
+    number(4)  # controller
+    full = 0
+    for _ in range(number(4)):
+        number(2)  # error code
+        skip(2, 1)  # name
+        number(1)  # is internal
+        for _ in range(number(4)):
+            at += 10  # error code, index and leader
+            skip(4, 4)  # replicas
+            full += skip(4, 4) == 3
+    return full
+
+
+def wait_in_sync(broker: int, count: int) -> None:
+    deadline = time.monotonic() + TIMEOUT
+    while (full := in_sync(broker)) != count:
+        if time.monotonic() > deadline:
+            sys.exit(f"{full} partitions have a full ISR after {TIMEOUT} s, expected {count}")
+        time.sleep(0.25)
+
+
+def pid(broker: int) -> int:
+    return int((SCRATCH / f"{broker}.pid").read_text())
+
+
+def stat(broker: int) -> list[str]:
+    """The fields of /proc/PID/stat from the state on."""
+    try:
+        return Path(f"/proc/{pid(broker)}/stat").read_text().rpartition(")")[2].split()
+    except (FileNotFoundError, ProcessLookupError):
+        return ["X"]
+
+
+def cpu_seconds(broker: int) -> float:
+    return sum(map(int, stat(broker)[11:13])) / os.sysconf("SC_CLK_TCK")
+
+
+def measure_idle(seconds: float) -> None:
+    time.sleep(5)
+    before = [cpu_seconds(broker) for broker in range(3)]
+    time.sleep(seconds)
+    for broker in range(3):
+        share = (cpu_seconds(broker) - before[broker]) / seconds
+        megabytes = int(stat(broker)[21]) * os.sysconf("SC_PAGE_SIZE") / 1e6
+        print(f"broker {broker} idle: {share:.1%} of a core, {megabytes:.0f} MB", flush=True)
+
+
+def measure_restart(broker: int, how: signal.Signals, partitions: int) -> None:
+    witness = (broker + 1) % 3
+    os.kill(pid(broker), how)
+    wait_in_sync(witness, 0)
+    # The last thread to exit releases the ports and the data directory.
+    while (fields := stat(broker))[0] != "X" and (fields[0], fields[17]) != ("Z", "1"):
+        time.sleep(0.05)
+    (SCRATCH / f"{broker}.pid").unlink()
+    started = time.monotonic()
+    subprocess.run([os.environ["CLUSTER"], "restart", str(broker)], check=True)
+    wait_in_sync(witness, partitions)
+    seconds = time.monotonic() - started
+    print(f"broker {broker} after {how.name}: in every ISR in {seconds:.1f} s", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--topics", type=int, default=100, help=f"of {PER_TOPIC} partitions each")
+    parser.add_argument("--busy", type=int, default=2, help="busy processes during the restarts")
+    parser.add_argument("--idle-seconds", type=float, default=20)
+    arguments = parser.parse_args()
+    partitions = arguments.topics * PER_TOPIC
+    for topic in range(arguments.topics):
+        create_topic(f"topic-{topic}".encode())
+    wait_in_sync(0, partitions)
+    measure_idle(arguments.idle_seconds)
+    spin = [sys.executable, "-c", "while True: pass"]
+    busy = [subprocess.Popen(spin) for _ in range(arguments.busy)]
+    try:
+        for broker, how in enumerate([signal.SIGTERM, signal.SIGKILL, signal.SIGTERM]):
+            measure_restart(broker, how, partitions)
+    finally:
+        for process in busy:
+            process.kill()
+    print(f"load average: {os.getloadavg()[0]:.1f}")
+
+
+if __name__ == "__main__":
+    main()
