@@ -40,7 +40,12 @@ pub async fn run(core: Arc<Core>, mut rng: ChaCha8Rng, started: Arc<AtomicU64>) 
         let deadline = since.max(core.last_contact().unwrap_or_default()) + timeout;
         let now = core.now();
         if now < deadline {
-            tokio::time::sleep(deadline - now).await;
+            let ended = tokio::time::timeout(deadline - now, core.leader_ended.notified());
+            if ended.await.is_ok() {
+                // The leader will not be heard again, so wait only for the other voters' leases.
+                since = Duration::ZERO;
+                timeout = least + draw(&mut rng, (heartbeat / 8, heartbeat));
+            }
             continue;
         }
         since = now;

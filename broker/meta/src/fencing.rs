@@ -26,6 +26,9 @@ pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerE
     let mut pending: BTreeSet<BrokerId> = BTreeSet::new();
     let mut profiles = FuturesUnordered::new();
     let mut commands = FuturesUnordered::new();
+    let mut probes = FuturesUnordered::new();
+    let mut metrics = core.metrics.clone();
+    let mut term = None;
     loop {
         tokio::select! {
             biased;
@@ -41,14 +44,32 @@ pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerE
                     commands.push(propose(core.clone(), id, command));
                 }
             }
+            Some((peer, is_refused)) = probes.next(), if !probes.is_empty() => {
+                if is_refused {
+                    core.note_refusal(peer);
+                    tick.reset_immediately();
+                }
+            }
             _ = tick.tick() => {
-                for (id, epoch) in check_expiry(&core) {
+                let expired = check_expiry(&core);
+                // A broker that ended under an earlier controller closes no connection to this one.
+                let before = std::mem::replace(&mut term, core.controller_term());
+                if term.is_some() && term != before {
+                    probes.extend(core.peers.iter().map(|peer| probe(core.clone(), peer.id)));
+                }
+                for (id, epoch) in expired {
                     if pending.insert(id) {
                         tracing::warn!(broker = %id, %epoch, "session ended, fencing");
                         let command = Command::FenceBroker { id, epoch };
                         commands.push(propose(core.clone(), id, command));
                     }
                 }
+            }
+            Ok(()) = metrics.changed() => {
+                if core.controller_term() != term {
+                    tick.reset_immediately();
+                }
+                continue;
             }
         }
         let voters = core.config.voters.len();
@@ -63,6 +84,10 @@ pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerE
             }
         }
     }
+}
+
+async fn probe(core: Arc<Core>, peer: BrokerId) -> (BrokerId, bool) {
+    (peer, core.is_refused_by(peer).await)
 }
 
 fn check_expiry(core: &Core) -> Vec<(BrokerId, BrokerEpoch)> {

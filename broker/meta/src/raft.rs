@@ -14,7 +14,7 @@ use broker_runtime::locks::{Lock, Mutex, MutexGuard};
 use openraft::error::{ClientWriteError, InitializeError, RaftError};
 use openraft::raft::{AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::{RaftMetrics, ServerState, SnapshotPolicy};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use uuid::Uuid;
 
 use crate::error::MetaError;
@@ -42,13 +42,15 @@ pub fn raft_config(
     let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     let heartbeat = millis(config.raft_heartbeat_interval);
     // A follower refuses to vote within openraft's maximum election timeout of its last leader
-    // contact. Pre-vote uses the same lease, so a granted pre-vote is followed by a granted vote.
+    // contact. Pre-vote's lease is never shorter, so a granted pre-vote is followed by a granted
+    // vote. The minimum is the timeout of a vote request.
     let lease = millis(config.raft_election_timeout.0);
+    let short_lease = millis(short_lease(config));
     let raft = openraft::Config {
         cluster_name: "metadata".to_owned(),
         heartbeat_interval: heartbeat,
         election_timeout_min: (lease / 2).max(heartbeat + 1),
-        election_timeout_max: lease,
+        election_timeout_max: short_lease,
         enable_elect: false,
         max_payload_entries: MAX_APPEND_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_every),
@@ -65,6 +67,13 @@ pub fn raft_config(
         ))
     })?;
     Ok(Arc::new(valid))
+}
+
+/// How long after its last contact a leader counts as alive, if its port refuses connections.
+pub fn short_lease(config: &BrokerConfig) -> Duration {
+    let (lease, milli) = (config.raft_election_timeout.0, Duration::from_millis(1));
+    let vote_timeout = (lease / 2).max(config.raft_heartbeat_interval + milli);
+    (vote_timeout + milli).min(lease)
 }
 
 /// State shared by the actor's tasks.
@@ -86,6 +95,8 @@ pub struct Core {
     sessions: Mutex<Sessions>,
     /// When this broker last heard from a leader, or granted a vote.
     contact: Mutex<Option<Duration>>,
+    /// Tells the election timer that the leader's process has ended.
+    pub leader_ended: Notify,
     /// The other voters' statuses, collected while this store is recovering.
     pub recovery: Mutex<Recovery>,
     started: tokio::time::Instant,
@@ -109,6 +120,7 @@ impl Core {
                 Sessions::new(config.broker_session_timeout).with_bugs(config.bugs),
             ),
             contact: Mutex::new(Lock::RaftContact, None),
+            leader_ended: Notify::new(),
             recovery: Mutex::new(
                 Lock::RaftYouth,
                 Recovery::new(peers.iter().map(|peer| peer.id)),
@@ -183,6 +195,30 @@ impl Core {
     fn note_contact(&self) {
         let mut contact = self.contact.lock();
         *contact = Some(self.now());
+    }
+
+    /// Whether the controller port of `peer` refuses connections. A live broker always listens
+    /// there, however busy it is, so nobody needs to wait for its timeouts.
+    pub async fn is_refused_by(&self, peer: BrokerId) -> bool {
+        let Some(voter) = self.config.voters.iter().find(|voter| voter.id == peer) else {
+            return false;
+        };
+        let timeout = self.config.broker_session_timeout;
+        let connected = broker_net::connect(&voter.controller, timeout).await;
+        connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+    }
+
+    /// Ends the session of `peer`, whose port refuses connections. If it is the leader, shortens
+    /// its lease to [`short_lease`].
+    pub fn note_refusal(&self, peer: BrokerId) {
+        self.sessions()
+            .disconnected(self.now(), peer, Duration::ZERO);
+        if self.leader() == Some(peer) {
+            let skipped = self.lease() - short_lease(&self.config);
+            let mut contact = self.contact.lock();
+            *contact = contact.map(|at| at.saturating_sub(skipped));
+            self.leader_ended.notify_waiters();
+        }
     }
 
     /// Handles a request from another voter.

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,7 +106,7 @@ impl Connection {
         }
         let (reader, mut writer) = match transport.accept(stream).await {
             Ok(halves) => halves,
-            Err(reason) if reason.kind() == io::ErrorKind::InvalidData => {
+            Err(reason) if reason.kind() == std::io::ErrorKind::InvalidData => {
                 return tracing::warn!(%reason, "connection to the controller port refused");
             }
             Err(_) => return,
@@ -166,22 +165,10 @@ impl Connection {
             let core = &self.core;
             let grace = core.config.broker_heartbeat_interval * 2;
             core.sessions().disconnected(core.now(), peer, grace);
-            if self.is_refused_by(peer).await && self.newest.is(peer, self.serial) {
-                core.sessions()
-                    .disconnected(core.now(), peer, Duration::ZERO);
+            if core.is_refused_by(peer).await && self.newest.is(peer, self.serial) {
+                core.note_refusal(peer);
             }
         }
-    }
-
-    /// Whether the controller port of `peer` refuses connections. A live broker always listens
-    /// there, so its session can then expire immediately.
-    async fn is_refused_by(&self, peer: BrokerId) -> bool {
-        let mut voters = self.core.config.voters.iter();
-        let Some(voter) = voters.find(|voter| voter.id == peer) else {
-            return false;
-        };
-        let connected = broker_net::connect(&voter.controller, IO_TIMEOUT).await;
-        connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
     /// Executes requests concurrently, and writes each response as soon as it is ready.
