@@ -128,7 +128,7 @@ impl Payload {
         let bytes = bytes.freeze();
         Self {
             kind,
-            crc: crc32c::crc32c(&bytes),
+            crc: broker_records::crc::crc32c(&bytes),
             bytes,
         }
     }
