@@ -3,7 +3,7 @@
 //! A batch is a 61-byte header followed by its records (see "Message format" in Kafka's
 //! documentation; all integers are big-endian). The CRC-32C covers everything from `attributes` on,
 //! so the broker can set the base offset and partition leader epoch without recomputing it. Nothing
-//! else changes once a batch is admitted (invariant I26).
+//! else changes once a batch is admitted (invariant I26), until its topic is compacted.
 //!
 //! The records themselves are parsed in [`crate::records`].
 
@@ -26,7 +26,7 @@ const CRC_START: usize = 21;
 /// The only message format that is stored.
 pub(super) const MAGIC: i8 = 2;
 
-const ATTRIBUTE_COMPRESSION: i16 = 0b111;
+pub(super) const ATTRIBUTE_COMPRESSION: i16 = 0b111;
 const ATTRIBUTE_LOG_APPEND_TIME: i16 = 1 << 3;
 pub(super) const ATTRIBUTE_TRANSACTIONAL: i16 = 1 << 4;
 pub(super) const ATTRIBUTE_CONTROL: i16 = 1 << 5;

@@ -4,6 +4,7 @@
 pub mod admission;
 pub mod batch;
 pub mod codec;
+pub mod compaction;
 pub mod crc;
 #[doc(hidden)]
 pub mod fields;

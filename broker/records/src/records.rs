@@ -42,18 +42,31 @@ pub fn unpack<'a>(
 /// Calls `visit` for each of the decompressed `records`, in order.
 ///
 /// # Errors
-/// A record is malformed, the count differs from the header's, or offsets are not consecutive.
+/// A record is malformed, the count differs from the header's, or offsets do not increase within
+/// the batch's range. They are thus consecutive unless compaction has removed records.
 pub fn walk<'a>(
     header: &BatchHeader,
     records: &'a [u8],
     mut visit: impl FnMut(Record<'a>),
 ) -> Result<(), &'static str> {
-    let mut all = Cursor(records);
-    for delta in 0..i64::from(header.record_count) {
+    walk_encoded(header, records, |record, _| visit(record))
+}
+
+/// Like [`walk`], and passes each record's bytes as well.
+#[inline]
+pub(crate) fn walk_encoded<'a>(
+    header: &BatchHeader,
+    records: &'a [u8],
+    mut visit: impl FnMut(Record<'a>, &'a [u8]),
+) -> Result<(), &'static str> {
+    let (mut all, mut delta) = (Cursor(records), -1);
+    for _ in 0..header.record_count {
+        let rest = all.0;
         let mut record = Cursor(all.nullable()?.ok_or("a record's length is negative")?);
         record.take(1)?;
         let created = header.base_timestamp.wrapping_add(record.varint()?);
-        if record.varint()? != delta {
+        let before = std::mem::replace(&mut delta, record.varint()?);
+        if delta <= before || delta > i64::from(header.last_offset_delta) {
             return Err("the offsets of its records do not follow each other");
         }
         let (key, value) = (record.nullable()?, record.nullable()?);
@@ -65,7 +78,7 @@ pub fn walk<'a>(
         if headers < 0 || !record.0.is_empty() {
             return Err("a record is not as long as it says");
         }
-        visit(Record {
+        let record = Record {
             // A producer may send any base offset.
             offset: Offset(header.base_offset.get().wrapping_add(delta)),
             timestamp: if header.is_log_append_time() {
@@ -75,7 +88,8 @@ pub fn walk<'a>(
             },
             key,
             value,
-        });
+        };
+        visit(record, &rest[..rest.len() - all.0.len()]);
     }
     match all.0 {
         [] => Ok(()),
