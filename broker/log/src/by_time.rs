@@ -7,7 +7,9 @@ use broker_records::batch::BatchHeader;
 use broker_records::records;
 use broker_records::records::UNPACKED_MAX;
 
+use crate::cursor::Cursor;
 use crate::error::ReadError;
+use crate::extent::Extent;
 use crate::snapshot::{LogSnapshot, TimestampOffset};
 
 impl LogSnapshot {
@@ -31,12 +33,8 @@ impl LogSnapshot {
     /// # Errors
     /// A batch cannot be read from disk.
     pub fn max_timestamp(&self, up_to: Offset) -> Result<Option<TimestampOffset>, ReadError> {
-        let (mut from, mut largest) = (0, 0);
-        while let Some((at, extent)) = self.state.index.next_reaching(from, largest) {
-            if extent.base >= up_to {
-                break;
-            }
-            from = at + 1;
+        let (mut extents, mut largest) = (self.extents(self.log_start()), 0);
+        while let Some(extent) = next_reaching(&mut extents, largest, up_to)? {
             for header in self.headers_of(extent) {
                 let header = header?;
                 if !self.is_readable(&header, up_to) {
@@ -58,12 +56,8 @@ impl LogSnapshot {
         timestamp: i64,
         up_to: Offset,
     ) -> Result<Option<TimestampOffset>, ReadError> {
-        let (mut from, mut found) = (0, None);
-        while let Some((at, extent)) = self.state.index.next_reaching(from, timestamp) {
-            if extent.base >= up_to {
-                break;
-            }
-            from = at + 1;
+        let (mut extents, mut found) = (self.extents(self.log_start()), None);
+        while let Some(extent) = next_reaching(&mut extents, timestamp, up_to)? {
             for header in self.headers_of(extent) {
                 let header = header?;
                 if self.is_readable(&header, up_to) && header.max_timestamp >= timestamp {
@@ -82,7 +76,8 @@ impl LogSnapshot {
     }
 
     fn is_readable(&self, header: &BatchHeader, up_to: Offset) -> bool {
-        self.log_start() < header.next_offset() && header.next_offset() <= up_to
+        let next = header.next_offset();
+        self.log_start() < next && next <= up_to.min(self.end()) && header.record_count > 0
     }
 
     /// Visits the records of one batch that are still in the log. A batch that was stored
@@ -120,4 +115,21 @@ impl LogSnapshot {
         }
         Ok(())
     }
+}
+
+/// The next batches below `up_to` with a record at or after `timestamp`. Reads no page without one.
+fn next_reaching(
+    extents: &mut Cursor<'_>,
+    timestamp: i64,
+    up_to: Offset,
+) -> Result<Option<Extent>, ReadError> {
+    let reaches = |extent: &Extent| extent.max_timestamp >= timestamp && extent.base < up_to;
+    while let Some(extent) = extents.next_opening(reaches).transpose()?
+        && extent.base < up_to
+    {
+        if reaches(&extent) {
+            return Ok(Some(extent));
+        }
+    }
+    Ok(None)
 }

@@ -15,6 +15,9 @@
 //! and that snapshot (u32 length and bytes; version 1 has neither), number of epochs (u32) and each
 //! epoch (i32) with its start offset (i64), number of extents (u32) and each extent: base, next
 //! (i64), LSN (u64), length, batches (u32), epoch (i32), largest timestamp (i64).
+//!
+//! Version 3 encodes the extents as `index_page` does, and adds the cleaner checkpoint. It is
+//! written only once the log may be compacted, so that an earlier release can open it until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,12 +29,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::compaction::CleanerCheckpoint;
 use crate::epoch_cache::EpochCache;
 use crate::extent::{Extent, Index};
+use crate::index_page;
 use crate::partition_state::PartitionState;
 use crate::wal_state::WalState;
 
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 /// Encoded size of an extent.
 const EXTENT_BYTES: usize = 44;
 /// Name of the pointer file.
@@ -62,11 +67,17 @@ impl CheckpointPointer {
     }
 }
 
-/// Encodes a checkpoint of `wal_state`, which covers the frames below `as_of`.
-pub(super) fn encode(wal_state: &WalState, as_of: Lsn) -> BytesMut {
+/// Encodes a checkpoint of `wal_state`, which covers the frames below `as_of`. `enabled` tells
+/// whether the log may be compacted.
+pub(super) fn encode(wal_state: &WalState, as_of: Lsn, enabled: bool) -> BytesMut {
     let extents: usize = wal_state.partitions.values().map(|s| s.index.len()).sum();
     let mut out = BytesMut::with_capacity(64 + extents * EXTENT_BYTES);
-    out.put_u32_le(VERSION);
+    let is_plain = |state: &PartitionState| {
+        let mut extents = state.index.iter_from(0);
+        *state.cleaner == CleanerCheckpoint::default() && extents.all(|it| it.depth() == 0)
+    };
+    let version = VERSION - u32::from(!enabled && wal_state.partitions.values().all(is_plain));
+    out.put_u32_le(version);
     out.put_u64_le(as_of.get());
     out.put_u32_le(count(wal_state.deleted.len()));
     for topic in &wal_state.deleted {
@@ -74,7 +85,7 @@ pub(super) fn encode(wal_state: &WalState, as_of: Lsn) -> BytesMut {
     }
     out.put_u32_le(count(wal_state.partitions.len()));
     for (tp, state) in &wal_state.partitions {
-        put_partition(&mut out, *tp, state);
+        put_partition(&mut out, *tp, state, version);
     }
     out
 }
@@ -83,7 +94,7 @@ fn count(number: usize) -> u32 {
     u32::try_from(number).expect("what fits in memory as records is counted in 32 bits")
 }
 
-fn put_partition(out: &mut BytesMut, tp: TopicPartition, state: &PartitionState) {
+fn put_partition(out: &mut BytesMut, tp: TopicPartition, state: &PartitionState, version: u32) {
     out.put_slice(tp.topic.0.as_bytes());
     out.put_i32_le(tp.partition);
     for offset in [state.log_start, state.end, state.high_watermark] {
@@ -100,6 +111,10 @@ fn put_partition(out: &mut BytesMut, tp: TopicPartition, state: &PartitionState)
     for (epoch, start) in state.epochs.list() {
         out.put_i32_le(epoch.get());
         out.put_i64_le(start.get());
+    }
+    if version >= 3 {
+        index_page::put_extents(out, state.index.len(), state.index.iter_from(0));
+        return state.cleaner.put(out);
     }
     out.put_u32_le(count(state.index.len()));
     for extent in state.index.iter_from(0) {
@@ -199,8 +214,18 @@ fn partition(
     let epochs = EpochCache::from_list(epochs).ok_or_else(|| format!("{tp}: epochs go back"))?;
     let mut index = Index::default();
     let mut next: Option<Offset> = None;
-    for _ in 0..u32_of(from)? {
-        let extent = extent(from)?;
+    let (extents, cleaner) = match version {
+        1 | 2 => (
+            (0..u32_of(from)?)
+                .map(|_| extent(from))
+                .collect::<Result<_, _>>()?,
+            CleanerCheckpoint::default(),
+        ),
+        _ => (index_page::get_extents(from)
+            .and_then(|all| Some((all, CleanerCheckpoint::get(from)?))))
+        .ok_or_else(|| format!("{tp}: its index is malformed"))?,
+    };
+    for extent in extents {
         let follows = next.is_none_or(|next| next == extent.base);
         if !follows || extent.next <= extent.base {
             return Err(format!("{tp}: extents leave a gap at {}", extent.base));
@@ -225,6 +250,8 @@ fn partition(
         high_watermark,
         producers,
         producers_later,
+        cleaner: cleaner.into(),
+        ..PartitionState::default()
     };
     Ok((tp, state))
 }
@@ -241,5 +268,6 @@ fn extent(from: &mut &[u8]) -> Result<Extent, DecodeError> {
         max_timestamp: u64_of(from)?.cast_signed(),
         cached: None,
         cached_at: 0,
+        subtree: None,
     })
 }

@@ -3,10 +3,12 @@
 //! A WAL file is removed once it has no live batch and a durable checkpoint covers its other
 //! records. Files are removed oldest first, so the rest is always a suffix of the WAL. When more
 //! than half of the WAL is dead but the oldest file still has live batches (for example, of one
-//! partition with unlimited retention), they are copied to the end of the WAL as `Moved` records.
-//! Readers of older snapshots are forwarded to the copy (`wal_files`). The WAL thus stays within
-//! about twice its live size, and each byte is written at most twice on average. Files with bytes
-//! of a deleted topic are cleaned the same way (`erasure`).
+//! partition with unlimited retention), they are copied to the end of the WAL. The WAL thus stays
+//! within about twice its live size, and each byte is written at most twice on average. Files with
+//! bytes of a deleted topic are cleaned the same way (`erasure`). So is a small WAL after
+//! compaction, whose dead bytes would otherwise fill no file.
+//!
+//! The cleaner also moves the older part of each index into pages (`splice`).
 //!
 //! The cleaner runs inside the committer, which sees all frames in order, and does one step after
 //! each group.
@@ -14,23 +16,36 @@
 //! Durability order: the checkpoint, then its pointer file, then file removals.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Lsn, TopicId, TopicPartition};
-use broker_records::batch;
 
 use crate::checkpoint;
 use crate::checkpoint::CheckpointPointer;
 use crate::erasure::Erasure;
-use crate::frame::{PAYLOAD_MAX, Payload, decode_record};
+use crate::error::ReadError;
+use crate::extent::{Cached, Extent, READ_COST};
+use crate::frame::{PAYLOAD_MAX, Payload, Record, batches_at, decode_record};
 use crate::metrics::LogMetrics;
-use crate::partition_state::Relocation;
+use crate::receipt::Receipt;
+use crate::relocation::Relocations;
+use crate::snapshot::LogSnapshot;
+use crate::splice::{self, PAGE_EXTENTS};
 use crate::wal::{Frame, Wal};
 use crate::wal_files::WalFiles;
 use crate::wal_jobs::{Job, JobOutcome};
 use crate::wal_state::WalState;
 
-/// Bytes of batches copied in one step.
-const MOVE_BYTES: usize = 4 << 20;
+/// Bytes of batches copied in one step: as many as were written since the last, within these
+/// bounds. A step delays the next group.
+const MOVE_BYTES: (usize, usize) = (128 << 10, 4 << 20);
+/// Extents moved into pages in one step, unless one partition has more.
+const PAGED_PER_STEP: usize = 16 << 10;
+/// Replaying a frame takes as long as replaying this many more bytes.
+const FRAME_REPLAY_COST: u64 = 512;
+/// Compaction may leave this many dead bytes in a WAL, however small it is.
+const DEAD_BYTES_TOLERATED: u64 = 1 << 20;
 /// A checkpoint must save this multiple of its own size, in replay or in disk space.
 const CHECKPOINT_PAYOFF: u64 = 8;
 
@@ -39,6 +54,8 @@ pub(super) struct CleanerConfig {
     pub files: Arc<WalFiles>,
     pub metrics: Arc<LogMetrics>,
     pub erasure: Arc<Erasure>,
+    pub relocations: Arc<Relocations>,
+    pub splices_enabled: Arc<AtomicBool>,
     /// Size of a WAL file.
     pub roll_bytes: u64,
     /// Bytes between checkpoints.
@@ -68,7 +85,7 @@ pub(super) struct Cleaner {
     /// A removal is in progress. No other may start until it succeeds, because the WAL must have no
     /// gaps.
     removing: bool,
-    /// End LSN of the last enqueued copy.
+    /// End LSN of the last enqueued copy or index page.
     copying_to: Lsn,
     /// Some data may have become dead since the last check.
     shrunk: bool,
@@ -78,13 +95,20 @@ pub(super) struct Cleaner {
     remains: Option<(TopicId, Lsn)>,
     /// The files below this LSN are being erased, however much live data they hold.
     erasing: Option<Lsn>,
-    /// This group's relocations that are not yet published to readers. They are batched because
-    /// publishing one costs as much as publishing many.
-    moved: Vec<Relocation>,
+    /// The files below this LSN are being given up after compaction.
+    shrinking: Option<Lsn>,
+    /// A log was compacted since the last check, and since the last sync.
+    compacted: bool,
+    needs_sync: bool,
+    /// Frames since the last checkpoint, and until the next search for extents to page out.
+    frames: u64,
+    until_paging: usize,
+    /// Bytes appended since the last step.
+    appended: usize,
 }
 
 /// Enqueues a record. Returns its frame's start and end LSN, or `None` if it is rejected.
-pub(super) type Enqueue<'a> = &'a mut dyn FnMut(Payload) -> Option<(Lsn, Lsn)>;
+pub(super) type Enqueue<'a> = &'a mut dyn FnMut(Payload, Receipt) -> Option<(Lsn, Lsn)>;
 
 impl Cleaner {
     /// Creates a cleaner for a WAL that ends at `end` and replays to `wal_state`. The newest
@@ -98,7 +122,12 @@ impl Cleaner {
             config,
             remains,
             erasing: None,
-            moved: Vec::new(),
+            shrinking: None,
+            compacted: (wal_state.partitions.values()).any(|it| it.cleaner.cleaned().get() > 0),
+            needs_sync: false,
+            frames: 0,
+            until_paging: 0,
+            appended: 0,
             wal_state,
             folded: end,
             last: (last, 0),
@@ -114,17 +143,21 @@ impl Cleaner {
     pub fn fold(&mut self, frame: &Frame) {
         let payload = &frame.payload;
         let record = decode_record(payload.kind, &payload.bytes).expect("written by ourselves");
-        self.shrunk |= payload.may_free_space();
-        let partitions = self.wal_state.partitions.len();
-        let moved = self.wal_state.fold(frame.lsn, record);
-        let moved = moved.expect("every partition's writer folds the same records");
+        let is_own = frame.end() <= self.copying_to && matches!(record, Record::Splice { .. });
+        self.shrunk |= payload.may_free_space() && !is_own;
         // The batch that could not be copied may now be deleted, or repaired from the leader.
-        self.stuck &= moved.is_empty() && !payload.may_free_space();
-        let unpublished = self.moved.first().map_or(Lsn(u64::MAX), |first| first.to);
-        if moved.iter().any(|again| again.from >= unpublished) {
-            self.forward();
+        self.stuck &= !payload.may_free_space() || is_own;
+        match record {
+            Record::Append { batches, .. } => self.appended += batches.len(),
+            Record::Cleaned { .. } => (self.compacted, self.needs_sync) = (true, true),
+            _ => {}
         }
-        self.moved.extend(moved);
+        self.frames += 1;
+        self.until_paging = self.until_paging.saturating_sub(1);
+        let partitions = self.wal_state.partitions.len();
+        let cached = frame.receipt.cached.as_ref();
+        let folded = self.wal_state.fold(frame.lsn, record, cached);
+        folded.expect("every partition's writer folds the same records");
         self.folded = frame.end();
         if self.wal_state.partitions.len() < partitions {
             // Copies of the topic's batches may be queued behind the deletion.
@@ -132,11 +165,6 @@ impl Cleaner {
             self.remains = self.wal_state.last_deleted.map(|topic| (topic, below));
             self.offer_erasure();
         }
-    }
-
-    /// Publishes to readers the relocations since the last call.
-    pub fn forward(&mut self) {
-        self.config.files.forward(&std::mem::take(&mut self.moved));
     }
 
     fn offer_erasure(&self) {
@@ -169,12 +197,18 @@ impl Cleaner {
         self.offer_erasure();
         wal.seal();
         // Any record will do to start the next file.
-        enqueue(Payload::delete_topic(topic)).is_some()
+        enqueue(Payload::delete_topic(topic), Receipt::default()).is_some()
     }
 
     /// Performs the next step that is due. Returns whether it enqueued anything.
     pub fn work(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>, full: bool) -> bool {
+        if std::mem::take(&mut self.needs_sync) {
+            wal.sync_soon();
+        }
         self.write_pointer(wal);
+        if !full && self.page_out(enqueue) {
+            return true;
+        }
         if self.in_flight.is_some() || self.removing {
             return false;
         }
@@ -182,7 +216,7 @@ impl Cleaner {
             return true;
         }
         let since = self.folded.get() - self.last.0.get().min(self.folded.get());
-        if since
+        if since + self.frames * FRAME_REPLAY_COST
             >= self
                 .config
                 .checkpoint_bytes
@@ -193,16 +227,55 @@ impl Cleaner {
         if !std::mem::take(&mut self.shrunk) {
             return false;
         }
+        if !full && self.begin_shrinking(wal, enqueue) {
+            self.shrunk = true;
+            return true;
+        }
         let floor = self.floor(wal);
         let room = floor.get() - self.config.files.first().get();
         let erased = self.erasing.is_some_and(|below| below <= floor);
-        if erased || room >= self.config.roll_bytes.max(CHECKPOINT_PAYOFF * self.last.1) {
+        let has_shrunk = self.shrinking.take_if(|below| *below <= floor).is_some();
+        if erased
+            || has_shrunk
+            || room >= self.config.roll_bytes.max(CHECKPOINT_PAYOFF * self.last.1)
+        {
             return self.queue_checkpoint(wal, enqueue);
         }
-        let copied = !full && self.is_worth_copying(wal) && self.copy_oldest(wal, enqueue);
-        // There may be more to copy.
-        self.shrunk |= copied || full && self.erasing.is_some();
+        let wants_to_copy = self.is_worth_copying(wal);
+        let copied = !full
+            && wants_to_copy
+            && self.copying_to <= self.folded
+            && self.copy_oldest(wal, enqueue);
+        // There may be more to copy, or a partition's writer had the turn.
+        self.shrunk |= wants_to_copy;
         copied
+    }
+
+    fn may_splice(&self) -> bool {
+        self.config.splices_enabled.load(Ordering::Acquire)
+    }
+
+    /// All bytes of the WAL, and the dead ones among them.
+    fn usage(&self, wal: &Wal) -> (u64, u64) {
+        let all = wal.written().get() - self.config.files.first().get();
+        (all, all.saturating_sub(self.wal_state.live_bytes()))
+    }
+
+    /// Begins a new file if compaction has left a third of a small WAL dead, so that all earlier
+    /// ones can go. Returns whether it did.
+    fn begin_shrinking(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>) -> bool {
+        if self.shrinking.is_some() || !std::mem::take(&mut self.compacted) {
+            return false;
+        }
+        let (all, dead) = self.usage(wal);
+        let least = DEAD_BYTES_TOLERATED.max(2 * CHECKPOINT_PAYOFF * self.last.1);
+        if dead <= (all / 3).max(least) || all - dead > 2 * self.config.roll_bytes {
+            return false;
+        }
+        self.shrinking = Some(wal.written());
+        wal.seal();
+        // Any record will do to start the next file.
+        enqueue(Payload::high_watermarks(&[]), Receipt::default()).is_some()
     }
 
     /// Base LSN of the oldest file that is still needed after the next checkpoint.
@@ -213,12 +286,12 @@ impl Cleaner {
     }
 
     fn queue_checkpoint(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
-        let mut encoded = checkpoint::encode(&self.wal_state, self.folded);
+        let mut encoded = checkpoint::encode(&self.wal_state, self.folded, self.may_splice());
         if encoded.len() > PAYLOAD_MAX {
             // Producer snapshots can be rebuilt from the log, so drop them.
             let states = self.wal_state.partitions.values_mut();
             states.for_each(|state| state.producers_later = None);
-            encoded = checkpoint::encode(&self.wal_state, self.folded);
+            encoded = checkpoint::encode(&self.wal_state, self.folded, self.may_splice());
         }
         if encoded.len() > PAYLOAD_MAX {
             let bytes = encoded.len();
@@ -231,14 +304,14 @@ impl Cleaner {
         }
         if let Some((topic, _)) = self.remains {
             // Repeat the deletion: recovery replays only what the checkpoint does not cover.
-            enqueue(Payload::delete_topic(topic));
+            enqueue(Payload::delete_topic(topic), Receipt::default());
         }
         let payload = Payload::checkpoint(encoded);
         let bytes = payload.frame_len();
-        let Some((lsn, end)) = enqueue(payload) else {
+        let Some((lsn, end)) = enqueue(payload, Receipt::default()) else {
             return false;
         };
-        self.last = (end, bytes);
+        (self.last, self.frames) = ((end, bytes), 0);
         self.in_flight = Some(InFlight {
             pointer: CheckpointPointer {
                 lsn,
@@ -320,13 +393,12 @@ impl Cleaner {
     }
 
     fn is_worth_copying(&self, wal: &Wal) -> bool {
-        let all = wal.written().get() - self.config.files.first().get();
-        let dead = all.saturating_sub(self.wal_state.live_bytes());
+        let (all, dead) = self.usage(wal);
         let least = (2 * self.config.roll_bytes).max(2 * CHECKPOINT_PAYOFF * self.last.1);
+        let is_forced = self.erasing.is_some() || self.shrinking.is_some();
         !self.stuck
-            && self.copying_to <= self.folded
             && self.config.files.first() < wal.current_base()
-            && (self.erasing.is_some() || dead > (all / 2).max(least))
+            && (is_forced || dead > (all / 2).max(least))
     }
 
     /// Copies live batches from the oldest file that has any to the end of the WAL. Returns whether
@@ -336,61 +408,115 @@ impl Cleaner {
             return false;
         };
         let end = self.config.files.after(lowest).min(wal.current_base());
-        let mut left = MOVE_BYTES;
-        let mut runs: Vec<(TopicPartition, Vec<u8>)> = Vec::new();
-        for (tp, state) in &self.wal_state.partitions {
-            let mut run = Vec::new();
-            let mut next = None;
-            for extent in state.index.iter_from(0).filter(|extent| extent.lsn < end) {
-                if left < extent.len as usize && left < MOVE_BYTES {
-                    break;
-                }
-                if next != Some(extent.base) && !run.is_empty() {
-                    runs.push((*tp, std::mem::take(&mut run)));
-                }
-                match self.read(extent.lsn, extent.len) {
-                    Ok(bytes) => run.extend_from_slice(&bytes),
-                    Err(error) => {
-                        tracing::error!(partition = %tp, error, "a WAL file cannot be given up");
-                        self.stuck = true;
-                        return false;
-                    }
-                }
-                next = Some(extent.next);
-                left = left.saturating_sub(extent.len as usize);
-            }
-            if !run.is_empty() {
-                runs.push((*tp, run));
-            }
-        }
+        let mut left = std::mem::take(&mut self.appended).clamp(MOVE_BYTES.0, MOVE_BYTES.1);
+        let states = self.wal_state.partitions.iter();
+        let pinning = states.filter(|(_, it)| it.index.lowest().is_some_and(|lsn| lsn < end));
         let mut copied = false;
-        for (tp, run) in runs {
-            let Some((_, end)) = enqueue(Payload::moved(tp, &run)) else {
+        for tp in pinning.map(|(tp, _)| *tp).collect::<Vec<_>>() {
+            match self.copy_of(tp, end, &mut left) {
+                Ok((payload, bytes)) if self.relocate(tp, payload.clone(), enqueue) => {
+                    self.config.metrics.copied_bytes.add(bytes as u64);
+                    copied = true;
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::error!(partition = %tp, %error, "a WAL file cannot be given up");
+                    self.stuck = true;
+                }
+            }
+            if left == 0 || self.stuck {
                 break;
-            };
-            self.copying_to = end;
-            self.config.metrics.copied_bytes.add(run.len() as u64);
-            copied = true;
+            }
         }
         copied
     }
 
-    /// Reads an extent and verifies it, so that corruption is not copied.
-    fn read(&self, lsn: Lsn, len: u32) -> Result<Vec<u8>, String> {
-        let mut bytes = vec![0; len as usize];
-        let read = self.config.files.read(lsn, &mut bytes);
-        read.map_err(|error| error.to_string())?;
-        let mut at = 0;
-        while at < bytes.len() {
-            let checked = batch::check(&bytes[at..]).map_err(|error| {
-                let lsn = Lsn(lsn.get() + at as u64);
-                self.config
-                    .files
-                    .corrupt(lsn, error.to_string())
-                    .to_string()
-            })?;
-            at += checked.size;
+    /// A record that copies the partition's first run of batches below `end`, and their size. They
+    /// are verified, so that corruption is not copied.
+    fn copy_of(
+        &self,
+        tp: TopicPartition,
+        end: Lsn,
+        left: &mut usize,
+    ) -> Result<(Payload, usize), ReadError> {
+        let log = LogSnapshot {
+            tp,
+            state: self.wal_state.partitions[&tp].clone(),
+            files: self.config.files.clone(),
+            bugs: BugSet::NONE,
+            relocated: Default::default(),
+        };
+        let is_old = |extent: &Extent| extent.lowest() < end;
+        let (mut extents, mut run, mut range) = (log.extents(log.log_start()), Vec::new(), None);
+        while *left > 0
+            && let Some(extent) = extents.next_opening(is_old).transpose()?
+            && (is_old(&extent) || run.is_empty())
+        {
+            if is_old(&extent) {
+                run.extend_from_slice(&log.verified(&extent)?);
+                range.get_or_insert(extent.base..extent.next).end = extent.next;
+                *left = left.saturating_sub((extent.len as usize).max(READ_COST));
+            }
         }
-        Ok(bytes)
+        let range = range.ok_or(ReadError::Gone {
+            position: end.get(),
+        })?;
+        // A log that was paged before a restart needs splices before they are enabled again.
+        let is_paged = log.state.index.iter_from(0).any(|it| it.depth() > 0);
+        let payload = match self.may_splice() || is_paged {
+            true => log.replacement(range, &run, None)?,
+            false => Payload::moved(tp, &run),
+        };
+        Ok((payload, run.len()))
+    }
+
+    /// Moves the older extents of some partitions into pages. Returns whether it did.
+    fn page_out(&mut self, enqueue: Enqueue<'_>) -> bool {
+        if self.until_paging > 0 || self.copying_to > self.folded || !self.may_splice() {
+            return false;
+        }
+        let (mut paged, mut splices) = (0, Vec::new());
+        for (tp, state) in &self.wal_state.partitions {
+            if paged < PAGED_PER_STEP
+                && let Some((payload, extents)) = splice::page_out(*tp, &state.index)
+            {
+                splices.push((*tp, payload));
+                paged += extents;
+            }
+        }
+        let mut enqueued = false;
+        for (tp, payload) in splices {
+            enqueued |= self.relocate(tp, payload, enqueue);
+        }
+        // Until the next checkpoint, a start loads these extents and pages them out again.
+        self.frames += paged as u64 / 4;
+        if paged < PAGED_PER_STEP {
+            // The search visits every partition.
+            self.until_paging =
+                (PAGE_EXTENTS * PAGE_EXTENTS / 8).max(self.wal_state.partitions.len());
+        }
+        enqueued
+    }
+
+    /// Enqueues a record that changes where the partition's batches are, if it is the cleaner's
+    /// turn.
+    fn relocate(&mut self, tp: TopicPartition, payload: Payload, enqueue: Enqueue<'_>) -> bool {
+        self.config.relocations.relocate(tp, self.folded, |owner| {
+            let cached = Cached::new(payload.batches());
+            let receipt = Receipt {
+                owner,
+                cached: Some(cached.clone()),
+                evict_at_once: true,
+            };
+            let (lsn, end) = enqueue(payload.clone(), receipt)?;
+            self.copying_to = end;
+            let (mut state, at) = (self.wal_state.partitions[&tp].fork(), batches_at(lsn));
+            match decode_record(payload.kind, &payload.bytes) {
+                Ok(Record::Moved { batches, .. }) => state.moved(at, batches, Some(&cached)),
+                _ => (state.splice(at, &payload.batches(), Some(&cached)))
+                    .expect("it was made from this very index"),
+            }
+            Some((lsn, state))
+        })
     }
 }

@@ -28,6 +28,8 @@ use crate::wal::{Frame, Resource, Wal, WalError};
 
 /// Maximum size of a group. A larger frame forms its own group.
 const GROUP_BYTES_MAX: usize = 16 << 20;
+/// The memory that a cached frame takes besides its payload: its allocations and its extents.
+const CACHED_OVERHEAD: usize = 400;
 
 /// Why a frame was not enqueued.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -327,9 +329,9 @@ impl Committer {
     /// Runs one step of the cleaner. Returns whether it enqueued anything.
     fn run_cleaner(&self, writer: &mut Writer) -> bool {
         let full = self.queue().exhausted.is_some();
-        let mut enqueue = |payload: Payload| {
+        let mut enqueue = |payload: Payload, receipt| {
             let len = payload.frame_len();
-            let lsn = self.enqueue(payload, Receipt::default()).ok()?;
+            let lsn = self.enqueue(payload, receipt).ok()?;
             Some((lsn, Lsn(lsn.get() + len)))
         };
         let Writer { wal, cleaner, .. } = writer;
@@ -372,9 +374,14 @@ impl Committer {
         for frame in pending.drain(..done) {
             bytes += frame.payload.frame_len();
             cleaner.fold(&frame);
-            if let Some(cached) = frame.receipt.cached {
-                *cached_bytes += frame.payload.bytes.len();
-                in_memory.push_back((cached, frame.payload.bytes.len()));
+            match frame.receipt.cached {
+                Some(cached) if frame.receipt.evict_at_once => cached.evict(),
+                Some(cached) => {
+                    let size = frame.payload.bytes.len() + CACHED_OVERHEAD;
+                    *cached_bytes += size;
+                    in_memory.push_back((cached, size));
+                }
+                None => {}
             }
             if let Some(owner) = frame.receipt.owner
                 && owner.notified_in.swap(group, Ordering::Relaxed) != group
@@ -382,7 +389,6 @@ impl Committer {
                 (owner.on_held)();
             }
         }
-        cleaner.forward();
         while writer.cached_bytes > self.config.cache_bytes
             && let Some((oldest, len)) = writer.cached.pop_front()
         {

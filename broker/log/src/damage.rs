@@ -4,21 +4,26 @@
 //! A follower refetches only the corrupt batches, and keeps its log end offset and all intact data.
 //! Until then its fetch offset is the start of the damage, so the high watermark cannot pass that
 //! point on its account, and it leaves the ISR if it keeps lagging. The repaired copy goes to the
-//! end of the WAL, like the cleaner's copies.
+//! end of the WAL, like the cleaner's copies. In a compacted log the leader's batches can differ
+//! from the lost ones, since each replica cleans its own log. An unreadable index page counts as
+//! damage to all batches that it leads to.
 //!
 //! A leader has no replica to fetch from. It rewrites the batches that recovery could correct (a
 //! single flipped bit). For other damage it returns an error to consumers, and repairs its log once
 //! it is a follower.
 
+use std::sync::atomic::Ordering;
+
 use broker_base::types::{LeaderEpoch, Offset};
 use broker_records::batch;
+use broker_records::compaction::Gap;
 use bytes::Bytes;
 
 use crate::error::AppendError;
-use crate::extent::Extent;
-use crate::frame::Payload;
+use crate::extent::{Extent, READ_COST};
+use crate::frame::{self, Payload};
+use crate::index_page;
 use crate::partition_log::PartitionLog;
-use crate::recovery::CorrectedFrame;
 use crate::snapshot::LogSnapshot;
 
 /// The outcome of repairing corrupt batches with the leader's records.
@@ -42,32 +47,34 @@ impl PartitionLog {
     /// found new damage.
     pub fn note_damage(&mut self, offset: Offset) -> bool {
         let snapshot = self.snapshot();
-        let index = &snapshot.state.index;
-        let Some(extent) = index.get(index.position(offset)) else {
+        let Some(extent) = snapshot.extent_at(offset) else {
             return false;
         };
-        let damaged = snapshot.is_damaged(extent);
+        let damaged = snapshot.is_damaged(&extent);
         let new = damaged && self.damaged.insert(extent.base);
         self.store.metrics().damaged.add(u64::from(new));
         new
     }
 
-    /// Marks as damaged the batches that are still read from frames in which recovery found a
-    /// flipped bit.
-    pub(super) fn mark_flipped_as_damaged(&mut self) {
-        let store = self.store.clone();
-        if store.flipped.is_empty() {
-            return;
-        }
-        let index = &self.state.index;
-        let within = |extent: &&Extent| {
-            let mut frames = store.flipped.iter();
-            frames.any(|frame| frame.bytes(extent.lsn, extent.len).is_some())
-        };
-        let extents = index.iter_from(0).filter(within);
-        let suspects: Vec<Offset> = extents.map(|extent| extent.base).collect();
-        for base in suspects {
-            self.note_damage(base.max(self.log_start()));
+    /// Marks as damaged the extents that a repair left lost, and those that are still read from
+    /// frames in which recovery found a flipped bit.
+    pub(super) fn mark_known_damage(&mut self) {
+        let lost = self.state.index.iter_from(0).filter(|it| it.is_lost());
+        self.damaged.extend(lost.map(|extent| extent.base));
+        let (store, snapshot) = (self.store.clone(), self.snapshot());
+        let own = store.flipped.iter();
+        for flipped in own.filter(|it| frame::tp_at(&it.payload, 0) == snapshot.tp) {
+            let mut checked = Offset(i64::MIN);
+            let headers = batch::headers(&flipped.payload[frame::APPEND_PREFIX..]);
+            for base in headers.flatten().map(|header| header.base_offset) {
+                if base >= checked
+                    && let Some(extent) = snapshot.extent_at(base)
+                    && flipped.bytes(extent.lsn, extent.len).is_some()
+                {
+                    checked = extent.next;
+                    self.note_damage(base);
+                }
+            }
         }
     }
 
@@ -90,56 +97,105 @@ impl PartitionLog {
         !self.damaged.is_empty()
     }
 
-    /// Replaces the first corrupt batches with the leader's. These must match in offsets, epoch and
-    /// size, and have valid CRCs; batches below the log start offset may be missing. If the
-    /// leader's log ends or changes epoch within the damage, the batches before that point are
-    /// replaced, and the next fetch response decides the rest.
+    /// Replaces the first corrupt batches with the leader's. These must match in offsets and
+    /// epochs, and have valid CRCs; batches below the log start offset may be missing. If the
+    /// leader's log ends or diverges within the damage, the batches before that point are replaced,
+    /// and the next fetch response decides the rest.
     ///
     /// # Errors
     /// The batches do not match, or the WAL is closed.
     pub fn repair(&mut self, records: &Bytes) -> Result<RepairOutcome, AppendError> {
-        let Some(damaged) = self.damaged.first().copied() else {
-            return Ok(RepairOutcome::Replaced);
-        };
-        let index = &self.state.index;
-        let Some(extent) = index.get(index.position(damaged)) else {
-            return Ok(RepairOutcome::Replaced);
-        };
-        let (begins, next) = (extent.base.max(self.log_start()), extent.next);
-        let (mut at, mut from, mut parted) = (0, None, None);
-        while at < records.len() {
+        self.rewrite(|log| {
+            let first = log.damaged.first().copied();
+            match first.zip(first.and_then(|first| log.snapshot().extent_at(first))) {
+                Some((damaged, extent)) => log.repair_extent(damaged, &extent, records),
+                None => Ok(RepairOutcome::Replaced),
+            }
+        })
+    }
+
+    fn repair_extent(
+        &mut self,
+        damaged: Offset,
+        extent: &Extent,
+        records: &[u8],
+    ) -> Result<RepairOutcome, AppendError> {
+        let begins = damaged.max(self.log_start());
+        let (mut at, mut same, mut to, mut parted) = (0, Vec::new(), begins, None);
+        while at < records.len() && to < extent.next {
             let header = batch::check(&records[at..])?;
+            let base = header.base_offset.max(begins);
             if header.next_offset() > begins {
-                if header.leader_epoch != extent.epoch {
-                    parted = Some(header.base_offset.max(begins));
+                if self.state.epochs.at(base) != Some(header.leader_epoch) {
+                    parted = Some(base);
                     break;
                 }
-                from = from.or(Some(at));
+                to = header.next_offset();
+                match Gap::of(&header) {
+                    Some(gap) => {
+                        let epoch_end = self.end_offset_for(header.leader_epoch).end;
+                        to = to.min(extent.next).min(epoch_end);
+                        same.extend_from_slice(&gap.within(base, to).batch());
+                    }
+                    None => same.extend_from_slice(&records[at..at + header.size]),
+                }
+                if to < header.next_offset() {
+                    break;
+                }
             }
             at += header.size;
-            if header.next_offset() >= next {
-                break;
+        }
+        let copy = self.state.copy_of(extent, &same);
+        let is_copy = copy.is_some_and(|copy| copy.len as usize == same.len());
+        let may_differ = self.store.splices_enabled.load(Ordering::Acquire)
+            && self.range_of(&same).is_ok_and(|range| {
+                range.start.max(self.log_start()) == begins && range.end <= extent.next
+            });
+        match parted {
+            _ if is_copy => {}
+            None if may_differ => {}
+            Some(parted) => {
+                return Ok(RepairOutcome::Parted {
+                    from: begins,
+                    at: parted,
+                    shared: at,
+                });
+            }
+            None => {
+                return Err(AppendError::NotContiguous {
+                    end: self.written_end(),
+                    found: damaged,
+                });
             }
         }
-        let same = records.slice(from.unwrap_or(at)..at);
-        let copy = self.state.copy_of(extent, &same);
-        match (copy.filter(|copy| copy.len as usize == same.len()), parted) {
-            (Some(copy), _) => {
-                self.replace(damaged, &same)?;
-                if copy.next < next {
-                    self.damaged.insert(copy.next);
-                }
-                Ok(RepairOutcome::Replaced)
-            }
-            (None, Some(parted)) => Ok(RepairOutcome::Parted {
-                from: begins,
-                at: parted,
-                shared: at,
-            }),
-            (None, None) => Err(AppendError::NotContiguous {
-                end: self.written_end(),
-                found: damaged,
-            }),
+        self.forget_derived_from(begins, is_copy)?;
+        if is_copy {
+            self.replace(extent, &same)?;
+        } else {
+            let range = self.range_of(&same)?;
+            self.splice(
+                self.snapshot().replacement(range, &same, Some(extent))?,
+                true,
+            )?;
+        }
+        self.repaired(damaged);
+        if to < extent.next {
+            self.damaged.insert(to);
+        }
+        Ok(RepairOutcome::Replaced)
+    }
+
+    /// The leader may have cleaned less than this replica or its source did. Its batches from
+    /// `from` on may then bring back superseded records, and transactions that no snapshot knows.
+    fn forget_derived_from(&mut self, from: Offset, is_copy: bool) -> Result<(), AppendError> {
+        let mut checkpoint = self.cleaner_checkpoint().clone();
+        if !is_copy || checkpoint.cleaned() > Offset::ZERO {
+            self.note_producers(self.log_start(), self.state.producers.clone())?;
+        }
+        checkpoint.redo_from(from);
+        match checkpoint == *self.cleaner_checkpoint() {
+            true => Ok(()),
+            false => self.store_cleaner_checkpoint(checkpoint),
         }
     }
 
@@ -150,49 +206,64 @@ impl PartitionLog {
     /// The WAL is closed.
     pub fn restore_flipped(&mut self) -> Result<bool, AppendError> {
         let store = self.store.clone();
-        let mut restored = false;
-        for damaged in self.damaged.clone() {
-            let index = &self.state.index;
-            let Some(extent) = index.get(index.position(damaged)) else {
-                continue;
-            };
-            let bytes =
-                |frame: &CorrectedFrame| frame.bytes(extent.lsn, extent.len).map(<[u8]>::to_vec);
-            if let Some(bytes) = store.flipped.iter().find_map(bytes) {
-                self.replace(damaged, &bytes)?;
+        self.rewrite(|log| {
+            let mut restored = false;
+            for damaged in log.damaged.clone() {
+                let Some(extent) = log.snapshot().extent_at(damaged) else {
+                    continue;
+                };
+                let mut frames = store.flipped.iter();
+                let Some(bytes) = frames.find_map(|it| it.bytes(extent.lsn, extent.len)) else {
+                    continue;
+                };
+                if extent.subtree.is_none() {
+                    log.replace(&extent, bytes)?;
+                } else if let Ok(children) = index_page::open(bytes) {
+                    log.page_in_above(&extent)?;
+                    log.splice(log.snapshot().restored_page(children), false)?;
+                }
+                log.repaired(damaged);
                 restored = true;
             }
-        }
-        Ok(restored)
+            Ok(restored)
+        })
     }
 
-    fn replace(&mut self, damaged: Offset, batches: &[u8]) -> Result<(), AppendError> {
-        let queued = self.enqueue_batches(Payload::moved(self.tp, batches))?;
+    /// Reads the pages that lead to `extent` back into memory.
+    fn page_in_above(&mut self, extent: &Extent) -> Result<(), AppendError> {
+        let offset = extent.base.max(self.log_start());
+        self.page_in(offset, |page| page.depth() > extent.depth())
+    }
+
+    /// Replaces `extent`, or a prefix of it, with an exact copy.
+    fn replace(&mut self, extent: &Extent, batches: &[u8]) -> Result<(), AppendError> {
+        self.page_in_above(extent)?;
+        let queued = self.enqueue_batches(Payload::moved(self.tp, batches), false)?;
         self.state.moved(queued.at, batches, Some(&queued.cached));
+        Ok(())
+    }
+
+    fn repaired(&mut self, damaged: Offset) {
+        self.revision += 1;
         self.damaged.remove(&damaged);
         self.store.metrics().mended.add(1);
-        self.wait_for(queued.end);
-        Ok(())
+        self.wait_for(self.enqueued);
     }
 
     /// Verifies damaged extents again and unmarks intact ones: a read error may have been
     /// transient.
     pub fn recheck_damage(&mut self) {
         let snapshot = self.snapshot();
-        let index = &snapshot.state.index;
-        self.damaged.retain(|base| {
-            let extent = index.get(index.position(*base));
-            extent.is_some_and(|extent| snapshot.is_damaged(extent))
-        });
+        let is_damaged = |extent: Extent| snapshot.is_damaged(&extent);
+        self.damaged
+            .retain(|base| snapshot.extent_at(*base).is_some_and(is_damaged));
     }
 
     /// Unmarks damaged extents that are no longer in the log.
     pub(super) fn prune_damage(&mut self) {
-        let index = &self.state.index;
-        self.damaged.retain(|base| {
-            let extent = index.get(index.position(*base));
-            extent.is_some_and(|extent| extent.base == *base)
-        });
+        let snapshot = self.snapshot();
+        self.damaged
+            .retain(|base| snapshot.extent_at(*base).is_some_and(|it| it.base == *base));
     }
 }
 
@@ -201,14 +272,12 @@ impl LogSnapshot {
     /// at (the log end offset when finished), and an offset in the first corrupt extent, if any.
     #[must_use]
     pub fn scrub(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
-        let index = &self.state.index;
-        let mut left = bytes;
-        for extent in index.iter_from(index.position(from)) {
-            let in_memory = extent.cached.as_ref().is_some_and(|c| c.get().is_some());
-            if !in_memory && self.is_damaged(extent) {
+        let (mut extents, mut left) = (self.extents(from), bytes);
+        while let Some(extent) = extents.next_or_page(|_| true) {
+            if self.is_damaged(&extent) {
                 return (extent.next, Some(extent.base.max(self.log_start())));
             }
-            left = left.saturating_sub(extent.len as usize);
+            left = left.saturating_sub((extent.len as usize).max(READ_COST));
             if left == 0 {
                 return (extent.next, None);
             }

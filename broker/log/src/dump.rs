@@ -120,6 +120,7 @@ fn recover(
             state,
             files,
             bugs,
+            relocated: Default::default(),
         };
         (snapshot, high_watermark)
     });

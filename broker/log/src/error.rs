@@ -98,8 +98,9 @@ pub enum ReadError {
         /// Description of the corruption.
         reason: String,
     },
-    /// The records were deleted after the snapshot was taken, and their file is gone.
-    #[error("the records at WAL position {position} were deleted")]
+    /// The records were deleted or rewritten after the snapshot was taken, and their file is gone.
+    /// A newer snapshot tells which.
+    #[error("the records at WAL position {position} were deleted or rewritten")]
     Gone {
         /// Their former WAL position.
         position: u64,
@@ -129,8 +130,8 @@ impl ReadError {
     #[must_use]
     pub const fn code(&self) -> i16 {
         match self {
-            Self::OutOfRange { .. } | Self::Gone { .. } => 1,
-            Self::Corrupt { .. } | Self::Io { .. } | Self::Busy { .. } => 56,
+            Self::OutOfRange { .. } => 1,
+            Self::Gone { .. } | Self::Corrupt { .. } | Self::Io { .. } | Self::Busy { .. } => 56,
         }
     }
 }

@@ -4,23 +4,30 @@
 //! most [`EXTENT_TARGET`] bytes, unless a single batch is larger. The index is sparse: a lookup
 //! scans the batches within an extent.
 //!
+//! An extent can instead point to an index page in the WAL, which lists further extents (`splice`).
+//! The index is thus a tree, and only its top is in memory.
+//!
 //! [`Index`] is a persistent data structure: a clone copies a few counters and an `Arc`, and never
 //! changes. It is a list of fixed-size chunks of write-once slots. The writer fills a slot before
 //! counting it, so an older clone never reads it. Truncation copies the chunk that it cuts. There
 //! is one writer (the partition's owner), any number of readers, and no lock.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use broker_base::types::{LeaderEpoch, Lsn, Offset};
+use broker_records::batch::{self, BatchHeader};
 use bytes::Bytes;
 
 /// Batches are grouped into extents of about this many bytes.
 pub(super) const EXTENT_TARGET: usize = 64 << 10;
 
+/// The bytes that a read counts as in a budget, however few it returns.
+pub(super) const READ_COST: usize = 512;
+
 /// Extents in one chunk.
-const CHUNK_SLOTS: usize = 64;
+const CHUNK_SLOTS: usize = 32;
 
 /// The batches of one WAL frame, cached in memory.
 ///
@@ -44,7 +51,18 @@ impl Cached {
     }
 }
 
-/// A run of batches in the WAL.
+/// The summary of everything that an index page leads to.
+#[derive(Debug)]
+pub(super) struct Subtree {
+    /// 1 if the page lists only batches.
+    pub depth: u8,
+    /// Bytes of all batches.
+    pub bytes: u64,
+    /// The lowest LSN of a batch. Pages are written after the extents that they list.
+    pub lowest: Lsn,
+}
+
+/// A run of batches in the WAL, or an index page.
 #[derive(Clone, Debug)]
 pub(super) struct Extent {
     /// Offset of the first record.
@@ -53,11 +71,11 @@ pub(super) struct Extent {
     pub next: Offset,
     /// Where the first batch begins in the WAL.
     pub lsn: Lsn,
-    /// Bytes of all batches.
+    /// Bytes at `lsn`; 0 if the batches are lost, and must be fetched again.
     pub len: u32,
     /// Number of batches.
     pub batches: u32,
-    /// Epoch of every batch.
+    /// Epoch of every batch; of the last one for an index page.
     pub epoch: LeaderEpoch,
     /// Largest timestamp of a record, in milliseconds since 1970.
     pub max_timestamp: i64,
@@ -65,52 +83,128 @@ pub(super) struct Extent {
     pub cached: Option<Arc<Cached>>,
     /// Byte position of this extent in `cached`.
     pub cached_at: u32,
+    /// Set if `lsn` points to an index page.
+    pub subtree: Option<Arc<Subtree>>,
 }
 
-#[derive(Debug)]
-struct Chunk {
-    slots: Box<[OnceLock<Extent>]>,
-    /// Upper bound of the slots' timestamps. An older clone may see a value from slots that it does
-    /// not count, which only costs it a needless scan.
-    max_timestamp: AtomicI64,
-}
-
-impl Chunk {
-    fn new() -> Self {
+impl Extent {
+    /// The extent of one batch, given its LSN and its position in `cached`.
+    pub fn of(header: &BatchHeader, (lsn, at): (Lsn, usize), cached: Option<&Arc<Cached>>) -> Self {
         Self {
-            slots: (0..CHUNK_SLOTS).map(|_| OnceLock::new()).collect(),
-            max_timestamp: AtomicI64::new(i64::MIN),
+            base: header.base_offset,
+            next: header.next_offset(),
+            lsn,
+            len: u32::try_from(header.size).expect("a batch's length is an i32"),
+            batches: 1,
+            epoch: header.leader_epoch,
+            max_timestamp: header.max_timestamp,
+            cached: cached.cloned(),
+            cached_at: u32::try_from(at).expect("payloads are below 1 GiB"),
+            subtree: None,
         }
     }
 
-    /// A chunk with the first `keep` extents of this one.
-    fn prefix(&self, keep: usize) -> Self {
-        let copy = Self::new();
-        for (slot, extent) in copy.slots.iter().zip(&self.slots[..keep]) {
-            let extent = extent.get().expect("slots are filled in order");
-            copy.note(extent);
-            slot.get_or_init(|| extent.clone());
+    /// Groups contiguous `batches`, stored at `lsn`, into extents.
+    pub fn each_of(
+        lsn: Lsn,
+        batches: &[u8],
+        cached: Option<&Arc<Cached>>,
+        mut add: impl FnMut(Self),
+    ) {
+        let (mut at, mut open) = (0, None::<Self>);
+        for header in batch::headers(batches) {
+            let header = header.expect("checked before");
+            let joins = |open: &&mut Self| {
+                open.epoch == header.leader_epoch
+                    && open.len as usize + header.size <= EXTENT_TARGET
+            };
+            if let Some(open) = open.as_mut().filter(joins) {
+                open.extend(&header);
+            } else {
+                let next = Self::of(&header, (Lsn(lsn.get() + at as u64), at), cached);
+                open.replace(next).into_iter().for_each(&mut add);
+            }
+            at += header.size;
         }
-        copy
+        open.into_iter().for_each(add);
     }
 
-    /// Must be called before the extent becomes visible to readers.
-    fn note(&self, extent: &Extent) {
-        self.max_timestamp
-            .fetch_max(extent.max_timestamp, Ordering::AcqRel);
+    /// Adds the batch that follows it in the WAL.
+    pub fn extend(&mut self, header: &BatchHeader) {
+        self.next = header.next_offset();
+        self.len += u32::try_from(header.size).expect("at most the target");
+        self.batches += 1;
+        self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
     }
+
+    /// Stands for its batches in `range`, which cannot be read.
+    pub fn lost(&self, range: Range<Offset>) -> Self {
+        Self {
+            base: range.start,
+            next: range.end,
+            lsn: Lsn(0),
+            len: 0,
+            cached: None,
+            subtree: None,
+            ..*self
+        }
+    }
+
+    pub const fn is_lost(&self) -> bool {
+        self.len == 0
+    }
+
+    pub fn is_cached(&self) -> bool {
+        self.cached.as_ref().is_some_and(|it| it.0.load().is_some())
+    }
+
+    pub fn contains(&self, offset: Offset) -> bool {
+        self.base <= offset && offset < self.next
+    }
+
+    /// Whether it has offsets on both sides of `offset`.
+    pub fn is_cut_by(&self, offset: Offset) -> bool {
+        self.base < offset && offset < self.next
+    }
+
+    /// 0 for batches, and the number of pages on the longest path to them otherwise.
+    pub fn depth(&self) -> u8 {
+        self.subtree.as_ref().map_or(0, |it| it.depth)
+    }
+
+    /// Bytes of all batches.
+    pub fn bytes(&self) -> u64 {
+        self.subtree.as_ref().map_or(self.len.into(), |it| it.bytes)
+    }
+
+    /// The lowest LSN that it needs.
+    pub fn lowest(&self) -> Lsn {
+        match &self.subtree {
+            Some(subtree) => subtree.lowest,
+            None if self.is_lost() => Lsn(u64::MAX),
+            None => self.lsn,
+        }
+    }
+}
+
+type Chunk = Arc<[OnceLock<Extent>]>;
+
+/// A chunk that begins with copies of `slots`.
+fn chunk_of(slots: &[OnceLock<Extent>]) -> Chunk {
+    let slot = |at| slots.get(at).cloned().unwrap_or_default();
+    (0..CHUNK_SLOTS).map(slot).collect()
 }
 
 /// The extents of one partition in offset order. See the module's documentation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index {
-    chunks: Arc<Vec<Arc<Chunk>>>,
+    chunks: Arc<Vec<Chunk>>,
     /// Number of extents at the front of the first chunk that are below the log start offset.
     skip: usize,
     /// Slots in use, including the skipped ones.
     used: usize,
-    /// Bytes of all extents.
     bytes: u64,
+    lowest: Option<Lsn>,
 }
 
 impl Index {
@@ -118,73 +212,46 @@ impl Index {
         self.used - self.skip
     }
 
-    /// Bytes of all extents.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Bytes of all batches.
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Copies the index for another writer, since a slot has only one. Omits the cached bytes.
+    /// The lowest LSN that the log needs.
+    pub const fn lowest(&self) -> Option<Lsn> {
+        self.lowest
+    }
+
+    /// Copies the index for another writer, since a slot has only one. Full chunks are shared.
     pub fn fork(&self) -> Self {
-        let mut fork = Self::default();
-        for extent in self.iter_from(0) {
-            fork.push(Extent {
-                cached: None,
-                cached_at: 0,
-                ..extent.clone()
-            });
-        }
+        let mut fork = self.clone();
+        fork.cut_chunks();
         fork
     }
 
-    /// Replaces the extents from `at` on with `extents`, which cover the same offsets. The index's
-    /// first extent may start later than before if it contains the log start offset.
-    pub fn replace(&mut self, at: usize, extents: Vec<Extent>) {
-        let Some(last) = (at + extents.len()).checked_sub(1) else {
-            return;
-        };
-        let slots = self.skip + at..=self.skip + last;
-        let mut extents = extents.into_iter();
-        let mut bytes = self.bytes;
+    /// Drops the slots from `used` on, and copies the chunk that this cuts.
+    fn cut_chunks(&mut self) {
         let chunks = Arc::make_mut(&mut self.chunks);
-        let concerned = slots.start() / CHUNK_SLOTS..=slots.end() / CHUNK_SLOTS;
-        let taken = concerned.end() + 1 - concerned.start();
-        let numbered = chunks.iter_mut().enumerate();
-        for (number, chunk) in numbered.skip(*concerned.start()).take(taken) {
-            let copy = Chunk::new();
-            for (place, slot) in chunk.slots.iter().enumerate() {
-                let here = number * CHUNK_SLOTS + place;
-                let Some(old) = slot.get().filter(|_| here < self.used) else {
-                    break;
-                };
-                // Other slots may be below the log start offset, and no longer counted.
-                let new = match slots.contains(&here) {
-                    true => {
-                        let new = extents.next().expect("one for each slot");
-                        bytes = bytes - u64::from(old.len) + u64::from(new.len);
-                        new
-                    }
-                    false => old.clone(),
-                };
-                debug_assert!(old.base <= new.base && old.next == new.next);
-                copy.note(&new);
-                copy.slots[place].get_or_init(|| new);
-            }
-            *chunk = Arc::new(copy);
+        chunks.truncate(self.used.div_ceil(CHUNK_SLOTS));
+        let in_last = self.used % CHUNK_SLOTS;
+        if let Some(last) = chunks.last_mut().filter(|_| in_last > 0) {
+            *last = chunk_of(&last[..in_last]);
         }
-        self.bytes = bytes;
     }
 
-    /// Replaces the extent at `at` with two. Linear in the number of later extents.
-    pub fn split(&mut self, at: usize, parts: [Extent; 2]) {
-        let later: Vec<Extent> = self.iter_from(at + 1).cloned().collect();
-        self.truncate(at);
-        for extent in parts.into_iter().chain(later) {
+    /// Replaces the extents at `places` with `extents`, which cover the same offsets. The first one
+    /// may start elsewhere if it contains the log start offset. Linear in the number of extents.
+    pub fn splice(&mut self, places: Range<usize>, extents: impl IntoIterator<Item = Extent>) {
+        let old = self.clone();
+        self.truncate(places.start);
+        let later = old.iter_from(places.end).cloned();
+        for extent in extents.into_iter().chain(later) {
             self.push(extent);
         }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 
     /// The extent at `at`, counted from the first live one.
@@ -193,7 +260,7 @@ impl Index {
         if slot >= self.used {
             return None;
         }
-        self.chunks[slot / CHUNK_SLOTS].slots[slot % CHUNK_SLOTS].get()
+        self.chunks[slot / CHUNK_SLOTS][slot % CHUNK_SLOTS].get()
     }
 
     pub fn last(&self) -> Option<&Extent> {
@@ -220,61 +287,33 @@ impl Index {
         low
     }
 
-    /// The first extent from `at` on with a record at or after `timestamp`. Skips a chunk without
-    /// one in a single comparison.
-    pub fn next_reaching(&self, at: usize, timestamp: i64) -> Option<(usize, &Extent)> {
-        let mut at = at;
-        while at < self.len() {
-            let slot = self.skip + at;
-            let chunk = &self.chunks[slot / CHUNK_SLOTS];
-            if chunk.max_timestamp.load(Ordering::Acquire) < timestamp {
-                at += CHUNK_SLOTS - slot % CHUNK_SLOTS;
-                continue;
-            }
-            let extent = self.get(at).expect("below len");
-            if extent.max_timestamp >= timestamp {
-                return Some((at, extent));
-            }
-            at += 1;
-        }
-        None
-    }
-
     pub fn push(&mut self, extent: Extent) {
         debug_assert!(self.last().is_none_or(|last| last.next == extent.base));
         if self.used == self.chunks.len() * CHUNK_SLOTS {
-            Arc::make_mut(&mut self.chunks).push(Arc::new(Chunk::new()));
+            Arc::make_mut(&mut self.chunks).push(chunk_of(&[]));
         }
-        let chunk = &self.chunks[self.used / CHUNK_SLOTS];
-        self.bytes += u64::from(extent.len);
-        chunk.note(&extent);
-        let slot = &chunk.slots[self.used % CHUNK_SLOTS];
+        self.bytes += extent.bytes();
+        self.lowest = self.lowest.into_iter().chain([extent.lowest()]).min();
+        let slot = &self.chunks[self.used / CHUNK_SLOTS][self.used % CHUNK_SLOTS];
         assert!(slot.set(extent).is_ok(), "a slot is filled once");
         self.used += 1;
     }
 
     /// Keeps the first `keep` extents.
     pub fn truncate(&mut self, keep: usize) {
-        if keep >= self.len() {
-            return;
-        }
-        let gone: u64 = self.iter_from(keep).map(|e| u64::from(e.len)).sum();
-        self.bytes -= gone;
-        self.used = self.skip + keep;
-        let chunks = Arc::make_mut(&mut self.chunks);
-        chunks.truncate(self.used.div_ceil(CHUNK_SLOTS));
-        let in_last = self.used % CHUNK_SLOTS;
-        if in_last > 0 {
-            let last = chunks.last_mut().expect("a partly used chunk is there");
-            *last = Arc::new(last.prefix(in_last));
+        if keep < self.len() {
+            self.used = self.skip + keep;
+            self.cut_chunks();
+            self.recount();
         }
     }
 
     /// Drops the extents that end at or below `start`.
     pub fn advance_start(&mut self, start: Offset) {
         let gone = self.position(start);
-        let bytes: u64 = self.iter_from(0).take(gone).map(|e| u64::from(e.len)).sum();
-        self.bytes -= bytes;
+        if gone == 0 {
+            return;
+        }
         self.skip += gone;
         let whole = self.skip / CHUNK_SLOTS;
         if whole > 0 {
@@ -282,6 +321,12 @@ impl Index {
             self.skip -= whole * CHUNK_SLOTS;
             self.used -= whole * CHUNK_SLOTS;
         }
+        self.recount();
+    }
+
+    fn recount(&mut self) {
+        self.bytes = self.iter_from(0).map(Extent::bytes).sum();
+        self.lowest = self.iter_from(0).map(Extent::lowest).min();
     }
 
     pub fn clear(&mut self) {
@@ -315,6 +360,7 @@ mod tests {
             max_timestamp: timestamp(base),
             cached: None,
             cached_at: 0,
+            subtree: None,
         }
     }
 
@@ -378,7 +424,7 @@ mod tests {
                             .collect();
                         let count = moved.len();
                         let before: Vec<_> = index.iter_from(0).map(|e| e.lsn.get()).collect();
-                        index.replace(at, moved);
+                        index.splice(at..at + count, moved);
                         let pairs = before.iter().zip(index.iter_from(0));
                         for (place, (was, is)) in pairs.enumerate() {
                             let shift = u64::from((at..at + count).contains(&place));
@@ -390,6 +436,7 @@ mod tests {
                 prop_assert_eq!(bases(&index), model.clone());
                 let bytes = model.iter().map(|base| u64::from(length(*base)));
                 prop_assert_eq!(index.bytes(), bytes.sum::<u64>());
+                prop_assert_eq!(index.lowest(), index.iter_from(0).map(|e| e.lsn).min());
                 for (at, base) in model.iter().enumerate() {
                     prop_assert_eq!(index.position(Offset(*base)), at);
                     prop_assert_eq!(index.position(Offset(*base + 1)), at);
@@ -397,11 +444,6 @@ mod tests {
                 prop_assert_eq!(index.position(Offset(next)), model.len());
             }
             for (snapshot, model) in snapshots {
-                for (from, least) in [(0, 0), (0, 9_900), (70, 9_990), (model.len() / 2, 5_000)] {
-                    let found = snapshot.next_reaching(from, least).map(|(at, _)| at);
-                    let reaching = |at: &usize| timestamp(model[*at]) >= least;
-                    prop_assert_eq!(found, (from..model.len()).find(reaching));
-                }
                 prop_assert_eq!(bases(&snapshot), model);
             }
         }

@@ -20,6 +20,8 @@
 use broker_base::types::{Lsn, Offset, TopicId, TopicPartition};
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::compaction::CleanerCheckpoint;
+
 /// Bytes of a frame's header.
 pub(super) const FRAME_HEADER: usize = 40;
 /// Frames begin at multiples of this, in bytes.
@@ -80,6 +82,16 @@ pub(super) enum Record<'a> {
         tp: TopicPartition,
         batches: &'a [u8],
     },
+    /// Replaces a range of the partition's index (see `splice`).
+    Splice {
+        tp: TopicPartition,
+        content: &'a [u8],
+    },
+    /// The progress of compaction.
+    Cleaned {
+        tp: TopicPartition,
+        checkpoint: CleanerCheckpoint,
+    },
 }
 
 /// The remainder of an extent cut by a truncation, recorded so that replay need not read the
@@ -105,6 +117,8 @@ const CHECKPOINT: u8 = 7;
 const MOVED: u8 = 8;
 const PRODUCERS: u8 = 9;
 const REPLACED: u8 = 10;
+const SPLICE: u8 = 11;
+const CLEANED: u8 = 12;
 
 /// Bytes of a payload before its producer state: the partition and an offset.
 const PRODUCERS_PREFIX: usize = 28;
@@ -146,6 +160,21 @@ impl Payload {
     /// An atomic truncation to the first of `batches`, followed by their append.
     pub fn replaced(tp: TopicPartition, batches: &[u8]) -> Self {
         Self::batches_of(REPLACED, tp, batches.len(), |out| out.put_slice(batches))
+    }
+
+    /// A splice with these batches and index pages.
+    pub fn splice(tp: TopicPartition, data: &[u8], directory: &[u8]) -> Self {
+        Self::batches_of(SPLICE, tp, data.len() + directory.len(), |out| {
+            out.put_slice(data);
+            out.put_slice(directory);
+        })
+    }
+
+    pub fn cleaner_checkpoint(tp: TopicPartition, checkpoint: &CleanerCheckpoint) -> Self {
+        let mut bytes = BytesMut::new();
+        put_tp(&mut bytes, tp);
+        checkpoint.put(&mut bytes);
+        Self::new(CLEANED, bytes)
     }
 
     fn batches_of(
@@ -236,7 +265,7 @@ pub(super) const fn frame_len(payload: usize) -> u64 {
 }
 
 const fn has_batches(kind: u8) -> bool {
-    matches!(kind, APPEND | MOVED | REPLACED)
+    matches!(kind, APPEND | MOVED | REPLACED | SPLICE)
 }
 
 /// The partition named in the payload, if this kind of frame carries batches.
@@ -307,7 +336,7 @@ fn i64_at(bytes: &[u8], at: usize) -> i64 {
     u64_at(bytes, at).cast_signed()
 }
 
-fn tp_at(bytes: &[u8], at: usize) -> TopicPartition {
+pub(super) fn tp_at(bytes: &[u8], at: usize) -> TopicPartition {
     TopicPartition {
         topic: topic_at(bytes, at),
         partition: u32_at(bytes, at + 16).cast_signed(),
@@ -361,6 +390,15 @@ pub(super) fn decode_record(kind: u8, payload: &[u8]) -> Result<Record<'_>, Stri
         REPLACED if len > APPEND_PREFIX => Record::Replaced {
             tp: tp_at(payload, 0),
             batches: &payload[APPEND_PREFIX..],
+        },
+        SPLICE if len > APPEND_PREFIX => Record::Splice {
+            tp: tp_at(payload, 0),
+            content: &payload[APPEND_PREFIX..],
+        },
+        CLEANED if len > APPEND_PREFIX => Record::Cleaned {
+            tp: tp_at(payload, 0),
+            checkpoint: CleanerCheckpoint::get(&mut &payload[APPEND_PREFIX..])
+                .ok_or("a cleaner checkpoint ends too early")?,
         },
         CHECKPOINT => Record::Checkpoint(payload),
         MOVED if len > APPEND_PREFIX => Record::Moved {

@@ -12,8 +12,8 @@
 //! operating system in replicated mode.
 //!
 //! A partition has no files of its own. Its log is an index over extents of the WAL, plus a cache
-//! of recent batches. The WAL is append-only, even for truncations, so the data behind a snapshot
-//! stays readable.
+//! of recent batches. The older part of the index is in the WAL too, so memory does not grow with
+//! the log. The WAL is append-only, even for truncation and compaction.
 
 mod config;
 pub mod dump;
@@ -27,6 +27,8 @@ mod by_time;
 mod checkpoint;
 mod cleaner;
 mod committer;
+mod compaction;
+mod cursor;
 mod damage;
 mod epoch_cache;
 mod erasure;
@@ -34,12 +36,15 @@ mod extent;
 mod flipped_bit;
 mod frame;
 mod identity;
+mod index_page;
 mod partition_log;
 mod partition_state;
 mod recovered;
 mod recovery;
+mod relocation;
 mod retention;
 mod snapshot;
+mod splice;
 mod store;
 mod wal;
 mod wal_files;
@@ -49,6 +54,7 @@ mod wal_state;
 pub use broker_base::types::{EpochEnd, Retention};
 pub use broker_records::batch::{BatchError, BatchHeader, ProducedBatch};
 
+pub use crate::compaction::CleanerCheckpoint;
 pub use crate::config::{LOG_DIR, LogConfig};
 pub use crate::damage::RepairOutcome;
 pub use crate::error::{AppendError, OpenError, PartitionError, ReadError};

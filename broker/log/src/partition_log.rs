@@ -19,11 +19,12 @@ use broker_records::batch::{BatchError, ProducedBatch};
 use bytes::{Bytes, BytesMut};
 
 use crate::error::AppendError;
-use crate::extent::Cached;
+use crate::extent::{Cached, Extent};
 use crate::frame::{BATCHES_MAX, Kept, Payload, batches_at};
 use crate::parked::{Parked, Pending};
 use crate::partition_state::{Discontinuity, PartitionState};
 use crate::receipt::{Owner, Receipt};
+use crate::relocation::Published;
 use crate::shared::StoreInner;
 use crate::snapshot::LogSnapshot;
 
@@ -58,6 +59,10 @@ pub struct PartitionLog {
     moved_start: Option<(Lsn, Offset)>,
     /// Base offsets of corrupt extents (see `damage`).
     pub(super) damaged: BTreeSet<Offset>,
+    pub(super) revision: u64,
+    relocated: Published,
+    /// End LSN of the last frame that changed the log.
+    pub(super) enqueued: Lsn,
 }
 
 impl std::fmt::Debug for PartitionLog {
@@ -75,6 +80,9 @@ impl PartitionLog {
         parked: Parked,
     ) -> Self {
         Self {
+            relocated: store.relocations.open(tp, &owner),
+            enqueued: parked.state.rewritten,
+            revision: 0,
             store,
             tp,
             owner,
@@ -205,32 +213,92 @@ impl PartitionLog {
     pub fn replace_suffix(&mut self, records: &Bytes) -> Result<(), AppendError> {
         let end = self.state.end;
         let found = batch::check(records)?.base_offset;
-        let tried = self.state.fork().replace_from(Lsn(0), records, None);
-        let from = tried.map_err(|_| AppendError::NotContiguous { end, found })?;
-        let queued = self.enqueue_batches(Payload::replaced(self.tp, records))?;
-        let Queued { at, batches, .. } = &queued;
-        let replaced = self.state.replace_from(*at, batches, Some(&queued.cached));
-        replaced.expect("it was tried before");
-        self.pending.truncate(from);
-        self.prune_damage();
-        let noted = &self.owner.high_watermark;
-        noted.fetch_min(self.state.end.get(), Ordering::Relaxed);
-        self.wait_for(queued.end);
+        self.rewrite(|log| {
+            log.page_in_at(found)?;
+            let tried = log.state.fork().replace_from(Lsn(0), records, None);
+            let from = tried.map_err(|_| AppendError::NotContiguous { end, found })?;
+            let queued = log.enqueue_batches(Payload::replaced(log.tp, records), false)?;
+            let Queued { at, batches, .. } = &queued;
+            let replaced = log.state.replace_from(*at, batches, Some(&queued.cached));
+            replaced.expect("it was tried before");
+            log.truncated(from, queued.end);
+            Ok(())
+        })
+    }
+
+    /// Runs `change`, which enqueues records other than appends (see `relocation`).
+    pub(super) fn rewrite<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
+        self.store.relocations.begin_rewrite(self.tp);
+        self.adopt_relocations();
+        let result = change(self);
+        self.state.rewritten = self.enqueued;
+        self.store.relocations.end_rewrite(self.tp, self.enqueued);
+        result
+    }
+
+    /// Takes over the WAL cleaner's copies and index pages, which frees memory and speeds up reads.
+    /// Call it when notified.
+    pub fn adopt_relocations(&mut self) {
+        if let Some(adopted) = self.relocated.index_for(&self.state) {
+            (self.state.index, self.state.relocated) = adopted;
+        }
+    }
+
+    /// Enqueues and applies a splice, within a rewrite. Only one `with_batches` needs disk space.
+    pub(super) fn splice(
+        &mut self,
+        payload: Payload,
+        with_batches: bool,
+    ) -> Result<(), AppendError> {
+        let (content, frame_len) = (payload.batches(), payload.frame_len());
+        let (at, cached) = if with_batches {
+            let queued = self.enqueue_batches(payload, true)?;
+            (queued.at, Some(queued.cached))
+        } else {
+            let end = self.enqueue(payload)?;
+            (batches_at(Lsn(end.get() - frame_len)), None)
+        };
+        let spliced = self.state.splice(at, &content, cached.as_ref());
+        spliced.expect("it was made from this very index");
         Ok(())
     }
 
+    /// Reads the index pages around `offset` that `opens` selects back into memory.
+    pub(super) fn page_in(
+        &mut self,
+        offset: Offset,
+        opens: impl Fn(&Extent) -> bool,
+    ) -> Result<(), AppendError> {
+        let payload = self.snapshot().page_in(offset, opens)?;
+        payload.map_or(Ok(()), |payload| self.splice(payload, false))
+    }
+
+    /// Makes sure that a truncation to `offset` cuts no index page.
+    fn page_in_at(&mut self, offset: Offset) -> Result<(), AppendError> {
+        match offset > self.log_start() {
+            true => self.page_in(offset, |page| page.is_cut_by(offset)),
+            false => Ok(()),
+        }
+    }
+
     /// Enqueues a record with batches. They are readable before they are written.
-    pub(super) fn enqueue_batches(&self, payload: Payload) -> Result<Queued, AppendError> {
+    pub(super) fn enqueue_batches(
+        &mut self,
+        payload: Payload,
+        evict_at_once: bool,
+    ) -> Result<Queued, AppendError> {
         let (batches, frame_len) = (payload.batches(), payload.frame_len());
         let cached = Cached::new(batches.clone());
         let receipt = Receipt {
             owner: Some(self.owner.clone()),
             cached: Some(cached.clone()),
+            evict_at_once,
         };
         let lsn = self.store.enqueue(payload, receipt)?;
+        self.enqueued = Lsn(lsn.get() + frame_len);
         Ok(Queued {
             at: batches_at(lsn),
-            end: Lsn(lsn.get() + frame_len),
+            end: self.enqueued,
             batches,
             cached,
         })
@@ -249,7 +317,8 @@ impl PartitionLog {
                 limit: BATCHES_MAX,
             }));
         }
-        let queued = self.enqueue_batches(Payload::append(self.tp, size, fill))?;
+        self.adopt_relocations();
+        let queued = self.enqueue_batches(Payload::append(self.tp, size, fill), false)?;
         let base_offset = self.state.end;
         self.state
             .append(queued.at, &queued.batches, Some(&queued.cached));
@@ -275,17 +344,25 @@ impl PartitionLog {
         if to >= self.state.end {
             return Ok(self.state.end);
         }
-        let (to, kept) = self.cut_at(to)?;
-        let payload = Payload::truncate(self.tp, to, kept);
-        let end = self.enqueue(payload)?;
-        let truncated = self.state.truncate(to, kept);
-        truncated.expect("the cut was computed from this very log");
+        self.rewrite(|log| {
+            log.page_in_at(to)?;
+            let (to, kept) = log.cut_at(to)?;
+            let end = log.enqueue(Payload::truncate(log.tp, to, kept))?;
+            let truncated = log.state.truncate(to, kept);
+            truncated.expect("the cut was computed from this very log");
+            log.truncated(to, end);
+            Ok(to)
+        })
+    }
+
+    /// Completes a truncation to `to`, whose frame ends at `end`.
+    fn truncated(&mut self, to: Offset, end: Lsn) {
+        self.revision += 1;
         self.prune_damage();
         self.pending.truncate(to);
         let noted = &self.owner.high_watermark;
-        noted.fetch_min(to.get(), Ordering::Relaxed);
+        noted.fetch_min(self.state.end.get(), Ordering::Relaxed);
         self.wait_for(end);
-        Ok(to)
     }
 
     /// The batch boundary at or below `to`, and the remainder of the extent that contains it.
@@ -299,7 +376,7 @@ impl PartitionLog {
             ..Kept::default()
         };
         let mut end = extent.base;
-        for header in self.snapshot().headers_of(extent) {
+        for header in self.snapshot().headers_of(extent.clone()) {
             let header = header?;
             if header.next_offset() > to {
                 break;
@@ -322,8 +399,11 @@ impl PartitionLog {
     /// # Errors
     /// The WAL is closed.
     pub fn restart_at(&mut self, at: Offset) -> Result<(), AppendError> {
-        let end = self.enqueue(Payload::restart(self.tp, at))?;
-        self.state.restart(at);
+        let end = self.rewrite(|log| {
+            let enqueued = log.enqueue(Payload::restart(log.tp, at));
+            enqueued.inspect(|_| log.state.restart(at))
+        })?;
+        self.revision += 1;
         self.damaged.clear();
         self.pending = Pending {
             settled: at,
@@ -346,9 +426,13 @@ impl PartitionLog {
         }
         let to = to.min(self.state.end);
         let before = self.held_log_start();
-        let end = self.enqueue(Payload::log_start(self.tp, to, &producers))?;
+        let end = self.rewrite(|log| {
+            // A page that cannot be read keeps its bytes on disk until it is deleted whole.
+            let _ = log.page_in(to, |page| page.is_cut_by(to));
+            let enqueued = log.enqueue(Payload::log_start(log.tp, to, &producers));
+            enqueued.inspect(|_| log.state.advance_log_start(to, producers))
+        })?;
         self.moved_start = Some((end, before));
-        self.state.advance_log_start(to, producers);
         self.prune_damage();
         self.wait_for(end);
         Ok(())
@@ -375,14 +459,16 @@ impl PartitionLog {
         }
     }
 
-    fn enqueue(&self, payload: Payload) -> Result<Lsn, AppendError> {
+    /// Enqueues a record without batches, and returns the end of its frame.
+    pub(super) fn enqueue(&mut self, payload: Payload) -> Result<Lsn, AppendError> {
         let receipt = Receipt {
             owner: Some(self.owner.clone()),
-            cached: None,
+            ..Receipt::default()
         };
         let frame_len = payload.frame_len();
         let lsn = self.store.enqueue(payload, receipt)?;
-        Ok(Lsn(lsn.get() + frame_len))
+        self.enqueued = Lsn(lsn.get() + frame_len);
+        Ok(self.enqueued)
     }
 
     /// Records that the log's current state is held once the WAL is held up to `lsn`.
@@ -413,6 +499,7 @@ impl PartitionLog {
             state: self.state.clone(),
             files: self.store.files.clone(),
             bugs: self.store.bugs,
+            relocated: self.relocated.clone(),
         }
     }
 }

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use broker_base::types::{LeaderEpoch, Lsn, Offset};
 use broker_records::batch;
-use broker_records::batch::BatchHeader;
 use bytes::Bytes;
 
+use crate::compaction::CleanerCheckpoint;
 use crate::epoch_cache::EpochCache;
-use crate::extent::{Cached, EXTENT_TARGET, Extent, Index};
+use crate::extent::{Cached, Extent, Index};
 use crate::frame::Kept;
+use crate::splice;
 
 /// One partition's log, without the record bytes.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +29,14 @@ pub(super) struct PartitionState {
     pub producers: Bytes,
     /// A later snapshot of producer state, and its offset.
     pub producers_later: Option<(Offset, Bytes)>,
+    pub cleaner: Arc<CleanerCheckpoint>,
+    /// The end of the frame that stores `cleaner`, and the cleaned offset until that is durable.
+    /// Only the writer keeps this and the following fields.
+    pub cleaned_before: (Lsn, Offset),
+    /// The end of the last rewrite, and the last record of the WAL cleaner that the index reflects
+    /// (see `relocation`).
+    pub rewritten: Lsn,
+    pub relocated: Lsn,
 }
 
 /// Why batches cannot be appended to a log.
@@ -111,42 +120,55 @@ impl PartitionState {
     /// # Panics
     /// If they are not contiguous with the log.
     pub fn append(&mut self, lsn: Lsn, batches: &[u8], cached: Option<&Arc<Cached>>) {
-        let mut at = 0;
-        let mut extent: Option<Extent> = None;
-        for header in batch::headers(batches) {
-            let header = header.expect("checked before");
-            let within = self.index.is_empty() && extent.is_none() && header.base_offset < self.end;
-            assert!(
-                within || header.base_offset == self.end,
-                "batches leave no gap"
-            );
-            let begins = header.base_offset.max(self.log_start);
-            if self.index.is_empty() && self.epochs.last() > Some(header.leader_epoch) {
+        Extent::each_of(lsn, batches, cached, |extent| {
+            let within = self.index.is_empty() && extent.base < self.end;
+            assert!(within || extent.base == self.end, "batches leave no gap");
+            if self.index.is_empty() && self.epochs.last() > Some(extent.epoch) {
                 self.epochs.clear();
             }
-            self.epochs.push(header.leader_epoch, begins);
-            self.end = header.next_offset();
-            match &mut extent {
-                Some(extent) if joins(extent, &header) => extend(extent, &header),
-                _ => {
-                    let place = (Lsn(lsn.get() + at as u64), at);
-                    let next = new_extent(&header, place, cached);
-                    if let Some(done) = extent.replace(next) {
-                        self.index.push(done);
-                    }
-                }
+            self.epochs
+                .push(extent.epoch, extent.base.max(self.log_start));
+            self.end = extent.next;
+            self.index.push(extent);
+        });
+    }
+
+    /// Applies a splice whose `content` is stored at `lsn`. An error changes nothing.
+    pub fn splice(
+        &mut self,
+        lsn: Lsn,
+        content: &[u8],
+        cached: Option<&Arc<Cached>>,
+    ) -> Result<(), String> {
+        let mut extents = splice::directory(lsn, content, cached)?;
+        let (from, to) = (extents[0].base, extents[extents.len() - 1].next);
+        let places = self.index.position(from)..self.index.position(to);
+        let begins = |first: &Extent| first.base == from || from <= self.log_start;
+        let last = places.end.checked_sub(1).and_then(|at| self.index.get(at));
+        if !self.index.get(places.start).is_some_and(begins)
+            || last.is_none_or(|last| last.next != to)
+        {
+            return Err(format!("a splice from {from} to {to} cuts an extent"));
+        }
+        // What stays in place may not be written yet.
+        for extent in extents.iter_mut().filter(|it| it.cached.is_none()) {
+            if let Some(old) = self.index.get(self.index.position(extent.base))
+                && let Some(within) = extent.lsn.get().checked_sub(old.lsn.get())
+                && within < old.len.into()
+            {
+                extent.cached = old.cached.clone();
+                extent.cached_at = old.cached_at + within as u32;
             }
-            at += header.size;
         }
-        if let Some(done) = extent {
-            self.index.push(done);
-        }
+        self.index.splice(places, extents);
+        self.index.advance_start(self.log_start);
+        Ok(())
     }
 
     /// The extent that a truncation to `to` would split, unless `to` is an extent boundary.
     pub fn cut_by(&self, to: Offset) -> Option<&Extent> {
         let extent = self.index.get(self.index.position(to))?;
-        (extent.base < to && to < extent.next).then_some(extent)
+        extent.is_cut_by(to).then_some(extent)
     }
 
     /// Truncates to `to`, a batch boundary or the log start offset. `kept` is the remainder of the
@@ -161,7 +183,7 @@ impl PartitionState {
         let shortened = match self.cut_by(to) {
             None => None,
             Some(_) if kept.len == 0 && to == self.log_start => None,
-            Some(whole) if kept.len == 0 || kept.len >= whole.len => {
+            Some(whole) if kept.len == 0 || kept.len >= whole.len || whole.depth() > 0 => {
                 return Err(format!("truncation to {to} keeps {} bytes", kept.len));
             }
             Some(whole) => Some(Extent {
@@ -181,6 +203,9 @@ impl PartitionState {
         self.epochs.truncate(to);
         self.high_watermark = self.high_watermark.min(to);
         self.producers_later.take_if(|(as_of, _)| *as_of > to);
+        if to < self.cleaner.cleaned() {
+            Arc::make_mut(&mut self.cleaner).truncate(to);
+        }
         Ok(())
     }
 
@@ -188,6 +213,7 @@ impl PartitionState {
     pub fn restart(&mut self, at: Offset) {
         self.index.clear();
         self.epochs.clear();
+        self.cleaner = Arc::default();
         (self.producers, self.producers_later) = (Bytes::new(), None);
         (self.log_start, self.end, self.high_watermark) = (at, at, at);
     }
@@ -211,15 +237,10 @@ impl PartitionState {
         }
     }
 
-    /// Points the index at a copy of `batches` at `lsn`, and returns the relocations. An extent of
-    /// which they are a prefix is split; an extent of which they are any other part is unchanged.
-    pub fn moved(
-        &mut self,
-        lsn: Lsn,
-        batches: &[u8],
-        cached: Option<&Arc<Cached>>,
-    ) -> Vec<Relocation> {
-        let (mut done, mut at) = (Vec::new(), 0);
+    /// Points the index at a copy of `batches` at `lsn`. An extent of which they are a prefix is
+    /// split; an extent of which they are any other part is unchanged.
+    pub fn moved(&mut self, lsn: Lsn, batches: &[u8], cached: Option<&Arc<Cached>>) {
+        let (mut at, mut places, mut extents) = (0, 0..0, Vec::new());
         while let Some(Ok(header)) = batch::headers(&batches[at..]).next() {
             let place = self.index.position(header.base_offset);
             let held = self.index.get(place);
@@ -234,23 +255,19 @@ impl PartitionState {
                 cached_at: u32::try_from(at).expect("payloads are below 1 GiB"),
                 ..copy
             };
-            let rest = rest_of(extent, &moved);
-            let before = match &rest {
-                Some(_) => 0,
-                None => extent.len - moved.len,
-            };
-            done.push(Relocation {
-                from: Lsn(extent.lsn.get() + u64::from(before)),
-                to: moved.lsn,
-                len: moved.len,
-            });
             at += moved.len as usize;
-            match rest {
-                None => self.index.replace(place, vec![moved]),
-                Some(rest) => self.index.split(place, [moved, rest]),
+            if extents.is_empty() {
+                places = place..place;
             }
+            let between = self.index.iter_from(places.end).take(place - places.end);
+            extents.extend(between.cloned());
+            let rest = rest_of(extent, &moved);
+            extents.extend([moved].into_iter().chain(rest));
+            places.end = place + 1;
         }
-        done
+        if !extents.is_empty() {
+            self.index.splice(places, extents);
+        }
     }
 
     /// Matches the start of `batches` against `extent` and returns the matching part: the whole
@@ -259,18 +276,18 @@ impl PartitionState {
     pub fn copy_of(&self, extent: &Extent, batches: &[u8]) -> Option<Extent> {
         let mut copy: Option<Extent> = None;
         for header in batch::headers(batches).map_while(Result::ok) {
-            if header.leader_epoch != extent.epoch {
+            if header.leader_epoch != extent.epoch || extent.depth() > 0 {
                 break;
             }
             match &mut copy {
-                Some(copy) => extend(copy, &header),
+                Some(copy) => copy.extend(&header),
                 None => {
                     let begins = header.base_offset;
                     let passed = extent.base < begins && begins <= self.log_start;
                     if begins != extent.base && !passed {
                         return None;
                     }
-                    copy = Some(new_extent(&header, (extent.lsn, 0), None));
+                    copy = Some(Extent::of(&header, (extent.lsn, 0), None));
                 }
             }
             let so_far = copy.as_ref()?;
@@ -296,41 +313,4 @@ fn rest_of(extent: &Extent, part: &Extent) -> Option<Extent> {
         cached_at: extent.cached_at + part.len,
         ..extent.clone()
     })
-}
-
-/// The move of an extent to another LSN.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Relocation {
-    pub from: Lsn,
-    pub to: Lsn,
-    pub len: u32,
-}
-
-fn joins(extent: &Extent, header: &BatchHeader) -> bool {
-    extent.epoch == header.leader_epoch && extent.len as usize + header.size <= EXTENT_TARGET
-}
-
-fn extend(extent: &mut Extent, header: &BatchHeader) {
-    extent.next = header.next_offset();
-    extent.len += u32::try_from(header.size).expect("at most the target");
-    extent.batches += 1;
-    extent.max_timestamp = extent.max_timestamp.max(header.max_timestamp);
-}
-
-fn new_extent(
-    header: &BatchHeader,
-    (lsn, at): (Lsn, usize),
-    cached: Option<&Arc<Cached>>,
-) -> Extent {
-    Extent {
-        base: header.base_offset,
-        next: header.next_offset(),
-        lsn,
-        len: u32::try_from(header.size).expect("a batch's length is an i32"),
-        batches: 1,
-        epoch: header.leader_epoch,
-        max_timestamp: header.max_timestamp,
-        cached: cached.cloned(),
-        cached_at: u32::try_from(at).expect("payloads are below 1 GiB"),
-    }
 }

@@ -35,6 +35,8 @@ impl Owner {
 pub(super) struct Receipt {
     pub owner: Option<Arc<Owner>>,
     pub cached: Option<Arc<Cached>>,
+    /// The frame has old batches, which must not displace those that consumers are about to read.
+    pub evict_at_once: bool,
 }
 
 impl fmt::Debug for Receipt {

@@ -80,7 +80,7 @@ impl RecoveredLog {
             claims,
         };
         let wal = replay(storage, &files, (origin, bugs), |lsn, record| {
-            wal_state.fold(lsn, record).map(|_| ())
+            wal_state.fold(lsn, record, None)
         })?;
         let claimed = claims.0.max(claims.1).max(Some(start.end));
         if let Some(end) = claimed.filter(|end| *end > wal.end) {

@@ -52,12 +52,12 @@ impl Arrivals {
     }
 }
 
-/// A run of records that is deleted as a whole.
-struct Segment {
-    bytes: i64,
-    max_timestamp: i64,
-    next: Offset,
-    extents: usize,
+/// A run of records that is deleted, or first cleaned, as a whole.
+pub(super) struct Segment {
+    pub bytes: i64,
+    pub first_timestamp: i64,
+    pub max_timestamp: i64,
+    pub next: Offset,
 }
 
 impl LogSnapshot {
@@ -67,8 +67,7 @@ impl LogSnapshot {
     pub fn start_to_keep(&self, retention: &Retention, now: i64, committed: Offset) -> Offset {
         let mut kept = self.log_start();
         let mut size = i64::try_from(self.state.index.bytes()).unwrap_or(i64::MAX);
-        let mut at = 0;
-        while let Some(segment) = self.segment(retention, at) {
+        while let Some(segment) = self.segment(retention, kept) {
             let by_size =
                 retention.retention_bytes >= 0 && size - segment.bytes >= retention.retention_bytes;
             // `start_after_untimestamped` handles records without a timestamp.
@@ -80,7 +79,6 @@ impl LogSnapshot {
             }
             kept = segment.next;
             size -= segment.bytes;
-            at += segment.extents;
         }
         kept
     }
@@ -89,35 +87,40 @@ impl LogSnapshot {
     /// `old`.
     #[must_use]
     pub fn start_after_untimestamped(&self, old: Offset) -> Offset {
-        let extents = self.state.index.iter_from(0);
-        let gone = extents.take_while(|extent| extent.max_timestamp < 0 && extent.next <= old);
-        gone.last().map_or(self.log_start(), |extent| extent.next)
+        let (mut extents, mut start) = (self.extents(self.log_start()), self.log_start());
+        let goes = |extent: &Extent| extent.max_timestamp < 0 && extent.next <= old;
+        while let Some(extent) = extents.next_or_page(|page| page.base < old && !goes(page))
+            && goes(&extent)
+        {
+            start = extent.next;
+        }
+        start
     }
 
-    /// The segment whose first extent is the one at `at`.
-    fn segment(&self, retention: &Retention, at: usize) -> Option<Segment> {
-        let first = self.state.index.get(at)?;
+    /// The segment that begins with the extent that contains `from`.
+    pub(super) fn segment(&self, retention: &Retention, from: Offset) -> Option<Segment> {
+        let mut extents = self.extents(from);
+        let first = extents.next_or_page(|_| true)?;
+        let size = |extent: &Extent| i64::try_from(extent.bytes()).unwrap_or(i64::MAX);
         let mut segment = Segment {
-            bytes: 0,
-            max_timestamp: i64::MIN,
+            bytes: size(&first),
+            first_timestamp: first.max_timestamp,
+            max_timestamp: first.max_timestamp,
             next: first.next,
-            extents: 0,
         };
-        for extent in self.state.index.iter_from(at) {
+        loop {
             let fits = |extent: &Extent| {
                 let age = extent.max_timestamp.saturating_sub(first.max_timestamp);
-                segment.bytes + i64::from(extent.len) <= retention.segment_bytes
+                segment.bytes + size(extent) <= retention.segment_bytes
                     && age <= retention.segment_ms
             };
-            if segment.extents > 0 && !fits(extent) {
-                break;
-            }
-            segment.bytes += i64::from(extent.len);
+            let Some(extent) = extents.next_or_page(|page| !fits(page)).filter(fits) else {
+                return Some(segment);
+            };
+            segment.bytes += size(&extent);
             segment.max_timestamp = segment.max_timestamp.max(extent.max_timestamp);
             segment.next = extent.next;
-            segment.extents += 1;
         }
-        Some(segment)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{BrokerEpoch, Lsn, Offset, TopicId, TopicPartition};
@@ -19,6 +20,7 @@ use crate::parked::Parked;
 use crate::receipt::{Owner, Receipt};
 use crate::recovered::RecoveredLog;
 use crate::recovery::{CorrectedFrame, TornTail};
+use crate::relocation::Relocations;
 use crate::wal::Resource;
 use crate::wal_files::WalFiles;
 
@@ -70,6 +72,9 @@ pub(super) struct StoreInner {
     pub(crate) metrics: Arc<LogMetrics>,
     pub(crate) partitions: Mutex<Partitions>,
     pub(crate) erasure: Arc<Erasure>,
+    pub(crate) relocations: Arc<Relocations>,
+    /// See `LogStore::enable_compaction`.
+    pub(crate) splices_enabled: Arc<AtomicBool>,
     /// Size of a WAL file, and the disk space that must stay free.
     pub(crate) roll_bytes: u64,
     pub(crate) min_free_bytes: u64,

@@ -1,6 +1,7 @@
 //! An immutable, lock-free snapshot of one partition's log, for readers.
 //!
-//! Its data stays readable: the WAL is append-only, and truncation affects only newer snapshots.
+//! The WAL is append-only, so truncation and compaction affect only newer snapshots. The data stays
+//! readable when the WAL cleaner copies it, unless the log was rewritten since (`relocation`).
 //! Reads use the cache if possible, and otherwise pread. Every batch read from a file is verified
 //! (CRC, offset and epoch), so a flipped bit causes an error and is never served.
 
@@ -10,11 +11,14 @@ use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{EpochEnd, LeaderEpoch, Lsn, Offset, TopicPartition};
 use broker_records::batch;
 use broker_records::batch::{BatchHeader, HEADER_LEN};
+use broker_records::compaction::Gap;
 use bytes::{Bytes, BytesMut};
 
+use crate::cursor::Found;
 use crate::error::ReadError;
 use crate::extent::Extent;
 use crate::partition_state::PartitionState;
+use crate::relocation::Published;
 use crate::wal_files::WalFiles;
 
 /// Whole batches in offset order, byte for byte as they are stored.
@@ -42,6 +46,39 @@ impl Records {
             .for_each(|chunk| all.extend_from_slice(chunk));
         all.freeze()
     }
+
+    /// Shortens a leading gap so that it begins at `from`, where a follower's log ends.
+    #[must_use]
+    pub fn starting_at(mut self, from: Offset) -> Self {
+        if let Some(chunk) = self.chunks.first_mut()
+            && let Ok(header) = BatchHeader::parse(chunk)
+            && let Some(gap) = Gap::of(&header).filter(|_| header.base_offset < from)
+        {
+            let _ = chunk.split_to(header.size);
+            let rest = gap.within(from, header.next_offset()).batch();
+            self.chunks.insert(0, rest);
+        }
+        self
+    }
+
+    /// Removes the gaps, but for one that ends at `keep`. A consumer needs the last one to advance.
+    #[must_use]
+    pub fn without_gaps(mut self, keep: Offset) -> Self {
+        for mut chunk in std::mem::take(&mut self.chunks) {
+            let mut at = 0;
+            while let Ok(header) = BatchHeader::parse(&chunk[at..]) {
+                at += header.size;
+                if Gap::of(&header).is_some() && header.next_offset() != keep {
+                    let before = chunk.split_to(std::mem::take(&mut at));
+                    self.chunks.push(before.slice(..before.len() - header.size));
+                    self.size -= header.size;
+                }
+            }
+            self.chunks.push(chunk);
+        }
+        self.chunks.retain(|chunk| !chunk.is_empty());
+        self
+    }
 }
 
 /// The result of an offset lookup by timestamp (`ListOffsets`).
@@ -62,6 +99,7 @@ pub struct LogSnapshot {
     pub(super) state: PartitionState,
     pub(super) files: Arc<WalFiles>,
     pub(super) bugs: BugSet,
+    pub(super) relocated: Published,
 }
 
 impl std::fmt::Debug for LogSnapshot {
@@ -154,13 +192,37 @@ impl LogSnapshot {
             bytes: max_bytes,
             at_least_one,
         };
-        let mut at = self.reading_from(self.state.index.position(from));
-        while let Some(mut run) = self.run_at(at, &budget) {
+        let mut extents = self.extents(from).peekable();
+        while records.next_offset < budget.limit
+            && (budget.bytes > 0 || budget.at_least_one)
+            && let Some(first) = extents.next()
+        {
+            let first = match first {
+                Ok(first) => first,
+                Err(_) if records.size > 0 => break,
+                Err(unreadable) => return Err(unreadable.into()),
+            };
+            let skips = self.bugs.has(SeededBug::SegmentBoundary)
+                && self.files.is_first_after_roll(first.lsn);
+            if skips && first.next < end {
+                continue;
+            }
+            let wont_fit = first.batches == 1 && first.len as usize > budget.bytes;
+            if first.base >= budget.limit || wont_fit && !budget.at_least_one {
+                break;
+            }
+            let mut run = Run::of(&first);
+            while run.next < budget.limit
+                && run.len < budget.bytes
+                && let Some(Ok(later)) =
+                    extents.next_if(|it| it.as_ref().is_ok_and(|it| run.adjoins(it)))
+            {
+                (run.len, run.next) = (run.len + later.len as usize, later.next);
+            }
             let mut taken = self.take(&run, &mut budget);
-            if matches!(taken, Err(ReadError::Io { .. })) && run.extents > 1 {
+            if matches!(taken, Err(ReadError::Io { .. })) && run.next > first.next {
                 // The unreadable part may be in a later extent, so serve the intact data before it.
-                run = Run::of(run.first);
-                taken = self.take(&run, &mut budget);
+                taken = self.take(&Run::of(&first), &mut budget);
             }
             let taken = match taken {
                 Ok(taken) => taken,
@@ -176,42 +238,8 @@ impl LogSnapshot {
             if next_offset < run.next {
                 break;
             }
-            at = self.reading_from(at + run.extents);
         }
         Ok(records)
-    }
-
-    /// The extent to read next, normally `at`. Seeded bug M50 skips the first extent after a roll.
-    fn reading_from(&self, at: usize) -> usize {
-        let skips = self.bugs.has(SeededBug::SegmentBoundary)
-            && self.state.index.get(at).is_some_and(|extent| {
-                let rolled = self.files.is_first_after_roll(extent.lsn);
-                rolled && self.state.index.get(at + 1).is_some()
-            });
-        at + usize::from(skips)
-    }
-
-    /// The extents from `at` on that are adjacent in one frame and within the budget.
-    fn run_at(&self, at: usize, budget: &Budget) -> Option<Run<'_>> {
-        let first = self.state.index.get(at)?;
-        if first.base >= budget.limit || (budget.bytes == 0 && !budget.at_least_one) {
-            return None;
-        }
-        let wont_fit = first.batches == 1 && first.len as usize > budget.bytes;
-        if wont_fit && !budget.at_least_one {
-            return None;
-        }
-        let mut run = Run::of(first);
-        for extent in self.state.index.iter_from(at + 1) {
-            let adjacent = extent.lsn.get() == first.lsn.get() + run.len as u64;
-            if !adjacent || extent.base >= budget.limit || run.len >= budget.bytes {
-                break;
-            }
-            run.len += extent.len as usize;
-            run.next = extent.next;
-            run.extents += 1;
-        }
-        Some(run)
     }
 
     /// Reads the batches of a run that fit the budget, and returns them with their end offset.
@@ -220,7 +248,7 @@ impl LogSnapshot {
         run: &Run<'_>,
         budget: &mut Budget,
     ) -> Result<Option<(Bytes, Offset)>, ReadError> {
-        let (bytes, from_disk) = self.bytes_of(run)?;
+        let (bytes, from_disk) = self.bytes_of(run.first, run.len)?;
         let (mut begin, mut at) = (0, 0);
         let mut expected = run.first.base;
         let mut next_offset = None;
@@ -255,25 +283,42 @@ impl LogSnapshot {
         Ok(next_offset.map(|next_offset| (bytes.slice(begin..at), next_offset)))
     }
 
-    /// The bytes of a run, and whether they come from a file.
-    fn bytes_of(&self, run: &Run<'_>) -> Result<(Bytes, bool), ReadError> {
-        if let Some(batches) = run.first.cached.as_ref().and_then(|cached| cached.get()) {
-            let at = run.first.cached_at as usize;
-            return Ok((batches.slice(at..at + run.len), false));
+    /// The `len` bytes from the start of `extent`, and whether they come from a file.
+    pub(super) fn bytes_of(&self, extent: &Extent, len: usize) -> Result<(Bytes, bool), ReadError> {
+        if let Some(batches) = extent.cached.as_ref().and_then(|cached| cached.get()) {
+            let at = extent.cached_at as usize;
+            return Ok((batches.slice(at..at + len), false));
         }
-        let mut bytes = BytesMut::zeroed(run.len);
-        self.files.read(run.first.lsn, &mut bytes)?;
+        if extent.is_lost() {
+            return Err(ReadError::Corrupt {
+                file: format!("the log of {}", self.tp),
+                position: 0,
+                reason: format!("offsets {} to {} await repair", extent.base, extent.next),
+            });
+        }
+        let mut bytes = BytesMut::zeroed(len);
+        self.files.read(extent.lsn, &mut bytes)?;
         Ok((bytes.freeze(), true))
+    }
+
+    /// The batches of an extent, verified if they come from a file.
+    pub(super) fn verified(&self, extent: &Extent) -> Result<Bytes, ReadError> {
+        let (bytes, from_disk) = self.bytes_of(extent, extent.len as usize)?;
+        if from_disk {
+            let checked = self.check_extent(extent, &bytes);
+            checked.map_err(|reason| self.files.corrupt(extent.lsn, reason))?;
+        }
+        Ok(bytes)
     }
 
     /// Whether an extent is known to be corrupt on disk. False if the process is out of file
     /// descriptors or the records were deleted.
     pub(super) fn is_damaged(&self, extent: &Extent) -> bool {
-        let mut bytes = vec![0; extent.len as usize];
-        match self.files.read(extent.lsn, &mut bytes) {
-            Ok(()) => self.check_extent(extent, &bytes).is_err(),
-            Err(error) => !matches!(error, ReadError::Busy { .. } | ReadError::Gone { .. }),
-        }
+        let error = match extent.subtree {
+            Some(_) => self.children(extent).err(),
+            None => self.verified(extent).err(),
+        };
+        error.is_some_and(|error| !matches!(error, ReadError::Busy { .. } | ReadError::Gone { .. }))
     }
 
     fn check_extent(&self, extent: &Extent, bytes: &[u8]) -> Result<(), String> {
@@ -319,7 +364,7 @@ impl LogSnapshot {
             if extent.base >= up_to || found >= enough {
                 break;
             }
-            found += extent.len as usize;
+            found = found.saturating_add(extent.bytes().try_into().unwrap_or(usize::MAX));
         }
         found.min(enough)
     }
@@ -330,17 +375,18 @@ impl LogSnapshot {
         &self,
         from: Offset,
     ) -> impl Iterator<Item = Result<BatchHeader, ReadError>> + use<'_> {
-        let extents = self.state.index.iter_from(self.state.index.position(from));
-        extents
-            .flat_map(|extent| HeadersOf {
-                snapshot: self,
-                extent,
-                at: 0,
-            })
-            .filter(move |item| {
-                item.as_ref()
-                    .map_or(true, |header| header.next_offset() > from)
-            })
+        let of_extent = |found: Found| {
+            let (extent, error) = match found {
+                Ok(extent) => (Some(extent), None),
+                Err(unreadable) => (None, Some(Err(unreadable.error))),
+            };
+            let headers = extent.map(|extent| self.headers_of(extent));
+            headers.into_iter().flatten().chain(error)
+        };
+        let is_within =
+            move |it: &BatchHeader| from < it.next_offset() && it.base_offset < self.end();
+        let all = self.extents(from).flat_map(of_extent);
+        all.filter(move |item| item.as_ref().map_or(true, is_within))
     }
 
     /// Total size of the log's batches.
@@ -349,7 +395,7 @@ impl LogSnapshot {
         self.state.index.bytes()
     }
 
-    pub(super) const fn headers_of<'a>(&'a self, extent: &'a Extent) -> HeadersOf<'a> {
+    pub(super) const fn headers_of(&self, extent: Extent) -> HeadersOf<'_> {
         HeadersOf {
             snapshot: self,
             extent,
@@ -363,7 +409,6 @@ struct Run<'a> {
     first: &'a Extent,
     next: Offset,
     len: usize,
-    extents: usize,
 }
 
 impl<'a> Run<'a> {
@@ -372,15 +417,18 @@ impl<'a> Run<'a> {
             first,
             next: first.next,
             len: first.len as usize,
-            extents: 1,
         }
+    }
+
+    fn adjoins(&self, later: &Extent) -> bool {
+        later.lsn.get() == self.first.lsn.get() + self.len as u64 && !later.is_lost()
     }
 }
 
 /// The batch headers of one extent, from memory or 61 bytes at a time from its file.
 pub(super) struct HeadersOf<'a> {
     snapshot: &'a LogSnapshot,
-    extent: &'a Extent,
+    extent: Extent,
     at: u64,
 }
 
@@ -388,6 +436,9 @@ impl HeadersOf<'_> {
     fn read_one(&self) -> Result<BatchHeader, ReadError> {
         let lsn = Lsn(self.extent.lsn.get() + self.at);
         let mut bytes = [0; HEADER_LEN];
+        if self.extent.is_lost() {
+            self.snapshot.bytes_of(&self.extent, 0)?;
+        }
         match self.extent.cached.as_ref().and_then(|cached| cached.get()) {
             Some(batches) => {
                 let at = self.extent.cached_at as usize + self.at as usize;
@@ -414,13 +465,14 @@ impl Iterator for HeadersOf<'_> {
     type Item = Result<BatchHeader, ReadError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.at >= u64::from(self.extent.len) {
+        let len = u64::from(self.extent.len).max(1);
+        if self.at >= len {
             return None;
         }
         let item = self.read_one();
         self.at = match &item {
             Ok(header) => self.at + header.size as u64,
-            Err(_) => u64::from(self.extent.len),
+            Err(_) => len,
         };
         Some(item)
     }

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_base::types::{BrokerEpoch, Lsn, Offset, TopicId, TopicPartition};
@@ -30,6 +30,7 @@ use crate::partition_log::PartitionLog;
 use crate::receipt::{OnHeld, Owner, Receipt};
 use crate::recovered::RecoveredLog;
 use crate::recovery::TornTail;
+use crate::relocation::Relocations;
 use crate::shared::{Partitions, Slot, StoreInner};
 use crate::wal::{Wal, cut_tail};
 use crate::wal_files::WalFiles;
@@ -121,11 +122,17 @@ impl LogStore {
         let files = Arc::new(WalFiles::new(storage.clone(), &dir, &bases));
         let parts = (storage.clone(), files.clone(), metrics.clone());
         let erasure = Arc::new(Erasure::default());
-        let committer = committer(&config, parts, erasure.clone(), &recovered, on_fatal);
+        let (relocations, splices_enabled) = <(Arc<Relocations>, Arc<AtomicBool>)>::default();
+        let shared = (
+            erasure.clone(),
+            relocations.clone(),
+            splices_enabled.clone(),
+        );
+        let committer = committer(&config, parts, shared, &recovered, on_fatal);
         if let (None, Some(identity)) = (existing, config.identity) {
             // Write a record first: an identity without any record means that the WAL files were
             // lost.
-            let nothing = checkpoint::encode(&WalState::default(), Lsn(0));
+            let nothing = checkpoint::encode(&WalState::default(), Lsn(0), false);
             let is_initialized = !bases.is_empty() || committer.begin(Payload::checkpoint(nothing));
             if !is_initialized {
                 return Err(fail(io::ErrorKind::StorageFull.into()));
@@ -140,6 +147,8 @@ impl LogStore {
             metrics,
             found,
             erasure,
+            relocations,
+            splices_enabled,
             roll_bytes: config.wal_roll_bytes,
             min_free_bytes: config.min_free_bytes,
             clean_shutdown: recovered.clean_shutdown,
@@ -201,9 +210,20 @@ impl LogStore {
         *slot = Slot::Open(owner.clone());
         drop(partitions);
         let mut log = PartitionLog::new(self.inner.clone(), tp, owner, parked);
-        log.mark_flipped_as_damaged();
+        log.mark_known_damage();
         log.ensure_notification();
         Ok(log)
+    }
+
+    /// Allows compaction and index pages, whose records earlier releases cannot read. Call it after
+    /// every start, once no broker of the cluster will be downgraded.
+    pub fn enable_compaction(&self) {
+        let inner = &self.inner;
+        if !inner.splices_enabled.swap(true, Ordering::AcqRel) && inner.threaded {
+            // The cleaner runs after each group, and an earlier release may have left a large
+            // index.
+            let _ = inner.enqueue(Payload::high_watermarks(&[]), Receipt::default());
+        }
     }
 
     /// Every partition that has a log here, in order.
@@ -225,6 +245,7 @@ impl LogStore {
         }
         partitions.forget(topic);
         drop(partitions);
+        self.inner.relocations.forget(topic);
         self.inner
             .enqueue(Payload::delete_topic(topic), Receipt::default())?;
         Ok(())
@@ -359,7 +380,7 @@ impl LogStore {
 fn committer(
     config: &LogConfig,
     (storage, files, metrics): (Arc<dyn Storage>, Arc<WalFiles>, Arc<LogMetrics>),
-    erasure: Arc<Erasure>,
+    (erasure, relocations, splices_enabled): (Arc<Erasure>, Arc<Relocations>, Arc<AtomicBool>),
     recovered: &RecoveredLog,
     on_fatal: OnFatal,
 ) -> Arc<Committer> {
@@ -376,6 +397,8 @@ fn committer(
     let cleaner = Cleaner::new(
         CleanerConfig {
             erasure,
+            relocations,
+            splices_enabled,
             files: files.clone(),
             metrics: metrics.clone(),
             roll_bytes: config.wal_roll_bytes,

@@ -5,10 +5,9 @@
 //! `position = 32 + lsn - base`. The magic `bwal0001` proves that all earlier files were durable
 //! when this one was created; `bwal0002` proves nothing.
 //!
-//! `cleaner` removes old files after copying their live batches. A read at an old LSN is forwarded
-//! to the copy, or fails if the records were deleted.
+//! `cleaner` removes old files after copying their live batches. A read at an old LSN then fails.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +18,6 @@ use broker_runtime::locks::{Lock, Mutex};
 use broker_storage::{File, Storage, is_no_handle};
 
 use crate::error::ReadError;
-use crate::partition_state::Relocation;
 
 /// Size of the file header.
 pub(super) const FILE_HEADER: usize = 32;
@@ -95,8 +93,6 @@ pub(super) struct WalFiles {
     storage: Arc<dyn Storage>,
     dir: PathBuf,
     files: ArcSwap<Vec<Arc<WalFile>>>,
-    /// Maps the old LSNs of relocated batches to their length and new LSN.
-    forwards: ArcSwap<BTreeMap<Lsn, (u32, Lsn)>>,
     /// Open files, in order of opening. Locked only to open or drop one.
     opened: Mutex<VecDeque<Arc<WalFile>>>,
 }
@@ -108,7 +104,6 @@ impl WalFiles {
             files: ArcSwap::from_pointee(files.collect()),
             storage,
             dir: dir.to_owned(),
-            forwards: ArcSwap::default(),
             opened: Mutex::new(Lock::WalOpened, VecDeque::new()),
         }
     }
@@ -159,7 +154,6 @@ impl WalFiles {
     pub fn drop_first(&self, base: Lsn) {
         let mut files: Vec<_> = self.files.load().to_vec();
         assert_eq!(files.remove(0).base, base, "from the oldest on");
-        let first = files.first().map_or(Lsn(u64::MAX), |file| file.base);
         self.files.store(Arc::new(files));
         // Its disk space is not freed while it is open.
         let mut opened = self.opened.lock();
@@ -170,13 +164,6 @@ impl WalFiles {
             }
             stays
         });
-        drop(opened);
-        if self.forwards.load().is_empty() {
-            return;
-        }
-        let mut forwards = BTreeMap::clone(&self.forwards.load());
-        forwards.retain(|_, (_, to)| *to >= first);
-        self.forwards.store(Arc::new(forwards));
     }
 
     /// Restores the oldest file after a failed removal.
@@ -186,72 +173,11 @@ impl WalFiles {
         self.files.store(Arc::new(files));
     }
 
-    /// Publishes relocations for readers that still use the old LSNs.
-    pub fn forward(&self, moved: &[Relocation]) {
-        if moved.is_empty() {
-            return;
-        }
-        let mut forwards = BTreeMap::clone(&self.forwards.load());
-        let again: BTreeMap<Lsn, Relocation> = moved.iter().map(|one| (one.from, *one)).collect();
-        let mut rests = Vec::new();
-        for (from, (len, to)) in &mut forwards {
-            let Some(newest) = again.get(to) else {
-                continue;
-            };
-            if newest.len < *len {
-                // Only a prefix has moved again.
-                let rest = |lsn: Lsn| Lsn(lsn.get() + u64::from(newest.len));
-                rests.push((rest(*from), (*len - newest.len, rest(*to))));
-                *len = newest.len;
-            }
-            *to = newest.to;
-        }
-        forwards.extend(rests);
-        forwards.extend(moved.iter().map(|one| (one.from, (one.len, one.to))));
-        self.forwards.store(Arc::new(forwards));
-    }
-
     /// Fills `buffer` with the frame bytes at `lsn`, which must lie in one file and be written.
     pub fn read(&self, lsn: Lsn, buffer: &mut [u8]) -> Result<(), ReadError> {
-        if lsn < self.first() {
-            return self.read_forwarded(lsn, buffer);
-        }
+        // The file may be removed during the read.
         let read = self.read_in_place(lsn, buffer);
-        if read.is_ok() {
-            return read;
-        }
-        // The file may be gone, or about to go.
-        let forwarded = self.read_forwarded(lsn, buffer);
-        match self.first() <= lsn {
-            true => forwarded.or(read),
-            false => forwarded,
-        }
-    }
-
-    /// Reads relocated data, which may now be in several pieces.
-    fn read_forwarded(&self, lsn: Lsn, buffer: &mut [u8]) -> Result<(), ReadError> {
-        let forwards = self.forwards.load();
-        let mut done = 0;
-        while done < buffer.len() {
-            let at = Lsn(lsn.get() + done as u64);
-            let gone = || ReadError::Gone { position: at.get() };
-            let (from, (len, to)) = forwards.range(..=at).next_back().ok_or_else(gone)?;
-            let within = at.get() - from.get();
-            let left = u64::from(*len).saturating_sub(within);
-            let piece = left.min((buffer.len() - done) as u64);
-            if piece == 0 {
-                return Err(gone());
-            }
-            let piece = usize::try_from(piece).expect("at most the buffer");
-            let place = Lsn(to.get() + within);
-            let read = self.read_in_place(place, &mut buffer[done..done + piece]);
-            read.map_err(|error| match self.first() > place {
-                true => gone(),
-                false => error,
-            })?;
-            done += piece;
-        }
-        Ok(())
+        read.map_err(|error| self.holding(lsn).err().unwrap_or(error))
     }
 
     fn read_in_place(&self, lsn: Lsn, buffer: &mut [u8]) -> Result<(), ReadError> {
@@ -356,33 +282,6 @@ mod tests {
             assert_eq!(parse_name(other), None, "{other}");
         }
         assert!(file_name(Lsn(9)) < file_name(Lsn(10)));
-    }
-
-    /// When only a prefix of a copy moves again, the rest stays readable.
-    #[test]
-    fn a_part_that_moves_again_leaves_the_rest_where_it_was() {
-        let storage = MemoryStorage::new();
-        let files = WalFiles::new(Arc::new(storage.clone()), Path::new("d"), &[Lsn(100)]);
-        let file = storage.create(&Path::new("d").join(file_name(Lsn(100))));
-        let mut bytes = encode_header(Lsn(100), true).to_vec();
-        bytes.extend(0..100_u8);
-        file.unwrap()
-            .write_at(0, &[io::IoSlice::new(&bytes)])
-            .unwrap();
-        let moved = |from, to, len| Relocation {
-            from: Lsn(from),
-            to: Lsn(to),
-            len,
-        };
-        files.forward(&[moved(8, 110, 20)]);
-        files.forward(&[moved(110, 150, 6)]);
-        let mut read = [0; 20];
-        files.read(Lsn(8), &mut read).unwrap();
-        let expected: Vec<u8> = (50..56).chain(16..30).collect();
-        assert_eq!(read.as_slice(), expected);
-        let mut rest = [0; 14];
-        files.read(Lsn(14), &mut rest).unwrap();
-        assert_eq!(rest.as_slice(), &expected[6..]);
     }
 
     #[test]

@@ -7,12 +7,14 @@
 //! live data.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use broker_base::types::{Lsn, TopicId, TopicPartition};
 use bytes::Bytes;
 
+use crate::extent::Cached;
 use crate::frame::{Record, batches_at};
-use crate::partition_state::{PartitionState, Relocation};
+use crate::partition_state::PartitionState;
 
 /// The state of all partitions. See the module documentation.
 #[derive(Debug, Default)]
@@ -53,15 +55,18 @@ impl WalState {
 
     /// The lowest LSN of a live batch.
     pub fn lowest(&self) -> Option<Lsn> {
-        self.partitions
-            .values()
-            .flat_map(|state| state.index.iter_from(0).map(|extent| extent.lsn))
-            .min()
+        let states = self.partitions.values();
+        states.filter_map(|state| state.index.lowest()).min()
     }
 
-    /// Applies the record at `lsn` and returns the relocations that it causes. Fails if it
-    /// contradicts earlier records.
-    pub fn fold(&mut self, lsn: Lsn, record: Record<'_>) -> Result<Vec<Relocation>, String> {
+    /// Applies the record at `lsn`, whose batches may be `cached`. Fails if it contradicts earlier
+    /// records.
+    pub fn fold(
+        &mut self,
+        lsn: Lsn,
+        record: Record<'_>,
+        cached: Option<&Arc<Cached>>,
+    ) -> Result<(), String> {
         let Self {
             partitions,
             deleted,
@@ -73,11 +78,22 @@ impl WalState {
                 state
                     .check(batches)
                     .map_err(|broken| format!("{tp}: {}", state.explain(&broken)))?;
-                state.append(batches_at(lsn), batches, None);
+                state.append(batches_at(lsn), batches, cached);
             }
             Record::Moved { tp, batches } => {
                 if let Some(state) = partitions.get_mut(&tp) {
-                    return Ok(state.moved(batches_at(lsn), batches, None));
+                    state.moved(batches_at(lsn), batches, cached);
+                }
+            }
+            Record::Splice { tp, content } => {
+                if let Some(state) = partitions.get_mut(&tp) {
+                    let spliced = state.splice(batches_at(lsn), content, cached);
+                    spliced.map_err(|reason| format!("{tp}: {reason}"))?;
+                }
+            }
+            Record::Cleaned { tp, checkpoint } => {
+                if let Some(state) = partitions.get_mut(&tp) {
+                    state.cleaner = Arc::new(checkpoint);
                 }
             }
             Record::Truncate { tp, to, kept } if !deleted.contains(&tp.topic) => {
@@ -102,7 +118,7 @@ impl WalState {
             Record::Replaced { tp, batches } if !deleted.contains(&tp.topic) => {
                 let state = partitions.entry(tp).or_default();
                 state
-                    .replace_from(batches_at(lsn), batches, None)
+                    .replace_from(batches_at(lsn), batches, cached)
                     .map_err(|reason| format!("{tp}: {reason}"))?;
             }
             Record::DeleteTopic { topic } => {
@@ -124,6 +140,6 @@ impl WalState {
             | Record::Replaced { .. }
             | Record::Checkpoint(_) => {}
         }
-        Ok(Vec::new())
+        Ok(())
     }
 }

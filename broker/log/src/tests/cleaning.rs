@@ -201,7 +201,7 @@ fn a_file_that_cannot_be_removed_is_removed_first_when_it_can() {
 }
 
 #[test]
-fn reading_deleted_records_is_out_of_range() {
+fn reading_deleted_records_is_retriable_and_then_out_of_range() {
     let disk = MemoryStorage::new();
     let store = start(&disk);
     let mut log = Kept::new(&store, 1);
@@ -209,7 +209,9 @@ fn reading_deleted_records_is_out_of_range() {
     let before = log.log.snapshot();
     log.retain(&store, 2, b"");
     let read = before.read(Offset(0), Offset(10), 1000, true);
-    assert_eq!(read.expect_err("they are gone").code(), 1);
+    assert_eq!(read.expect_err("they are gone").code(), 56);
+    let read = log.log.snapshot().read(Offset(0), Offset(10), 1000, true);
+    assert_eq!(read.expect_err("they are deleted").code(), 1);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod basics;
 mod cleaning;
+mod compaction;
 mod crashes;
 mod damage;
 mod full_disk;

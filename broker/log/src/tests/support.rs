@@ -121,6 +121,7 @@ pub fn open(disk: &MemoryStorage, config: LogConfig) -> Result<(LogStore, Fatal)
     let note = fatal.clone();
     let on_fatal = Box::new(move |reason: &str| note.lock().unwrap().push(reason.to_owned()));
     let store = LogStore::open_manual(config, Arc::new(disk.clone()), on_fatal)?;
+    store.enable_compaction();
     Ok((store, fatal))
 }
 

@@ -42,6 +42,8 @@ pub enum Lock {
     ListenerComplaints,
     /// The topic id generator.
     TopicIds,
+    /// Whose turn it is to change a partition's index.
+    WalRelocations,
 }
 
 /// The description of one lock.
@@ -198,5 +200,12 @@ pub const REGISTRY: &[Entry] = &[
         (160, "topic-ids"),
         "api/src/lib.rs",
         "The generator of topic identities: one draw for each topic that is created.",
+    ),
+    entry(
+        Lock::WalRelocations,
+        (35, "wal-relocations"),
+        "log/src/relocation.rs",
+        "Whether a partition's writer or the WAL cleaner changes its index. Never taken to append or \
+         to read; no IO under it.",
     ),
 ];

@@ -1,0 +1,256 @@
+//! The log's part in compaction: its durable progress, the range that is cleanable, and the
+//! replacement of batches. Which records go is decided by the log cleaner in `broker-replica`.
+
+use std::ops::Range;
+
+use broker_base::types::{Compaction, Offset, Retention};
+use broker_records::batch;
+use bytes::{Buf, BufMut};
+
+use crate::error::AppendError;
+use crate::frame::Payload;
+use crate::partition_log::PartitionLog;
+use crate::snapshot::LogSnapshot;
+
+/// Beyond this many, a mark is dropped, and its tombstones expire with the next one's.
+const MARKS_MAX: usize = 32;
+
+/// How far a log is compacted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CleanerCheckpoint {
+    cleaned: Offset,
+    first_expiring: Option<Offset>,
+    /// Offsets below which every replica was cleaned, with the wall-clock time when this one
+    /// learned that. The offsets increase.
+    marks: Vec<(Offset, i64)>,
+}
+
+impl CleanerCheckpoint {
+    /// The first dirty offset. Below it each key has at most one record, and no batch is aborted or
+    /// transactional.
+    #[must_use]
+    pub const fn cleaned(&self) -> Offset {
+        self.cleaned
+    }
+
+    /// The offset below which that is true of every replica, as far as this one knows.
+    #[must_use]
+    pub fn cleaned_everywhere(&self) -> Offset {
+        self.marks.last().map_or(Offset::ZERO, |mark| mark.0)
+    }
+
+    /// The first batch below [`Self::cleaned`] with a tombstone or marker that is to expire.
+    #[must_use]
+    pub const fn first_expiring(&self) -> Option<Offset> {
+        self.first_expiring
+    }
+
+    /// The offset below which every replica has been cleaned for at least `retention_ms`.
+    #[must_use]
+    pub fn expired(&self, retention_ms: i64, now: i64) -> Offset {
+        let old = |mark: &&(Offset, i64)| now.saturating_sub(mark.1) >= retention_ms;
+        let expired = self.marks.iter().take_while(old).last();
+        expired.map_or(Offset::ZERO, |mark| mark.0)
+    }
+
+    /// The checkpoint after a pass that cleaned the log below `cleaned`.
+    #[must_use]
+    pub fn after_pass(&self, cleaned: Offset, first_expiring: Option<Offset>) -> Self {
+        Self {
+            cleaned: cleaned.max(self.cleaned),
+            first_expiring,
+            marks: self.marks.clone(),
+        }
+    }
+
+    /// The checkpoint after learning at `now` that every replica is cleaned below `offset`; `None`
+    /// if that is not new.
+    #[must_use]
+    pub fn after_all_cleaned(&self, offset: Offset, retention_ms: i64, now: i64) -> Option<Self> {
+        let offset = offset.min(self.cleaned);
+        if offset <= self.cleaned_everywhere() {
+            return None;
+        }
+        let (mut next, expired) = (self.clone(), self.expired(retention_ms, now));
+        let marks = &mut next.marks;
+        marks.retain(|mark| mark.0 >= expired);
+        marks.push((offset, now));
+        if marks.len() > MARKS_MAX {
+            let span = |at: &usize| marks[at + 1].1.saturating_sub(marks[at - 1].1);
+            let densest = (1..marks.len() - 1).min_by_key(span);
+            marks.remove(densest.unwrap_or(0));
+        }
+        Some(next)
+    }
+
+    /// Makes the log dirty from `from` on, where batches were replaced with another replica's.
+    pub(super) fn redo_from(&mut self, from: Offset) {
+        self.cleaned = self.cleaned.min(from.max(self.cleaned_everywhere()));
+    }
+
+    pub(super) fn truncate(&mut self, to: Offset) {
+        self.cleaned = self.cleaned.min(to);
+        self.first_expiring.take_if(|first| *first >= to);
+        if let Some(at) = self.marks.iter().position(|mark| mark.0 >= to) {
+            self.marks.truncate(at + 1);
+            self.marks[at].0 = to;
+        }
+    }
+
+    /// Little-endian: the two offsets (i64, -1 if none), the number of marks (u8), and each mark's
+    /// offset and time (i64).
+    pub(super) fn put(&self, out: &mut impl BufMut) {
+        out.put_i64_le(self.cleaned.get());
+        out.put_i64_le(self.first_expiring.map_or(-1, Offset::get));
+        out.put_u8(u8::try_from(self.marks.len()).expect("at most MARKS_MAX"));
+        for (offset, time) in &self.marks {
+            out.put_i64_le(offset.get());
+            out.put_i64_le(*time);
+        }
+    }
+
+    /// Decodes the output of [`Self::put`] from the front of `from`.
+    pub(super) fn get(from: &mut &[u8]) -> Option<Self> {
+        let cleaned = Offset(from.try_get_i64_le().ok()?);
+        let first_expiring = Some(Offset(from.try_get_i64_le().ok()?));
+        let count = from.try_get_u8().ok()?;
+        let mark = |_| {
+            Some((
+                Offset(from.try_get_i64_le().ok()?),
+                from.try_get_i64_le().ok()?,
+            ))
+        };
+        Some(Self {
+            cleaned,
+            first_expiring: first_expiring.filter(|first| *first >= Offset::ZERO),
+            marks: (0..count).map(mark).collect::<Option<_>>()?,
+        })
+    }
+}
+
+impl LogSnapshot {
+    /// How far this log is compacted.
+    #[must_use]
+    pub fn cleaner_checkpoint(&self) -> &CleanerCheckpoint {
+        &self.state.cleaner
+    }
+
+    /// The offset up to which a leader should clean its log at `now`, if that is due.
+    ///
+    /// As in Kafka, cleaning stops at `stable`, at the active segment, and at the first segment
+    /// with a record younger than `min.compaction.lag.ms`. It is due when the dirty ratio is
+    /// reached, or the first dirty record is older than `max.compaction.lag.ms`, which also closes
+    /// the active segment.
+    #[must_use]
+    pub fn cleanable(
+        &self,
+        (compaction, segments): (&Compaction, &Retention),
+        now: i64,
+        stable: Offset,
+    ) -> Option<Offset> {
+        let first_dirty = self.state.cleaner.cleaned.max(self.log_start());
+        let segments = Retention {
+            segment_ms: segments.segment_ms.min(compaction.max_lag_ms),
+            ..*segments
+        };
+        let age = |timestamp: i64| now.saturating_sub(timestamp);
+        let (mut to, mut dirty, mut is_overdue) = (first_dirty, 0, false);
+        while to < stable
+            && let Some(segment) = self.segment(&segments, to)
+        {
+            let is_old = age(segment.first_timestamp) > compaction.max_lag_ms;
+            let is_young =
+                compaction.min_lag_ms > 0 && age(segment.max_timestamp) < compaction.min_lag_ms;
+            if is_young || segment.next >= self.end() && !is_old {
+                break;
+            }
+            is_overdue |= is_old;
+            (to, dirty) = (segment.next, dirty + segment.bytes);
+        }
+        if to.min(stable) <= first_dirty {
+            return None;
+        }
+        let ratio = dirty as f64 / (dirty as f64 + self.bytes_below(first_dirty) as f64);
+        (is_overdue || ratio >= compaction.min_cleanable_dirty_ratio).then_some(to.min(stable))
+    }
+
+    fn bytes_below(&self, offset: Offset) -> u64 {
+        let (mut extents, mut bytes) = (self.extents(self.log_start()), 0);
+        while let Some(extent) = extents.next_or_page(|page| page.is_cut_by(offset))
+            && extent.next <= offset
+        {
+            bytes += extent.bytes();
+        }
+        bytes
+    }
+}
+
+impl PartitionLog {
+    /// Changes whenever records are truncated or repaired, which voids a cleaning in progress.
+    #[must_use]
+    pub const fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// How far this log is compacted.
+    #[must_use]
+    pub fn cleaner_checkpoint(&self) -> &CleanerCheckpoint {
+        &self.state.cleaner
+    }
+
+    /// The offset below which the log stays cleaned after a power loss.
+    #[must_use]
+    pub fn durably_cleaned(&self) -> Offset {
+        let (written, before) = self.state.cleaned_before;
+        match self.store.committer.durable() >= written {
+            true => self.state.cleaner.cleaned,
+            false => self.state.cleaner.cleaned.min(before),
+        }
+    }
+
+    /// Replaces batches with `batches`, which are what compaction left of them: they begin and end
+    /// at this log's batch boundaries, and have the same leader epochs. This is atomic, even across
+    /// a crash.
+    ///
+    /// # Errors
+    /// The batches do not fit the log, the disk is full or unreadable, or the WAL is closed.
+    pub fn replace_cleaned(&mut self, batches: &[u8]) -> Result<(), AppendError> {
+        let range = self.range_of(batches)?;
+        self.rewrite(|log| log.splice(log.snapshot().replacement(range, batches, None)?, true))
+    }
+
+    /// Stores the progress of compaction, and has the WAL synced soon.
+    ///
+    /// # Errors
+    /// The WAL is closed.
+    pub fn store_cleaner_checkpoint(
+        &mut self,
+        checkpoint: CleanerCheckpoint,
+    ) -> Result<(), AppendError> {
+        let before = self.durably_cleaned();
+        let end = self.enqueue(Payload::cleaner_checkpoint(self.tp, &checkpoint))?;
+        self.state.cleaner = checkpoint.into();
+        self.state.cleaned_before = (end, before);
+        Ok(())
+    }
+
+    /// The offsets of `batches`, if they are contiguous, within the log, and of its epochs.
+    pub(super) fn range_of(&self, batches: &[u8]) -> Result<Range<Offset>, AppendError> {
+        let (start, end) = (self.log_start(), self.written_end());
+        let mut range = None::<Range<Offset>>;
+        for header in batch::headers(batches) {
+            let header = header?;
+            let (found, next) = (header.base_offset, header.next_offset());
+            let is_of_epoch = |offset| self.state.epochs.at(offset) == Some(header.leader_epoch);
+            let fits = range.as_ref().is_none_or(|so_far| so_far.end == found)
+                && (start < next && next <= end)
+                && is_of_epoch(found.max(start))
+                && is_of_epoch(header.last_offset());
+            if !fits {
+                return Err(AppendError::NotContiguous { end, found });
+            }
+            range = Some(range.map_or(found, |so_far| so_far.start)..next);
+        }
+        Ok(range.ok_or(batch::BatchError::Empty)?)
+    }
+}
