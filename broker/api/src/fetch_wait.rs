@@ -8,7 +8,7 @@ use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{EpochEnd, LeaderEpoch, Offset};
 use broker_log::ReadError;
 use broker_net::budget::ResponseBudget;
-use broker_replica::partition::Partition;
+use broker_replica::partition::{Cleaned, Partition};
 use broker_replica::view::{Isolation, PartitionView, Seen};
 use broker_txn::aborted::AbortedTransaction;
 use bytes::Bytes;
@@ -78,6 +78,8 @@ pub(super) struct FetchResult {
     pub lso: Offset,
     /// The log start offset.
     pub log_start: Offset,
+    /// How far this replica has compacted its log.
+    pub cleaned: Cleaned,
     /// Whole batches.
     pub records: Bytes,
     /// The aborted transactions among them, for a consumer of committed ones.
@@ -147,6 +149,7 @@ fn empty(fetch: &PartitionFetch, view: &PartitionView) -> FetchResult {
         hw,
         lso,
         log_start: view.log_start(),
+        cleaned: view.cleaned(),
         ..FetchResult::default()
     }
 }

@@ -3,6 +3,7 @@
 //! Version notes: 15 moves the replica id into a tagged field and adds its broker epoch (KIP-903).
 //! 18 adds the follower's high watermark (KIP-1166): the long poll also ends when the leader's is
 //! higher, so that the follower's does not lag by one poll.
+//! In a tagged field of our own, each side tells how far it has compacted a partition.
 //!
 //! The first phase sends each fetch position to its partition's actor, which validates and records
 //! it (rules R2 to R5). The second phase reads from the views. A position that the follower only
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
-use broker_replica::partition::Partition;
+use broker_replica::partition::{Cleaned, Partition};
 use broker_replica::routing::{Found, Routing};
 use broker_replication::leader::{FetchOutcome, FetchRefusal, FollowerFetch};
 use kafka_protocol::ResponseError;
@@ -63,7 +64,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pendin
     let states = session.partitions.iter().map(start).collect();
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
-        let reply = respond(version, &mut session, states, limits).await;
+        let reply = respond(version, replica, &mut session, states, limits).await;
         ctx.fetch_sessions.put_back(replica, session);
         reply
     })
@@ -132,6 +133,7 @@ fn ended(outcome: Option<FetchOutcome>, partition: &Partition) -> Option<State> 
 
 async fn respond(
     version: i16,
+    replica: BrokerId,
     session: &mut Session,
     mut states: Vec<State>,
     mut limits: Limits,
@@ -141,7 +143,12 @@ async fn respond(
         let accepted = match std::mem::replace(state, State::Accepted) {
             State::Repeated(partition) => Ok(partition),
             State::Validating(partition, outcome) => {
-                ended(outcome.await.ok(), &partition).map_or(Ok(partition), Err)
+                let ended = ended(outcome.await.ok(), &partition);
+                if ended.is_none() {
+                    let epoch = LeaderEpoch(cached.fetch.current_leader_epoch);
+                    partition.report_cleaned(epoch, replica, cleaned(cached));
+                }
+                ended.map_or(Ok(partition), Err)
             }
             known => Err(known),
         };
@@ -169,6 +176,13 @@ async fn respond(
     encode_results(version, session, states, results)
 }
 
+/// How far the follower has compacted the partition. What it fetches again is dirty again.
+fn cleaned(cached: &Cached) -> Cleaned {
+    let mut cleaned = Cleaned::of(&cached.fetch.unknown_tagged_fields);
+    cleaned.here = cleaned.here.min(Offset(cached.fetch.fetch_offset));
+    cleaned
+}
+
 /// Whether `result` tells the follower anything that it did not report itself.
 fn has_update(cached: &Cached, result: &FetchResult) -> bool {
     result.error.is_some()
@@ -176,6 +190,7 @@ fn has_update(cached: &Cached, result: &FetchResult) -> bool {
         || !result.records.is_empty()
         || result.hw.get() != cached.fetch.high_watermark
         || result.log_start.get() > cached.fetch.log_start_offset
+        || result.cleaned.is_ahead_of(cleaned(cached))
 }
 
 fn encode_results(
@@ -202,7 +217,9 @@ fn encode_results(
             served = at + 1;
             shared.push(result.records.clone());
         }
-        let data = partition_data(cached.tp.partition, version, result);
+        let tagged = result.cleaned.tagged();
+        let data =
+            partition_data(cached.tp.partition, version, result).with_unknown_tagged_fields(tagged);
         match topics.last_mut() {
             Some(topic) if topic.topic_id == cached.tp.topic.0 => topic.partitions.push(data),
             _ => topics.push(

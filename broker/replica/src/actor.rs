@@ -29,6 +29,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
+use crate::partition::compaction::Reports;
 use crate::partition::transactions::TransactionalAppend;
 use crate::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
 use crate::publication::Publication;
@@ -39,6 +40,7 @@ use crate::shared::Shared;
 use crate::view::{Published, SWEEP_FROM, VisibleHw};
 use crate::waiters::ProduceWaiters;
 
+mod compaction;
 mod deletion;
 mod following;
 mod idleness;
@@ -98,6 +100,7 @@ pub(super) struct Actor {
     has_position: bool,
     /// Each follower's log start offset, as last reported in this epoch.
     starts: BTreeMap<BrokerId, Offset>,
+    cleaned: Arc<Reports>,
     /// This turn's responses, sent after the view is published.
     responses: Vec<Response>,
     /// The log or its held end changed in this turn.
@@ -168,6 +171,7 @@ impl Actor {
             settling: Vec::new(),
             has_position: false,
             starts,
+            cleaned: Arc::default(),
             responses: Vec::new(),
             grew: false,
             changed_since_tick: true,
@@ -241,6 +245,7 @@ impl Actor {
                 reply,
             } => self.append(&header, Err(failure), acks, None, reply),
             Message::Transaction(request) => self.handle_transaction(request),
+            Message::Compaction(request) => self.handle_compaction(request),
             Message::Fetch {
                 fetch,
                 log_start,
@@ -265,6 +270,7 @@ impl Actor {
             Message::Image(meta) => self.adopt(&meta),
             Message::Held => {
                 self.held_pending.store(false, Ordering::Release);
+                self.log.adopt_relocations();
                 self.grew = true;
             }
             Message::Altered(proposal, reply) => {
@@ -478,6 +484,7 @@ impl Actor {
                     self.verify_producers();
                     // A fetch from the previous epoch is obsolete.
                     self.has_position = false;
+                    self.cleaned = Arc::default();
                     self.settling.clear();
                     self.starts.clear();
                     self.reset_repeated_fetches();
@@ -574,9 +581,10 @@ impl Actor {
         let view = view_of(shared, core, log, starts, alarms, visible_hw)
             .with_transactions(transactions, &before)
             .with_repeated_fetches(repeated);
+        let view = view.with_cleaning(self.cleaning_view());
+        let bugs = self.shared.settings.bugs;
         let same_leadership = before.is_leader() && view.is_leader() && before.epoch == view.epoch;
         let monotone = !same_leadership || before.hw <= view.hw;
-        let bugs = self.shared.settings.bugs;
         uphold(Invariant::HwMonotone, bugs, monotone);
         self.published.publish(Arc::new(view));
     }

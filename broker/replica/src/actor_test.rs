@@ -22,6 +22,8 @@ use tokio::time::Instant;
 use super::*;
 use crate::partition::Inbox;
 
+#[path = "actor/compaction_test.rs"]
+mod compaction;
 #[path = "../../replication/src/fixtures_test.rs"]
 mod fixtures;
 #[path = "actor/transactions_test.rs"]

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use crate::manager::ReplicaManager;
-use crate::partition::{FollowOutcome, Message, Partition};
+use crate::partition::{Cleaned, FollowOutcome, Message, Partition};
 use crate::routing::Found;
 
 /// From this version on, a follower reports its high watermark (KIP-1166).
@@ -127,6 +127,7 @@ struct PartitionFetch {
     position: FetchPosition,
     hw: Offset,
     log_start: Offset,
+    cleaned: Cleaned,
 }
 
 impl Session {
@@ -215,6 +216,7 @@ impl Fetcher {
                 position,
                 hw: view.hw,
                 log_start: view.log_start(),
+                cleaned: view.cleaned(),
             })
         });
         ready.collect()
@@ -322,6 +324,7 @@ impl Fetcher {
             position,
             hw,
             log_start,
+            cleaned,
         } in changed
         {
             let fetch = FetchPartition::default()
@@ -331,7 +334,8 @@ impl Fetcher {
                 .with_last_fetched_epoch(position.last_epoch.map_or(-1, LeaderEpoch::get))
                 .with_log_start_offset(log_start.get())
                 .with_partition_max_bytes(PARTITION_MAX_BYTES)
-                .with_high_watermark(hw.get());
+                .with_high_watermark(hw.get())
+                .with_unknown_tagged_fields(cleaned.tagged());
             match topics.last_mut() {
                 Some(topic) if topic.topic_id == tp.topic.0 => topic.partitions.push(fetch),
                 _ => topics.push(
@@ -405,6 +409,7 @@ impl Fetcher {
     ) -> Option<oneshot::Receiver<FollowOutcome>> {
         let tp = fetch.tp;
         let log_start = Offset(data.log_start_offset);
+        let cleaned = Cleaned::of(&data.unknown_tagged_fields);
         let (said, records) = match parse_response(data) {
             Ok(parsed) => parsed,
             Err(error) => {
@@ -413,6 +418,9 @@ impl Fetcher {
                 return None;
             }
         };
+        if let LeaderSaid::Records { .. } = said {
+            partition.report_cleaned(fetch.position.leader_epoch, self.parts.leader, cleaned);
+        }
         let has_update = match said {
             LeaderSaid::Records {
                 first: None,

@@ -22,7 +22,7 @@ use crate::manager::ReplicaManager;
 use crate::partition::{Message, Partition};
 use crate::routing::{Routing, TopicRoute};
 use crate::shared::Shared;
-use crate::{fetcher, isr_proposals, scrub};
+use crate::{cleaner, fetcher, isr_proposals, scrub};
 
 /// How often leaders check for lagging followers and retry proposals.
 const TICK: Duration = Duration::from_millis(200);
@@ -133,6 +133,8 @@ impl Incarnation {
             self.ended.subscribe(),
         );
         let scrub = exec::spawn("scrub", scrub);
+        let cleaner = cleaner::run(Arc::clone(&self.manager), self.ended.subscribe());
+        let cleaner = exec::spawn("log-cleaner", cleaner);
         let again = loop {
             let event = tokio::select! {
                 biased;
@@ -159,8 +161,8 @@ impl Incarnation {
             }
         };
         self.end().await;
-        // The task finished, or its panic was already reported.
-        let _ = scrub.await;
+        // The tasks finished, or their panics were already reported.
+        let _ = (scrub.await, cleaner.await);
         again
     }
 
@@ -214,6 +216,9 @@ impl Incarnation {
         let registration = image.brokers.get(&me);
         if registration.is_none_or(|broker| broker.epoch != broker_epoch) {
             return;
+        }
+        if image.compaction_enabled() {
+            self.manager.store.enable_compaction();
         }
         self.remove_deleted(image).await;
         let mut topics_changed = self.routing_differs(image);
@@ -364,19 +369,25 @@ impl Incarnation {
                 Some(Arc::clone(&held.partition))
             });
             let configs_index = configs_index(image, topic);
-            let (admission, retention) = match before.by_id.get(&topic.id) {
+            let (admission, retention, compaction) = match before.by_id.get(&topic.id) {
                 Some(known) if known.configs_index == configs_index => {
-                    (known.admission, known.retention)
+                    (known.admission, known.retention, known.compaction)
                 }
                 Some(_) | None => {
                     let settings =
                         EffectiveConfig::new(&self.manager.config, image, &topic.configs);
-                    (settings.admission(), settings.retention_of(&topic.name))
+                    let compaction = settings.compaction_of(&topic.name);
+                    (
+                        settings.admission(),
+                        settings.retention_of(&topic.name),
+                        compaction,
+                    )
                 }
             };
             let route = Arc::new(TopicRoute {
                 admission,
                 retention,
+                compaction,
                 configs_index,
                 id: topic.id,
                 name: Arc::from(topic.name.as_str()),

@@ -5,6 +5,7 @@
 //! according to the metadata.
 
 mod actor;
+mod cleaner;
 mod fetcher;
 mod incarnation;
 mod isr_proposals;

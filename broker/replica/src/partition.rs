@@ -18,8 +18,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::view::{PartitionView, Published, Seen};
 
+pub(crate) mod compaction;
 pub(crate) mod transactions;
 
+pub use compaction::{Cleaned, CompactionRequest};
 pub use transactions::TransactionRequest;
 
 /// The result of a successful produce.
@@ -94,6 +96,8 @@ pub enum Message {
     },
     /// A transactional batch, a marker, or another request about transactions.
     Transaction(TransactionRequest),
+    /// A result of the log cleaner, or another replica's progress.
+    Compaction(CompactionRequest),
     /// A follower's fetch.
     Fetch {
         /// The request.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_base::types::{Retention, TopicId, TopicPartition};
+use broker_base::types::{Compaction, Retention, TopicId, TopicPartition};
 use broker_records::admission::Admission;
 
 use crate::partition::Partition;
@@ -20,7 +20,9 @@ pub struct TopicRoute {
     pub admission: Admission,
     /// The topic's retention settings.
     pub retention: Retention,
-    /// Index of the metadata entry that last changed a setting behind `admission` or `retention`.
+    /// `None` unless the log cleaner compacts the topic.
+    pub(crate) compaction: Option<Compaction>,
+    /// Index of the metadata entry that last changed one of these settings.
     pub(crate) configs_index: u64,
 }
 

@@ -117,6 +117,10 @@ impl Producers {
             )
         });
         producers.written_at = from;
+        if from < log.cleaner_checkpoint().cleaned_everywhere() {
+            // Their markers may have expired. A replay reopens those that still need one.
+            producers.transactions.forget_open();
+        }
         let (mut at, mut damaged) = (from, Vec::new());
         for header in log.headers(from) {
             match header.and_then(|header| Ok((header, producers.read_marker(log, &header)?))) {
@@ -318,6 +322,13 @@ impl Producers {
         out.put_slice(&sequences);
         self.transactions.store(log_start, at, &mut out);
         out.into()
+    }
+
+    /// The base offsets of the batches and markers from which the committed state can be rebuilt.
+    pub fn retained_offsets(&self) -> BTreeSet<Offset> {
+        let entries = self.committed.ids().filter_map(|id| self.committed.get(id));
+        let batches = entries.flat_map(|entry| entry.batches().map(|batch| batch.base_offset));
+        batches.chain(self.transactions.last_markers()).collect()
     }
 
     /// Frees the state that only deleted records needed.

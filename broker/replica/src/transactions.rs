@@ -72,6 +72,17 @@ impl Transactions {
         &self.aborted
     }
 
+    /// The offset of each producer's last committed marker.
+    pub fn last_markers(&self) -> impl Iterator<Item = Offset> {
+        self.committed.marker_offsets()
+    }
+
+    pub fn forget_open(&mut self) {
+        for state in [&mut self.newest, &mut self.committed] {
+            *state = std::mem::take(state).without_open();
+        }
+    }
+
     /// Consumers of committed transactions read only below this offset.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let open = self.committed.first_unstable_offset();

@@ -19,6 +19,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::partition::compaction::{Cleaned, Reports};
 use crate::publication::{Observable, Publication};
 use crate::repeated_fetches::RepeatedFetches;
 use crate::transactions::Transactions;
@@ -64,6 +65,14 @@ pub struct LeadershipView {
     pub behind: usize,
 }
 
+/// The progress of compaction.
+pub(crate) struct CleaningView {
+    pub own: Cleaned,
+    /// What the reports show now. `own` has it once the log cleaner has had it stored.
+    pub everywhere: Offset,
+    pub reports: Arc<Reports>,
+}
+
 /// An immutable snapshot of a partition.
 pub struct PartitionView {
     /// The partition.
@@ -87,6 +96,7 @@ pub struct PartitionView {
     lso: Offset,
     /// `None` while the producer state cannot be rebuilt.
     aborted: Option<AbortedIndex>,
+    cleaning: Option<CleaningView>,
     log: LogSnapshot,
     /// Set while this replica leads.
     repeated: Option<Arc<RepeatedFetches>>,
@@ -134,6 +144,7 @@ impl PartitionView {
             visible_hw: parts.visible_hw,
             lso: parts.hw,
             aborted: None,
+            cleaning: None,
             log: parts.log,
             repeated: None,
             bugs,
@@ -178,6 +189,39 @@ impl PartitionView {
             repeated.note(fetch.replica, now);
         }
         is_idle
+    }
+
+    pub(crate) fn with_cleaning(mut self, cleaning: CleaningView) -> Self {
+        self.cleaning = Some(cleaning);
+        self
+    }
+
+    /// How far this replica has compacted its log.
+    #[must_use]
+    pub fn cleaned(&self) -> Cleaned {
+        self.cleaning.as_ref().map(|it| it.own).unwrap_or_default()
+    }
+
+    /// What `replica` has reported in this leader epoch.
+    pub(crate) fn cleaned_by(&self, replica: BrokerId) -> Cleaned {
+        let report = self
+            .cleaning
+            .as_ref()
+            .and_then(|it| it.reports.get(&replica));
+        report.copied().unwrap_or_default()
+    }
+
+    /// Whether there is progress to store, or some that may have become durable.
+    pub(crate) fn cleaning_has_advanced(&self) -> bool {
+        let stored = self.log.cleaner_checkpoint().cleaned();
+        let has_advanced =
+            |it: &CleaningView| it.everywhere > it.own.everywhere || it.own.here < stored;
+        self.cleaning.as_ref().is_some_and(has_advanced)
+    }
+
+    /// The log, from which the log cleaner tells whether a pass is due.
+    pub(crate) const fn log_for_cleaner(&self) -> &LogSnapshot {
+        &self.log
     }
 
     /// Checks that this replica knows which transactions are open and aborted, if `isolation` needs
@@ -344,13 +388,22 @@ impl ReadBound<'_> {
         };
         let within = records.size == 0 || records.next_offset <= most;
         uphold(Invariant::ReadWithinBound, self.view.bugs, within);
-        Ok(records)
+        let last = match self.view.bugs.has(SeededBug::LastBatchRemoved) {
+            false => records.next_offset,
+            true => from,
+        };
+        Ok(match self.isolation {
+            Isolation::Replica => records.starting_at(from),
+            Isolation::ReadUncommitted | Isolation::ReadCommitted => records.without_gaps(last),
+        })
     }
 
     /// The aborted transactions that a consumer of `from..to` must know, if it reads committed
     /// ones.
     #[must_use]
     pub fn aborted(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
+        // Below that offset no aborted record is left, and a marker may not be either.
+        let from = from.max(self.view.log.cleaner_checkpoint().cleaned_everywhere());
         match (&self.view.aborted, self.isolation) {
             (Some(aborted), Isolation::ReadCommitted) => aborted.overlapping(from, to),
             _ => Vec::new(),

@@ -178,7 +178,7 @@ impl ProducerStates {
             return Verdict::Malformed;
         }
         let Some(entry) = self.producers.get(&batch.producer_id) else {
-            if batch.base_sequence == 0 || self.forgotten {
+            if batch.base_sequence == 0 || self.may_have_forgotten() {
                 return Verdict::Accept;
             }
             return Verdict::OutOfOrderSequence { expected: 0 };
@@ -222,12 +222,19 @@ impl ProducerStates {
     /// newest part of this state.
     #[must_use]
     pub fn agrees_with(&self, fold: &ProducerStates) -> bool {
+        // Compaction changes a batch's timestamp.
+        let key = |batch: &AppendedBatch| AppendedBatch {
+            max_timestamp_ms: 0,
+            ..*batch
+        };
         let newest = |id: &ProducerId, known: &ProducerEntry| {
             self.producers.get(id).is_some_and(|entry| {
                 let same = entry.batches.iter().rev().zip(known.batches.iter().rev());
                 entry.epoch == known.epoch
                     && entry.batches.len() >= known.batches.len()
-                    && same.into_iter().all(|(ours, theirs)| ours == theirs)
+                    && same
+                        .into_iter()
+                        .all(|(ours, theirs)| key(ours) == key(theirs))
             })
         };
         fold.producers.iter().all(|(id, known)| newest(id, known))
@@ -344,7 +351,8 @@ impl ProducerStates {
     /// before.
     #[must_use]
     pub fn may_have_forgotten(&self) -> bool {
-        self.forgotten
+        // A compacted log has no batch of the producers that its cleaner had evicted.
+        self.forgotten || self.producers.len() >= PRODUCERS_REMEMBERED
     }
 
     /// The offset after the last retained batch.

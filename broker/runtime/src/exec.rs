@@ -37,6 +37,33 @@ pub async fn between() {
     }
 }
 
+/// Runs `work`, which may block, on a thread of its own with a low priority. A simulation runs it
+/// in place. Returns `None` if the operating system cannot create the thread.
+pub async fn in_background<F>(name: &str, work: F) -> Option<F::Output>
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    /// Leaves it a tenth of a core beside a busy thread.
+    const NICENESS: i32 = 10;
+    #[cfg(feature = "simulation")]
+    if crate::sim::world::current().is_some() {
+        return Some(work.await);
+    }
+    let (done, result) = tokio::sync::oneshot::channel();
+    let begin = move || {
+        if cfg!(target_os = "linux") {
+            // SAFETY: the call takes no pointer. On Linux it affects only the calling thread.
+            unsafe { libc::nice(NICENESS) };
+        }
+        work
+    };
+    if let Err(error) = spawn_runtime(name, begin, |output| drop(done.send(output))) {
+        tracing::warn!(name, %error, "a background thread cannot be started");
+    }
+    result.await.ok()
+}
+
 /// Spawns a thread for blocking work (fdatasync, Raft's store).
 ///
 /// # Errors

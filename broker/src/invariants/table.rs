@@ -9,6 +9,7 @@ use std::fmt::{self, Write};
 use super::Invariant;
 use crate::chaos::seeded_bug::SeededBug;
 
+mod compaction;
 mod transactions;
 
 /// A location in the sources.
@@ -578,6 +579,7 @@ pub const TABLE: &[Entry] = &[
         )],
         tripped_by: &[SeededBug::DeletedTopicReturns, SeededBug::SettingsForgotten],
     },
+    compaction::LATEST_STAYS,
     Entry {
         id: "L1",
         invariant: None,

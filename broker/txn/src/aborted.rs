@@ -23,6 +23,20 @@ pub struct AbortedTransaction {
     pub(crate) last_stable_offset: Offset,
 }
 
+impl AbortedTransaction {
+    /// The offset of its marker.
+    #[must_use]
+    pub const fn marker_offset(&self) -> Offset {
+        self.marker_offset
+    }
+
+    /// Whether a transactional batch of `producer` at `offset` belongs to it.
+    #[must_use]
+    pub fn covers(&self, producer: ProducerId, offset: Offset) -> bool {
+        self.producer_id == producer && (self.first_offset..self.marker_offset).contains(&offset)
+    }
+}
+
 /// The aborted transactions whose markers are committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct AbortedIndex {

@@ -211,6 +211,11 @@ impl PartitionTransactions {
         &self.markers
     }
 
+    /// The offsets of the last markers.
+    pub fn marker_offsets(&self) -> impl Iterator<Item = Offset> {
+        self.markers_by_offset.keys().copied()
+    }
+
     /// The offset after the last marker.
     #[must_use]
     pub fn end(&self) -> Offset {

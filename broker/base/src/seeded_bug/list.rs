@@ -615,5 +615,69 @@ macro_rules! with_seeded_bugs {
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PendingOffsetsNeedGroup"],
             flags: &["--transactions", "--transaction-kinds", "all", "--processors", "2"],
         }
+        /// M68: a leader cleans with records that may still be truncated.
+        68 CleanPastHw "clean-past-hw" {
+            rule: "Cleaning stops at the last stable offset (KAFKA-13194).",
+            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["lost-write"], nemeses: ["partition"],
+            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::CleanPastHw"],
+            flags: &["--compaction"],
+        }
+        /// M69: the first cleaning removes tombstones and markers.
+        69 TombstonesExpireAtOnce "tombstones-expire-at-once" {
+            rule: "Tombstones stay for delete.retention.ms (KAFKA-4529).",
+            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["resurrected-key"], nemeses: ["kill"],
+            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::TombstonesExpireAtOnce"],
+            flags: &["--compaction"],
+        }
+        /// M70: a marker expires while records still need it.
+        70 MarkerRemovedBeforeData "marker-removed-before-data" {
+            rule: "A marker stays as long as its records need it (KAFKA-8351).",
+            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["hanging-transaction"], nemeses: ["kill"],
+            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::MarkerRemovedBeforeData"],
+            flags: &["--compaction", "--transactions"],
+        }
+        /// M71: a pass that ends before an abort marker takes its records as committed.
+        71 AbortedForgottenInPass "aborted-forgotten-in-pass" {
+            rule: "Aborted ranges survive a partial pass (KAFKA-13727).",
+            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["G1a", "lost-write"], nemeses: ["none"],
+            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::AbortedForgottenInPass"],
+            flags: &["--compaction", "--transactions"],
+        }
+        /// M72: a record with the key of a marker supersedes it.
+        72 MarkerKeyCollides "marker-key-collides" {
+            rule: "Markers have no user key (KAFKA-14055).",
+            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["hanging-transaction", "G1a"], nemeses: ["kill"],
+            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::MarkerKeyCollides"],
+            flags: &["--compaction", "--transactions"],
+        }
+        /// M73: cleaning removes a producer's last batches.
+        73 LastBatchOfProducerRemoved "last-batch-of-producer-removed" {
+            rule: "A producer's last batch stays, even if empty (KAFKA-5490).",
+            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["sequence-refused"], nemeses: ["kill"],
+            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::LastBatchOfProducerRemoved"],
+            flags: &["--compaction"],
+        }
+        /// M74: a consumer gets nothing where only removed records follow.
+        74 LastBatchRemoved "last-batch-removed" {
+            rule: "The log's last batch stays, even if empty (KAFKA-17076).",
+            decided: "replica/src/view.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["not-recovered"], nemeses: ["none"],
+            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::LastBatchRemoved"],
+            flags: &["--compaction"],
+        }
+        /// M75: tombstones and markers expire by a timer alone, as in Apache Kafka.
+        75 RemovalIgnoresReplicas "removal-ignores-replicas" {
+            rule: "Tombstones and markers stay until every replica has cleaned past them.",
+            decided: "replica/src/actor/compaction.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["resurrected-key", "G1a"], nemeses: ["kill"],
+            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::RemovalIgnoresReplicas"],
+            flags: &["--compaction"],
+        }
     } };
 }

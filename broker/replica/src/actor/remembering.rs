@@ -113,7 +113,8 @@ impl Actor {
         producers.commit(hw);
         // Even the headers of corrupt batches may be wrong.
         if !self.log.is_damaged() && producers.is_snapshot_due(hw, force) {
-            let snapshot = producers.store(self.log.log_start(), hw, hw);
+            let cleaned = self.log.cleaner_checkpoint().cleaned_everywhere();
+            let snapshot = producers.store(self.log.log_start().max(cleaned), hw, hw);
             match self.log.note_producers(hw, snapshot) {
                 Ok(()) => producers.written(hw),
                 Err(error) => debug!(partition = %self.tp, %error, "producers are not noted"),

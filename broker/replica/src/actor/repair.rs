@@ -7,7 +7,6 @@ use bytes::Bytes;
 use tracing::{error, info, warn};
 
 use super::Actor;
-use crate::sequences::Producers;
 
 impl Actor {
     /// Handles a report that the batches around `offset` are unreadable.
@@ -28,14 +27,15 @@ impl Actor {
         );
     }
 
-    /// Replaces corrupt records with the leader's. Returns whether that succeeded.
+    /// Replaces corrupt records with the leader's. Returns whether that succeeded. They can be read
+    /// at once, so the producer state is rebuilt to learn their aborted transactions.
     pub(super) fn repair(&mut self, records: &Bytes) -> Result<bool, AppendError> {
         match self.log.repair(records)? {
             RepairOutcome::Replaced => {
                 let next = self.log.fetch_position().0;
                 info!(partition = %self.tp, %next, "damaged records were replaced");
                 self.grew = true;
-                self.rebuild_producers_if_repaired();
+                self.rebuild_producers();
             }
             RepairOutcome::Parted { at, .. } if at < self.core.hw() => {
                 error!(
@@ -51,20 +51,10 @@ impl Actor {
             RepairOutcome::Parted { shared, .. } => {
                 self.log.replace_suffix(&records.slice(..shared))?;
                 self.grew = true;
-                self.rebuild_producers_if_repaired();
+                self.rebuild_producers();
             }
         }
         Ok(true)
-    }
-
-    /// Rebuilds the producer state after a repair, since it covered only the readable part of the
-    /// log.
-    pub(super) fn rebuild_producers_if_repaired(&mut self) {
-        // Repaired batches can be read at once, so their aborted transactions must be known.
-        let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
-        if partial || !self.log.is_damaged() {
-            self.rebuild_producers();
-        }
     }
 
     /// Handles damage on a leader, which cannot refetch: it rewrites batches with a single flipped
@@ -84,7 +74,7 @@ impl Actor {
             Ok(true) => {
                 info!(partition = %self.tp, "damaged records were written again as they were");
                 self.grew = true;
-                self.rebuild_producers_if_repaired();
+                self.rebuild_producers();
             }
             Err(error) => warn!(partition = %self.tp, %error, "damaged records stay as they are"),
         }
