@@ -62,7 +62,7 @@ pub mod history {
         Acks, Audit, AuditRecord, Detail, Drain, FaultStage, FaultStage as Step, Function,
         GroupOffsets, History, KeyId, Keys, Moment, NemesisStep, Op, OpId, Outcome, Phase, Process,
         ProcessId, Record, Run, RunKind, Sample, TopicState, Totals, Value, Values, deletion, edn,
-        events, observation, read, transactions,
+        events, observation, read, record_keys, transactions,
     };
 }
 

@@ -17,6 +17,7 @@ mod key;
 pub mod observation;
 mod op;
 pub mod read;
+pub mod record_keys;
 pub mod script;
 pub mod select;
 mod short_text;
@@ -348,11 +349,12 @@ impl History {
         self.config.get("replication-factor")?.as_u64()
     }
 
-    /// Whether records may be gone without being lost: the run deletes or compacts them, or does
-    /// not record its topic configs.
+    /// Whether records may be gone without being lost: the run deletes them, compacts them without
+    /// recording their keys, or does not record its topic configs.
     #[must_use]
     pub fn deletes_records(&self) -> bool {
-        !self.config.contains_key("topic-config") || self.compacts() || self.expires_records()
+        let compacts = self.compacts() && !self.has_record_keys();
+        !self.config.contains_key("topic-config") || compacts || self.expires_records()
     }
 
     /// Whether the run is known to delete records: its retention is shorter than what it wrote, or

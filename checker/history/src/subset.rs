@@ -89,7 +89,9 @@ impl History {
         }
         op.runs = (runs, part.runs.len() as u32 - runs);
         if let Some(detail) = self.detail(&op) {
-            part.details.push(Detail::clone(detail));
+            let mut detail = Detail::clone(detail);
+            self.retain_keyed(&mut detail, keeps);
+            part.details.push(detail);
             op.detail = part.details.len() as u32 - 1;
         } else {
             op.detail = NO_DETAIL;

@@ -3,6 +3,7 @@
 use rustc_hash::FxHashMap;
 
 use super::{Builder, Slice, in_transaction, keep};
+use crate::record_keys::{RECORD_KEYS, TOMBSTONES};
 use crate::select::keeps_operation;
 use crate::{
     Detail, Function, History, KeyId, Moment, NO_DETAIL, Op, Outcome, Process, ProcessId, Record,
@@ -131,13 +132,18 @@ pub(super) fn inherit(
     let Some(mut detail) = completion else {
         return invocation.unwrap_or_default();
     };
-    let Some(invoked_with) = invocation else {
+    let Some(mut invoked_with) = invocation else {
         detail.producer_told_late = detail.producer.is_some();
         return detail;
     };
     detail.producer_told_late = detail.producer.is_some() && invoked_with.producer.is_none();
     detail.seek_to_beginning |= invoked_with.seek_to_beginning;
     detail.epoch_bumped |= invoked_with.epoch_bumped;
+    for field in [RECORD_KEYS, TOMBSTONES] {
+        if let Some(value) = invoked_with.other.remove(field) {
+            detail.other.entry(field).or_insert(value);
+        }
+    }
     detail.group = detail.group.or(invoked_with.group);
     detail.topic = detail.topic.or(invoked_with.topic);
     detail.member = detail.member.or(invoked_with.member);

@@ -172,6 +172,8 @@ fn extra_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u
             | b"producer"
             | b"epoch-bumped"
             | b"unanswered"
+            | b"record-keys"
+            | b"tombstones"
     );
     if carries_messages && !known {
         return scanner.skip();

@@ -1,0 +1,98 @@
+//! The record keys and tombstones of a compacted topic.
+//!
+//! They stand beside the value of the operation that sends them, and name messages by their values:
+//! `"record-keys": {key: [[value, record key], ...]}` and `"tombstones": {key: [value, ...]}`.
+
+use std::time::Duration;
+
+use rustc_hash::FxHashSet;
+use serde_json::Value as Json;
+
+use crate::{Audit, Detail, History, KeyId, Op, Value};
+
+/// The field of a `send` or `txn` with the record key of each message.
+pub const RECORD_KEYS: &str = "record-keys";
+/// The field of a `send` or `txn` that lists the messages that are tombstones.
+pub const TOMBSTONES: &str = "tombstones";
+/// The field of an `audit` that says how long a consumer took to read it.
+pub const READ_MS: &str = "read-ms";
+
+/// A message that was sent with a record key.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Keyed<'h> {
+    /// Its partition.
+    pub key: KeyId,
+    /// The message.
+    pub value: Value,
+    /// Its record key.
+    pub record_key: &'h Json,
+    /// Whether it deletes its record key.
+    pub is_tombstone: bool,
+}
+
+impl History {
+    /// Whether the topic is compacted and the history has record keys, so that it can be told which
+    /// messages compaction may remove.
+    #[must_use]
+    pub fn has_record_keys(&self) -> bool {
+        let has = |detail: &Detail| detail.other.contains_key(RECORD_KEYS);
+        self.compacts() && self.details.iter().any(has)
+    }
+
+    /// The messages that an operation sent with a record key.
+    #[must_use]
+    pub fn keyed(&self, op: &Op) -> Vec<Keyed<'_>> {
+        let entries = |field: &str| {
+            let by_key = self
+                .detail(op)
+                .and_then(|it| it.other.get(field)?.as_object());
+            let lists = by_key.into_iter().flatten();
+            let lists = lists.filter_map(|(name, it)| self.keys().find(name).zip(it.as_array()));
+            lists.flat_map(|(key, list)| list.iter().map(move |entry| (key, entry)))
+        };
+        let message = |(key, value)| Some((key, self.values().find(value)?));
+        let tombstones: FxHashSet<_> = entries(TOMBSTONES).filter_map(message).collect();
+        let keyed = entries(RECORD_KEYS).filter_map(|(key, pair)| {
+            let (key, value) = message((key, pair.get(0)?))?;
+            Some(Keyed {
+                key,
+                value,
+                record_key: pair.get(1)?,
+                is_tombstone: tombstones.contains(&(key, value)),
+            })
+        });
+        keyed.collect()
+    }
+
+    /// The topic's `delete.retention.ms`, if recorded.
+    #[must_use]
+    pub fn delete_retention(&self) -> Option<Duration> {
+        let of = |field: &str, name: &str| self.config.get(field)?.get(name);
+        let value = of("topic-config", "delete.retention.ms")
+            .or_else(|| of("broker-config", "log.cleaner.delete.retention.ms"))?;
+        let text = || value.as_str()?.trim().parse().ok();
+        value.as_u64().or_else(text).map(Duration::from_millis)
+    }
+
+    /// How long it took to read a replica. A disk is read as of one instant.
+    #[must_use]
+    pub fn time_to_read(&self, audit: &Audit) -> Duration {
+        let detail = self.detail(self.op(audit.op));
+        let millis = detail.and_then(|it| it.other.get(READ_MS)?.as_u64());
+        Duration::from_millis(millis.unwrap_or(0))
+    }
+
+    /// Removes the entries of the messages that `keeps` does not select.
+    pub(crate) fn retain_keyed(&self, detail: &mut Detail, keeps: impl Fn(KeyId, Value) -> bool) {
+        for field in [RECORD_KEYS, TOMBSTONES] {
+            let by_key = detail.other.get_mut(field).and_then(Json::as_object_mut);
+            for (name, list) in by_key.into_iter().flatten() {
+                if let Some((key, list)) = self.keys().find(name).zip(list.as_array_mut()) {
+                    let value = |entry: &Json| self.values().find(entry.get(0).unwrap_or(entry));
+                    list.retain(|entry| value(entry).is_some_and(|it| keeps(key, it)));
+                }
+            }
+        }
+    }
+}
