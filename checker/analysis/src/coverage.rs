@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use checker_history::observation::RECOVERED;
+use checker_history::record_keys::TOMBSTONES;
 use checker_history::transactions::{BY_TIME, UNANSWERED};
 use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, RunKind};
 
@@ -66,6 +67,10 @@ impl Need {
                 let mut ops = history.group_offsets.iter().map(|one| history.op(one.op));
                 ops.any(|op| op.outcome == Outcome::Ok || op.function == Function::FetchOffsets)
                     || Need::OffsetsInTransactions.is_met(facts, evidence)
+            }
+            Need::RecordKeys => history.has_record_keys(),
+            Need::Tombstones => {
+                history.has_record_keys() && any_detail(|it| it.other.contains_key(TOMBSTONES))
             }
             Need::Generations => any_detail(|detail| detail.generation.is_some()),
             Need::HealedFault => {

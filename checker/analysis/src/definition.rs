@@ -101,7 +101,7 @@ pub enum Tag {
     Grave,
     /// It is not a safety violation: by itself, it makes a run `stalled`.
     Liveness,
-    /// Compaction may explain it: a later record with the same key replaced the missing one.
+    /// Compaction may explain it, if the history has no record keys.
     Compaction,
     /// It concerns no key, so every part of a history that is checked in parts shows it.
     Keyless,

@@ -81,6 +81,8 @@ macro_rules! every_anomaly {
             search_past_lso: SearchPastLso;
             wrongly_fenced: WronglyFenced;
             hanging_transaction: HangingTransaction;
+            resurrected_key: ResurrectedKey;
+            reader_stuck: ReaderStuck;
         }
     };
 }

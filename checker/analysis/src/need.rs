@@ -32,6 +32,8 @@ pub(crate) enum Need {
     RecoveryCheck,
     RecoveryCheckOrFullRead,
     BrokerProcesses,
+    RecordKeys,
+    Tombstones,
 }
 
 impl Need {
@@ -66,6 +68,8 @@ impl Need {
             Need::RecoveryCheck | Need::RecoveryCheckOrFullRead => {
                 "no check of the cluster's recovery was recorded"
             }
+            Need::RecordKeys => "there was no compacted topic with record keys",
+            Need::Tombstones => "no tombstone was sent to a compacted topic",
             Need::BrokerProcesses => "the run did not control the broker processes",
         }
     }

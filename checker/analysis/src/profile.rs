@@ -263,7 +263,7 @@ impl AppliedProfile {
             before_kip_890: before_kip_890(history),
             always_forbidden,
             leader_changed: leader_changes(history),
-            compacts: history.compacts(),
+            compacts: history.compacts() && !history.has_record_keys(),
         })
     }
 
@@ -286,8 +286,8 @@ impl AppliedProfile {
         self.before_kip_890 && self.profile.id == ProfileId::Txn
     }
 
-    /// Whether compaction may explain findings of that type. A history does not record which
-    /// records share a record key.
+    /// Whether compaction may explain findings of that type, because the history does not record
+    /// which records share a record key.
     #[must_use]
     pub fn may_be_compacted(&self, kind: Kind) -> bool {
         self.compacts && kind.is(Tag::Compaction) && self.profile.id != ProfileId::Jepsen
@@ -346,7 +346,7 @@ impl Judge for AppliedProfile {
 
 /// Whether producers were idempotent, by the run's settings; true if unspecified.
 /// `enable.idempotence` requires acks=all.
-fn idempotent(history: &History, acks: Acks) -> bool {
+pub(crate) fn idempotent(history: &History, acks: Acks) -> bool {
     let on = history.config.get("idempotence");
     acks == Acks::All && on.is_none_or(|on| on.as_bool() != Some(false))
 }

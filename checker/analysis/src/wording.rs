@@ -62,6 +62,25 @@ pub(crate) fn message(witness: &Json) -> String {
     )
 }
 
+/// A further sentence on why compaction does not explain a missing message, if it has a record key.
+pub(crate) fn despite_compaction(witness: &Json) -> String {
+    let (key, failed) = (
+        field(witness, "record-key"),
+        field(witness, "failed-successor"),
+    );
+    match () {
+        () if !has(witness, "record-key") => String::new(),
+        () if has(witness, "tombstone") => {
+            format!(" It is a tombstone for record key {key}, younger than delete.retention.ms.")
+        }
+        () if has(witness, "failed-successor") => format!(
+            " It is the latest value of record key {key}: a later write (operation {failed}) \
+             failed or was aborted."
+        ),
+        () => format!(" It is the latest value of record key {key}."),
+    }
+}
+
 /// Describes a response whose high watermark is too low.
 pub(crate) fn low_watermark_response(witness: &Json) -> String {
     let [asked, op, key, end] =

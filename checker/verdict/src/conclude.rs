@@ -18,6 +18,7 @@ use checker_history::{History, KeyId, Outcome, Process, RunKind};
 use rustc_hash::FxHashSet;
 use serde_json::{Map, Value as Json};
 
+use crate::compaction::Removed;
 use crate::faults::faults;
 use crate::missing_results::{fix_hint, missing_results};
 use crate::phrase::phrase;
@@ -53,11 +54,13 @@ pub fn conclude(
     let history = facts.history;
     let own = facts.dialect == Dialect::Own;
     let faults = faults(history, &evidence.watermarks);
-    let criteria = if own {
+    let mut criteria = if own {
         vacuity::criteria(history, &faults, &evidence.watermarks)
     } else {
         Vec::new()
     };
+    let removed = Removed::of(facts, evidence);
+    criteria.extend(removed.map(Removed::criterion));
     let counts = count(facts, evidence);
     let testbed_failures = if own {
         testbed::failures(history, &faults)
@@ -106,7 +109,10 @@ pub fn conclude(
         _ if !own => Vec::new(),
         Conclusion::Invalid => Vec::from_iter(reasons::of_loss(facts, findings, evidence)),
         Conclusion::Stalled => Vec::from_iter(reasons::of_stall(facts, findings, evidence)),
-        Conclusion::Valid => Vec::from_iter(reasons::deleted(facts, evidence)),
+        Conclusion::Valid => {
+            let deleted = reasons::deleted(facts, evidence).into_iter();
+            deleted.chain(removed.map(Removed::clause)).collect()
+        }
         Conclusion::Vacuous | Conclusion::Unknown if !excused => {
             let unmet = |one: &Criterion| !one.met && vacuity::is_about_acknowledgements(one);
             let error = match counts.acknowledged == 0 || criteria.iter().any(unmet) {

@@ -5,6 +5,7 @@
 
 mod check;
 mod check_file;
+mod compaction;
 mod conclude;
 mod exercise;
 mod faults;

@@ -19,7 +19,7 @@ const QUOTED: usize = 300;
 const THROTTLING_THAT_EXPLAINS_MS: i64 = 5_000;
 
 /// Formats a count like the rest of the sentence.
-fn plural(count: u64, one: &str, many: &str) -> String {
+pub(super) fn plural(count: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(count), if count == 1 { one } else { many })
 }
 

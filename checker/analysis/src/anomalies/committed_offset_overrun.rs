@@ -23,6 +23,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::compaction::END;
 use crate::evidence::full_reads::read_is_proof;
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
 use crate::evidence::watermarks::KeyResponses;
@@ -90,7 +91,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             facts,
             key,
             responses: watermarks.of(key),
-            transactional: facts.in_transactions(key),
+            has_gaps: facts.in_transactions(key) || facts.compaction().is_judged(),
             polls: polls.iter().peekable(),
             delivered: BTreeMap::new(),
             of_process: FxHashMap::default(),
@@ -150,7 +151,8 @@ struct Progress<'a, 'h> {
     facts: &'a Facts<'h>,
     key: KeyId,
     responses: &'a KeyResponses,
-    transactional: bool,
+    /// Markers or compaction leave offsets that no poll returns.
+    has_gaps: bool,
     /// Polls not yet processed.
     polls: std::iter::Peekable<std::slice::Iter<'a, Delivery>>,
     /// The offset ranges that polls covered, from first offset to exclusive end.
@@ -207,7 +209,7 @@ impl Progress<'_, '_> {
             }
         };
         let skipped = self.first_missed(from.max(deleted), entry.offset);
-        let ahead = !self.transactional
+        let ahead = !self.has_gaps
             && entry.source != Source::Resumed
             && entry.offset > reached.max(deleted);
         self.checked_below = self.checked_below.max(entry.offset);
@@ -258,7 +260,8 @@ impl Progress<'_, '_> {
             at = facts.log.offsets.after(at - 1).filter(|&at| at < to)?;
             let number = facts.log.order[facts.log.index_of(at)? as usize];
             let message = &facts.messages[number as usize];
-            if message.read() && read_is_proof(self.facts, self.key, number) {
+            let is_compacted = (self.facts.compaction()).may_have_removed(self.key, number, END);
+            if message.read() && read_is_proof(self.facts, self.key, number) && !is_compacted {
                 return Some(at);
             }
             at += 1;

@@ -81,6 +81,7 @@ fn find(
                     && message.read_ok()
                     && full_reads.proven_at(key.key, number) < full_read.invoked
                     && !full_read.returned(number)
+                    && !full_read.may_lack(facts, number)
                     && !losses.holds(key.key, number);
                 open.then_some((offset, message))
             });

@@ -8,8 +8,8 @@
 //! Using first and last indices gives a message seen at two offsets the benefit of the doubt. In
 //! the checker's own dialect, a message that any poll returned is not a lost write (a later loss is
 //! `vanished`), nor is one that may have been deleted before the consumer reached it
-//! ([`crate::evidence::watermarks::KeyResponses::deleted_below`]). Messages beyond the bound are
-//! `lost-tail` or `unseen`.
+//! ([`crate::evidence::watermarks::KeyResponses::deleted_below`]) or compacted
+//! ([`crate::evidence::compaction`]). Messages beyond the bound are `lost-tail` or `unseen`.
 
 use std::cmp::Ordering;
 
@@ -17,6 +17,7 @@ use checker_history::{OpId, Outcome, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::compaction::END;
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::about;
@@ -26,7 +27,7 @@ use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule, source};
-use crate::wording::{field, message};
+use crate::wording::{despite_compaction, field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "lost-write",
@@ -104,18 +105,21 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             continue;
         };
         let max_read = reader_at(facts, key, bound);
-        let passed = max_read.map_or(u32::MAX, |reader| facts.history.op(reader).completed.seq);
-        let start = watermarks.of(key.key).deleted_below(passed);
+        let passed = max_read.map_or(END, |reader| facts.history.op(reader).completed);
+        let start = watermarks.of(key.key).deleted_below(passed.seq);
+        let compaction = facts.compaction();
         let mut lost: Vec<(u32, &Message)> = (0..)
             .zip(&key.messages)
             .filter(|(_, message)| key.last(message) != NONE && key.last(message) <= bound)
             .filter(|(_, message)| is_lost(facts, key, message, start))
+            .filter(|(number, _)| !compaction.may_have_removed(key.key, *number, passed))
             .collect();
         lost.sort_by_key(|(_, message)| key.last(message));
         for (number, message) in lost {
             losses.add(key.key, number);
             findings.add(Kind::LostWrite, about(facts, key.key, message), || {
-                Details::new(facts.history)
+                let details = Details::new(facts.history);
+                (compaction.explain(facts, (key.key, number), details))
                     .key(key.key)
                     .value(message.value)
                     .json("index", key.first(message))
@@ -221,10 +225,11 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
         "{} was acknowledged (operation {}) and never polled, although a consumer read past its \
-         offset (operation {}).",
+         offset (operation {}).{}",
         message(witness),
         is("writer"),
-        is("max-read")
+        is("max-read"),
+        despite_compaction(witness)
     )
 }
 

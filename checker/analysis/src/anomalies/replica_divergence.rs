@@ -6,6 +6,8 @@
 //! the other has a record. An audit covers the range from its log start offset to its log end
 //! offset, since the start may have been deleted and the end may lag. If it omits them, it covers
 //! the range from its first record to its last. An audit without a high watermark proves nothing.
+//! Replicas of a compacted log are cleaned independently, so they must agree only on the records
+//! that compaction has to keep ([`crate::evidence::compaction`]).
 
 use std::collections::BTreeMap;
 
@@ -13,7 +15,7 @@ use checker_history::{Audit, AuditRecord, KeyId};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
-use crate::facts::Facts;
+use crate::facts::{Facts, Message};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -98,7 +100,11 @@ fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
         i += usize::from(x.is_some());
         j += usize::from(y.is_some());
         // Replicas compact their logs independently.
-        let compacted = (x.is_none() || y.is_none()) && facts.history.compacts();
+        let compacted = match (x, y) {
+            (Some(held), None) => may_lack(facts, b, (a, held)),
+            (None, Some(held)) => may_lack(facts, a, (b, held)),
+            _ => false,
+        };
         if differ(x, y) && !compacted {
             findings.add(Kind::ReplicaDivergence, a.key, || {
                 let values = facts.history.values();
@@ -121,6 +127,32 @@ fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
             });
         }
     }
+}
+
+/// Whether compaction may have removed from one replica a record that another holds. A record that
+/// no client knows at its offset may be a marker, or aborted.
+fn may_lack(facts: &Facts, audit: &Audit, (holder, held): (&Audit, &AuditRecord)) -> bool {
+    let (log, compaction) = (&facts.key(audit.key).log, facts.compaction());
+    if !compaction.is_judged() {
+        return facts.history.compacts();
+    }
+    // A disk holds aborted records, but a read_committed consumer must not get them.
+    let (key, history) = (facts.key(audit.key), facts.history);
+    let message = key.find(held.value).map(|it| &key.messages[it as usize]);
+    let failed = message
+        .filter(|it| it.failed() && it.sends == 1)
+        .and_then(Message::writer);
+    let is_served = !history.time_to_read(holder).is_zero() && !history.reads_uncommitted();
+    if is_served && failed.is_some_and(|writer| !facts.is_excused(writer)) {
+        return false;
+    }
+    let read = history.op(audit.op).completed;
+    log.index_of(held.offset).is_none_or(|index| {
+        let number = log.order[index as usize];
+        let is_known = key.at_index(index).value == held.value;
+        !is_known && !compaction.is_tombstone(audit.key, number)
+            || compaction.may_have_removed(audit.key, number, read)
+    })
 }
 
 /// Whether the values differ, the epochs differ (if both are known), or only one log has a record.

@@ -112,7 +112,7 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
         let missing: Vec<(Sent, OpId)> = missing
             .filter_map(|&sent| {
                 let behind = later.behind(facts, op, sent.key, &visible);
-                let missed = missed_by(full_reads, evidence, &sent, committed, behind);
+                let missed = missed_by((facts, full_reads), evidence, &sent, committed, behind);
                 Some((sent, missed?))
             })
             .collect();
@@ -198,7 +198,7 @@ impl Later {
 
 /// The first full read that covered the message's position and did not return it.
 fn missed_by(
-    full_reads: &FullReads,
+    (facts, full_reads): (&Facts, &FullReads),
     (watermarks, ends): (&Watermarks, &ReportedWatermarks),
     sent: &Sent,
     committed: u32,
@@ -207,6 +207,7 @@ fn missed_by(
     let responses = watermarks.of(sent.key);
     let missed = full_reads.of(sent.key).iter().find(|full_read| {
         !full_read.returned(sent.number)
+            && !full_read.may_lack(facts, sent.number)
             && match sent.offset {
                 Some(offset) => in_range(full_read, offset, responses),
                 // Without any ListOffsets response, a later record must prove that the last stable

@@ -13,6 +13,7 @@ use checker_history::{Function, KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::compaction::END;
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
 use crate::evidence::presence::blaming;
 use crate::facts::NONE;
@@ -152,7 +153,10 @@ fn only_aborted(
         let runs = history.runs_of(history.op(poll.op), RunKind::Poll);
         let runs = runs.filter(|run| run.key == key);
         let records = runs.flat_map(|run| context.facts.messages_of(run));
-        for (record, _) in records.filter(|&(_, number)| number != NONE) {
+        // Compaction may remove a message before it is polled again.
+        let compaction = context.facts.compaction();
+        let stays = |number| number != NONE && !compaction.may_have_removed(key, number, END);
+        for (record, _) in records.filter(|&(_, number)| stays(number)) {
             let entry = messages.entry(record.offset);
             let (_, ops) = entry.or_insert((record.value, Vec::new()));
             if ops.last() != Some(&poll.op) {
@@ -181,11 +185,12 @@ fn is_aborted(context: &Context, id: OpId) -> bool {
                 return false;
             }
             let mut reads = history.drains.iter().filter(|it| it.key == run.key);
-            is_passed |= reads.any(|read| {
-                let completed = history.op(read.op).completed.seq;
-                let deleted = context.watermarks.of(run.key).deleted_below(completed);
-                (read.from.max(deleted.unwrap_or(0))..read.to).contains(&record.offset)
-            });
+            is_passed |= facts.compaction().would_stay(run.key, number)
+                && reads.any(|read| {
+                    let completed = history.op(read.op).completed.seq;
+                    let deleted = context.watermarks.of(run.key).deleted_below(completed);
+                    (read.from.max(deleted.unwrap_or(0))..read.to).contains(&record.offset)
+                });
         }
     }
     // An indeterminate transaction may be visible in another part of the history.

@@ -20,6 +20,7 @@ use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::{Map, Value as Json};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::compaction::END;
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::facts::{Dialect, Facts, Message, NONE};
@@ -138,6 +139,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                     message.acknowledged()
                         && !message.read()
                         && !deleted(message)
+                        && !(facts.compaction()).may_have_removed(key.key, number as u32, END)
                         && !losses.holds(key.key, number as u32)
                 }
             });

@@ -2,8 +2,9 @@
 //!
 //! The message was acknowledged, or returned by an ok poll, before the full read was invoked. Its
 //! offset is in the range of the full read and, if records may be deleted, at or above the log
-//! start offset at that time. No client had requested its deletion. The full read did not return
-//! it. `lost-write` and `unseen` ignore every message that was ever read, so a loss after
+//! start offset at that time. No client had requested its deletion, and compaction cannot have
+//! removed it ([`crate::evidence::compaction`]). The full read did not return it.
+//! `lost-write` and `unseen` ignore every message that was ever read, so a loss after
 //! everything was read once (a restart, a truncation) shows only here. There is one finding per
 //! message, for the first full read that missed it.
 //!
@@ -33,7 +34,7 @@ use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
-use crate::wording::{field, has, message};
+use crate::wording::{despite_compaction, field, has, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "vanished",
@@ -93,6 +94,7 @@ fn find(
             let missed = of_key.iter().position(|full_read| {
                 proven < full_read.invoked
                     && !full_read.returned(number)
+                    && !full_read.may_lack(facts, number)
                     && match offset {
                         Some(offset) => in_range(full_read, offset, responses),
                         None => covers_whole_log(full_read, proven, responses, ends),
@@ -105,7 +107,7 @@ fn find(
                 .any(|full_read| full_read.returned(number));
             let about = about(facts, key.key, message);
             findings.add(Kind::Vanished, about, || {
-                detail(facts, &of_key[missed], message, offset, again)
+                detail(facts, &of_key[missed], (number, message), offset, again)
             });
         }
     }
@@ -152,20 +154,23 @@ pub(super) fn covers_whole_log(
 fn detail(
     facts: &Facts,
     full_read: &FullRead,
-    message: &Message,
+    (number, message): (u32, &Message),
     offset: Option<i64>,
     again: bool,
 ) -> crate::findings::Finding {
-    Details::new(facts.history)
-        .key(full_read.drain.key)
-        .value(message.value)
-        .json("offset", offset)
-        .json("range", vec![full_read.drain.from, full_read.drain.to])
-        .json("returned-later", again)
-        .op("writer", message.writer())
-        .op("reader", message.first_reader())
-        .op("op", Some(full_read.drain.op))
-        .finish()
+    let details = Details::new(facts.history);
+    (facts
+        .compaction()
+        .explain(facts, (full_read.drain.key, number), details))
+    .key(full_read.drain.key)
+    .value(message.value)
+    .json("offset", offset)
+    .json("range", vec![full_read.drain.from, full_read.drain.to])
+    .json("returned-later", again)
+    .op("writer", message.writer())
+    .op("reader", message.first_reader())
+    .op("op", Some(full_read.drain.op))
+    .finish()
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
@@ -214,9 +219,10 @@ fn describe(witness: &Json) -> String {
         return format!("{message} was acknowledged without an offset, but {gone}.");
     }
     format!(
-        "{} was in the log, but {}.",
+        "{} was in the log, but {}.{}",
         message(witness),
-        gone(witness)
+        gone(witness),
+        despite_compaction(witness)
     )
 }
 

@@ -98,7 +98,10 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             let response = responses.begins_above(offset, known_since(facts, message))?;
             let (sent, now) = times(message, response);
             let expired = retention.is_some_and(|limits| limits.may_have_expired(sent, now));
-            let excused = expired || responses.was_requested(offset, response.completed);
+            let responded = history.op(response.sample.op).completed;
+            let compacted = (facts.compaction()).may_have_removed(key.key, number, responded);
+            let excused =
+                expired || compacted || responses.was_requested(offset, response.completed);
             (!excused && !losses.holds(key.key, number)).then_some((offset, message, response))
         });
         let Some((offset, message, response)) = skipped.min_by_key(|&(offset, ..)| offset) else {

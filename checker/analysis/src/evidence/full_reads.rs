@@ -31,6 +31,12 @@ impl FullRead {
     pub fn returned(&self, number: u32) -> bool {
         self.returned[number as usize]
     }
+
+    /// Whether compaction may have removed that message before it ended.
+    pub(crate) fn may_lack(&self, facts: &Facts, number: u32) -> bool {
+        let ended = facts.history.op(self.drain.op).completed;
+        (facts.compaction()).may_have_removed(self.drain.key, number, ended)
+    }
 }
 
 /// All full reads, and the evidence to compare them with.

@@ -15,7 +15,7 @@
 //! * `seek-to-beginning?`, a crash and the start of a full read also reset positions.
 //! * The process must be known.
 //! * Messages that were sent twice are ambiguous, and yield no step.
-//! * A poll does not skip records that were deleted before it.
+//! * A poll does not skip records that were deleted before it, or that compaction may have removed.
 //! * Without `acks=all`, it does not skip a message that was lost with its leader and replaced by a
 //!   control record or a gap; with `acks=0`, any message that was never delivered.
 //! * It does not skip a message that the protocol itself may have aborted, if the profile allows
@@ -60,9 +60,17 @@ impl Jump {
     /// Whether none of the skipped messages was ever delivered. They are then lost, if anything,
     /// rather than skipped.
     fn skips_only_undelivered(&self, facts: &Facts) -> bool {
-        let facts = facts.key(self.key);
-        let mut between = self.from.1 + 1..self.to.1;
-        between.all(|index| !facts.at_index(index).read())
+        let key = facts.key(self.key);
+        self.between(facts).all(|index| !key.at_index(index).read())
+    }
+
+    /// The indices between the two records, except those that compaction may have removed.
+    fn between<'f>(&self, facts: &'f Facts) -> impl Iterator<Item = u32> + use<'f> {
+        let (key, compaction) = (facts.key(self.key), facts.compaction());
+        let polled = facts.history.op(self.to_op).completed;
+        (self.from.1 + 1..self.to.1).filter(move |&index| {
+            !compaction.may_have_removed(key.key, key.log.order[index as usize], polled)
+        })
     }
 
     /// The finding for a jump within one operation.
@@ -90,10 +98,10 @@ impl Jump {
 
     /// The skipped messages, in order; at most [`SKIPPED_MAX`] of them (`delta` counts all).
     pub fn skipped<'f>(&self, facts: &'f Facts) -> impl Iterator<Item = Value> + use<'f> {
-        let facts = facts.key(self.key);
-        (self.from.1 + 1..self.to.1)
+        let key = facts.key(self.key);
+        self.between(facts)
             .take(SKIPPED_MAX)
-            .map(|index| facts.at_index(index).value)
+            .map(|index| key.at_index(index).value)
     }
 }
 
@@ -267,6 +275,7 @@ impl Jumps {
         }
         let weak = facts.acks != Acks::All || facts.excuses_aborts;
         for steps in [&mut self.within_polls, &mut self.across_polls] {
+            steps.retain(|step| step.delta() <= 1 || step.between(facts).next().is_some());
             steps.retain(|step| {
                 let polled = facts.history.op(step.to_op).completed.seq;
                 let deleted = watermarks.of(step.key).deleted_below(polled);

@@ -41,7 +41,7 @@ impl Retention {
     pub fn of(history: &History) -> Option<Self> {
         let topic = history.config.get("topic-config")?;
         let broker = history.config.get("broker-config").unwrap_or(&Json::Null);
-        let excused = history.compacts()
+        let excused = history.compacts() && !history.has_record_keys()
             || history.unknown_functions.contains_key("delete-records")
             || history.nemesis.iter().any(|step| step.fault == "clock");
         if excused {

@@ -203,6 +203,7 @@ pub struct Facts<'h> {
     endangered: OnceLock<rustc_hash::FxHashSet<OpId>>,
     /// By key, see [`Facts::last_read`].
     last_read: OnceLock<Vec<Option<u32>>>,
+    compaction: OnceLock<crate::Compaction>,
 }
 
 impl<'h> Facts<'h> {
@@ -237,6 +238,7 @@ impl<'h> Facts<'h> {
             transactional: OnceLock::new(),
             endangered: OnceLock::new(),
             last_read: OnceLock::new(),
+            compaction: OnceLock::new(),
         };
         facts.committed = facts.judge_all(shards);
         facts.build_logs(shards, &offsets);
@@ -289,11 +291,17 @@ impl<'h> Facts<'h> {
         all[key.at()]
     }
 
-    /// Whether some offsets of a key's log, up to the last that was read, hold no known message.
+    /// What compaction may have removed.
+    #[must_use]
+    pub fn compaction(&self) -> &crate::Compaction {
+        self.compaction.get_or_init(|| crate::Compaction::of(self))
+    }
+
+    /// Whether some offsets of a key's log, up to the last that was read, may hold no known message.
     pub(crate) fn has_gaps(&self, key: KeyId) -> bool {
         let offsets = &self.key(key).log.offsets;
         let is_sparse = |last| offsets.at(last).abs_diff(offsets.at(0)) != u64::from(last);
-        self.last_read(key).is_some_and(is_sparse)
+        self.last_read(key).is_some_and(is_sparse) || self.compaction().is_judged()
     }
 
     /// Facts of a key.

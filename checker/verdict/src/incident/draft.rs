@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use checker_analysis::Kind;
 use checker_base::text::{capitalised, clip};
 use checker_history::{History, KeyId, Moment};
 
@@ -51,7 +52,7 @@ impl Draft {
         Incident {
             headline: self.headline(suspects.first(), !sources.faults.is_empty()),
             story: steps.into_iter().map(step).collect(),
-            likely_cause: (self.cause)(&suspects),
+            likely_cause: (self.cause)(&suspects) + of_cleaner(sources, group),
             key: group.key.map(|key| keys.name(key).to_owned()),
             offsets: self.offsets,
             from: time(self.scope.from),
@@ -86,6 +87,25 @@ impl Draft {
         }
         words.truncate(HEADLINE_WORDS);
         words.join(" ") + "…"
+    }
+}
+
+/// What a cleaner can have to do with an incident in a compacted log.
+fn of_cleaner(sources: &Sources, group: &Group) -> &'static str {
+    let (lead, is_set) = (group.lead(), |name| !group.lead().details[name].is_null());
+    match lead.kind {
+        _ if !sources.facts.compaction().is_judged() => "",
+        Kind::G1a | Kind::TornTransaction | Kind::HangingTransaction => {
+            " Or compaction removed a transaction marker before every replica had it, or before \
+             its data."
+        }
+        Kind::ResurrectedKey => "",
+        _ if is_set("tombstone") => " Or the cleaner removed a tombstone before it had expired.",
+        _ if is_set("failed-successor") => {
+            " Or the cleaner let a write that was not committed replace the key's latest value."
+        }
+        _ if is_set("record-key") => " Or the cleaner removed the latest value of a key.",
+        _ => "",
     }
 }
 

@@ -221,7 +221,10 @@ fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
             Family::of(kind) != Family::Rewrite
                 && !matches!(op.function, Function::Drain | Function::Audit)
         };
-        let named = Vec::from_iter(named.filter(is_timely));
+        // A key's return has its cause when the key is deleted, however late it shows.
+        let is_cause =
+            |op: &&Op| kind != Kind::ResurrectedKey || details["writer"].as_i64() == Some(op.index);
+        let named = Vec::from_iter(named.filter(is_timely).filter(is_cause));
         let mut member = member(facts, (kind, details), key.zip(message), named);
         member.number = Some(number);
         members.push((key, member));

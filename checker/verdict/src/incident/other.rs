@@ -55,7 +55,7 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
             steps.push((member.to, says(sources, group, member)));
         }
     }
-    let named = ["broker", "asked"]
+    let named = ["broker", "asked", "served-by"]
         .into_iter()
         .find_map(|it| lead.field(it));
     let involved = change.iter().flat_map(|it| [it.old.broker, it.new.broker]);
@@ -121,6 +121,10 @@ fn what(lead: &Member, (at_least, count): (&str, u64), name: Option<&str>) -> Ve
         )),
         (Kind::HangingTransaction, Some(name), _) => Some(format!(
             "a hanging transaction blocked read_committed consumers of {name}"
+        )),
+        (Kind::ResurrectedKey, Some(name), _) => Some(format!(
+            "{at_least}{} of {name} came back despite deletion",
+            plural(count, "key", "keys")
         )),
         (Kind::WritesBlocked, ..) => Some("no write was acknowledged for too long".to_owned()),
         (Kind::NotWhole, ..) => Some("the cluster did not fully recover".to_owned()),

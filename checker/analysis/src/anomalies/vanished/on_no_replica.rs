@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use checker_history::{Audit, History, KeyId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
 
+use crate::evidence::compaction::END;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{about, known_since, proven_at};
 use crate::evidence::watermarks::{KeyResponses, Watermarks};
@@ -36,7 +37,8 @@ pub(super) fn find(
         let responses = watermarks.of(key.key);
         let delivered_later = LazyCell::new(|| delivered_after(facts, key.key, &audits));
         for (number, message) in (0..).zip(&key.messages) {
-            if audits.is_empty() || losses.holds(key.key, number) {
+            let is_compacted = facts.compaction().may_have_removed(key.key, number, END);
+            if audits.is_empty() || losses.holds(key.key, number) || is_compacted {
                 continue;
             }
             let Some(offset) = proven_at(facts, key, (number, message)) else {
@@ -55,15 +57,18 @@ pub(super) fn find(
             losses.add(key.key, number);
             findings.add(Kind::Vanished, about(facts, key.key, message), || {
                 let brokers: BTreeSet<i64> = later.iter().map(|audit| audit.broker).collect();
-                Details::new(facts.history)
-                    .key(key.key)
-                    .value(message.value)
-                    .json("offset", offset)
-                    .json("brokers", brokers.into_iter().collect::<Vec<_>>())
-                    .op("writer", message.writer())
-                    .op("reader", message.first_reader())
-                    .op("op", later.last().map(|audit| audit.op))
-                    .finish()
+                let details = Details::new(facts.history);
+                (facts
+                    .compaction()
+                    .explain(facts, (key.key, number), details))
+                .key(key.key)
+                .value(message.value)
+                .json("offset", offset)
+                .json("brokers", brokers.into_iter().collect::<Vec<_>>())
+                .op("writer", message.writer())
+                .op("reader", message.first_reader())
+                .op("op", later.last().map(|audit| audit.op))
+                .finish()
             });
         }
     }

@@ -1,0 +1,385 @@
+//! `resurrected-key`: a log has a value of a record key, but not the tombstone that deleted it.
+//!
+//! Compaction removes a key's older values before its tombstone, and keeps the tombstone for
+//! another `delete.retention.ms`. So a consumer that has polled a value, and reads past the key's
+//! last committed record, must get that record if it is a tombstone. Otherwise it rebuilds a state
+//! in which the key exists.
+//!
+//! A consumer may miss the tombstone if it takes longer than `delete.retention.ms` from its assign
+//! to the tombstone's offset, unless another consumer had found the tombstone gone before it began.
+//! It may also miss it if the leader changed meanwhile, because replicas are cleaned independently.
+//! Members of groups are not checked. A replica's log (`audit`) is checked like a consumer's. There
+//! is one finding per tombstone.
+
+use checker_history::{Audit, Function, History, KeyId, Moment, OpId, Outcome, ProcessId, RunKind};
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::compaction::CompactedLog;
+use crate::evidence::full_reads::read_is_proof;
+use crate::facts::{Facts, KeyFacts, NONE};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, has};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "resurrected-key",
+    title: "Resurrected keys",
+    meaning: "A compacted log has an old value of a record key, but not the tombstone that deleted \
+              the key.",
+    cause: "A replica was away while the others removed the tombstone, and kept the old value. Or \
+            the cleaner removed the tombstone too early.",
+    sketch: "k=A, k=∅  ·  read k=A _",
+    rank: 55,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a consumer that reads a compacted log within delete.retention.ms sees every deletion",
+        source::COMPACTION,
+    ),
+    exceptions: &[rule(
+        Allowed::LeaderChanged,
+        "the tombstone may have been on the lost disk",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::Integrity),
+    tags: &[Tag::Grave],
+    needs: &[Need::Tombstones, Need::Deliveries],
+    counted: Counted::Each("deleted key came back", "deleted keys came back"),
+    picture: Picture::WrongMessage,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// One pass over a log in ascending order: a consumer's polls since its assign, or an audit.
+struct Pass {
+    key: KeyId,
+    began: Moment,
+    /// By record key, the last message returned, its offset, and the operation that returned it.
+    latest: FxHashMap<u32, (u32, i64, OpId)>,
+    /// The offset below which it has read everything, after each operation.
+    reached: Vec<(i64, OpId)>,
+    /// The broker, if it is an audit.
+    broker: Option<i64>,
+}
+
+impl Pass {
+    fn new(key: KeyId, began: Moment) -> Self {
+        Self {
+            key,
+            began,
+            latest: FxHashMap::default(),
+            reached: Vec::new(),
+            broker: None,
+        }
+    }
+
+    fn end(&self) -> i64 {
+        self.reached.last().map_or(0, |(end, _)| *end)
+    }
+
+    /// The operation that read past `offset`.
+    fn passed(&self, offset: i64) -> Option<OpId> {
+        let at = self.reached.partition_point(|(end, _)| *end <= offset);
+        self.reached.get(at).map(|(_, op)| *op)
+    }
+
+    fn add(&mut self, log: &CompactedLog, number: u32, offset: i64, op: OpId) {
+        let record_key = log.record_key.get(number as usize);
+        if let Some(&record_key) = record_key.filter(|it| **it != NONE) {
+            self.latest.insert(record_key, (number, offset, op));
+        }
+    }
+}
+
+/// The passes of consumers with assigned partitions.
+fn of_consumers(facts: &Facts) -> Vec<Pass> {
+    let (history, mut passes) = (facts.history, Vec::new());
+    let mut open: FxHashMap<ProcessId, Vec<Pass>> = FxHashMap::default();
+    let mut drains: FxHashMap<OpId, Vec<_>> = FxHashMap::default();
+    for drain in &history.drains {
+        drains.entry(drain.op).or_default().push(drain);
+    }
+    for (id, op) in history.iter() {
+        let current = open.entry(op.process).or_default();
+        let runs = history.runs(op).iter();
+        let is_ok = op.outcome == Outcome::Ok && !op.untold;
+        match op.function {
+            Function::Assign if is_ok => {
+                passes.append(current);
+                current.extend(runs.map(|run| Pass::new(run.key, op.invoked)));
+            }
+            Function::Poll if is_ok => {
+                for run in runs.filter(|run| run.kind == RunKind::Poll) {
+                    let pass = current.iter_mut().find(|it| it.key == run.key);
+                    let Some((pass, log)) = pass.zip(facts.compaction().log(run.key)) else {
+                        continue;
+                    };
+                    let mut end = pass.end();
+                    for (record, number) in facts.messages_of(run) {
+                        if record.offset >= end {
+                            pass.add(log, number, record.offset, id);
+                            end = record.offset.saturating_add(1);
+                        }
+                    }
+                    pass.reached.push((end, id));
+                }
+            }
+            Function::Drain if is_ok => {
+                for drain in drains.get(&id).into_iter().flatten() {
+                    let pass = current.iter_mut().find(|it| it.key == drain.key);
+                    if let Some(pass) = pass.filter(|it| it.end() < drain.to) {
+                        pass.reached.push((drain.to, id));
+                    }
+                }
+                passes.append(current);
+            }
+            Function::Poll | Function::Send if op.outcome == Outcome::Fail => {}
+            Function::Send => {}
+            _ => passes.append(current),
+        }
+    }
+    passes.extend(open.into_values().flatten());
+    passes.sort_by_key(|it| (it.began.seq, it.key));
+    passes
+}
+
+fn of_replica(facts: &Facts, audit: &Audit) -> Option<Pass> {
+    let (key, log) = (facts.key(audit.key), facts.compaction().log(audit.key)?);
+    let last = audit.records.last().map(|it| it.offset.saturating_add(1));
+    let end = audit.high_watermark?.min(audit.log_end.or(last)?);
+    let mut began = facts.history.op(audit.op).completed;
+    let took = facts.history.time_to_read(audit).as_nanos();
+    began.time = (began.time).saturating_sub(i64::try_from(took).unwrap_or(i64::MAX));
+    let mut pass = Pass::new(audit.key, began);
+    for record in audit.records.iter().filter(|it| it.offset < end) {
+        // A disk also holds aborted records, and does not say which message a tombstone is.
+        let known = key.log.index_of(record.offset);
+        let known = known.map(|index| key.log.order[index as usize]);
+        let number = key.find(record.value).or(known);
+        if let Some(number) = number.filter(|it| !key.messages[*it as usize].failed()) {
+            pass.add(log, number, record.offset, audit.op);
+        }
+    }
+    pass.reached.push((end, audit.op));
+    pass.broker = Some(audit.broker);
+    Some(pass)
+}
+
+/// The offset of a message that is certainly committed there.
+fn committed_at(facts: &Facts, key: &KeyFacts, number: u32) -> Option<i64> {
+    let message = &key.messages[number as usize];
+    let is_read = message.read_ok() && read_is_proof(facts, key.key, number);
+    let is_safe = facts.acks == checker_history::Acks::All && !facts.is_excused(message.writer()?);
+    let index = key.first(message);
+    let mut conflicts = key.log.conflicts.iter();
+    let is_sole = index != NONE && index == key.last(message) && conflicts.all(|it| it.0 != index);
+    (is_sole && (is_read || is_safe && message.acknowledged())).then(|| key.log.offsets.at(index))
+}
+
+/// Whether a key had one leader from one moment to another, as far as ListOffsets shows.
+fn has_one_leader(history: &History, key: KeyId, from: Moment, to: Moment) -> bool {
+    let (mut before, mut after) = (None, None);
+    for sample in history.samples.iter().filter(|it| it.key == key) {
+        let (op, term) = (history.op(sample.op), sample.epoch.or(sample.leader));
+        if op.completed.seq < from.seq {
+            before = if sample.epoch.is_some() {
+                before.max(term)
+            } else {
+                term
+            };
+            continue;
+        }
+        let is_deposed = sample.epoch.is_some() && term < before;
+        if term.is_some() && !is_deposed {
+            after = term;
+            if term != before || op.invoked.seq > to.seq {
+                return term == before;
+            }
+        }
+    }
+    after.is_none() && history.nemesis.is_empty() || after == before && before.is_some()
+}
+
+/// The leader of the highest epoch that ListOffsets had shown by then.
+fn leader(history: &History, key: KeyId, at: Moment) -> Option<i64> {
+    let samples = history.samples.iter();
+    let known = samples.filter(|it| it.key == key && history.op(it.op).completed.seq < at.seq);
+    known.max_by_key(|it| it.epoch)?.leader
+}
+
+fn find(context: &Context, findings: &mut Findings) {
+    let (facts, history) = (context.facts, context.facts.history);
+    let compaction = facts.compaction();
+    if !compaction.is_judged() {
+        return;
+    }
+    let mut passes = of_consumers(facts);
+    passes.extend(history.audits.iter().filter_map(|it| of_replica(facts, it)));
+    let mut reported = FxHashSet::default();
+    for (at, pass) in passes.iter().enumerate() {
+        let (key, Some(log)) = (facts.key(pass.key), compaction.log(pass.key)) else {
+            continue;
+        };
+        let mut stale = Vec::from_iter(pass.latest.iter());
+        stale.retain(|(_, (number, ..))| !log.is_tombstone[*number as usize]);
+        stale.sort_by_key(|(_, (_, offset, _))| *offset);
+        for (&record_key, &(number, offset, reader)) in stale {
+            let committed = |&it: &u32| Some((committed_at(facts, key, it)?, it));
+            let all = log.messages[record_key as usize]
+                .iter()
+                .filter_map(committed);
+            let last = all
+                .filter(|(it, _)| (offset + 1..pass.end()).contains(it))
+                .max();
+            let Some((deleted_at, tombstone)) = last.filter(|it| log.is_tombstone[it.1 as usize])
+            else {
+                continue;
+            };
+            let Some(op) = pass.passed(deleted_at) else {
+                continue;
+            };
+            let passed = history.op(op).completed;
+            let took = passed.time.saturating_sub(pass.began.time);
+            let is_steady = |from| has_one_leader(history, pass.key, from, passed);
+            let found_it_gone = |other: &Pass| {
+                let op = other.passed(deleted_at).filter(|_| other.key == pass.key);
+                op.is_some_and(|op| history.op(op).completed.seq < pass.began.seq)
+                    && (other.latest.get(&record_key)).is_some_and(|it| it.1 < deleted_at)
+                    && is_steady(other.began)
+            };
+            let is_quick = pass.began.time >= 0 && took < compaction.retention;
+            let deleted = context.watermarks.of(pass.key).deleted_below(passed.seq);
+            if reported.contains(&(pass.key, tombstone))
+                || log.may_be_replaced(tombstone, passed)
+                || deleted.is_some_and(|start| start > deleted_at)
+            {
+                continue;
+            }
+            let is_proven = match pass.broker {
+                Some(_) => is_quick || took == 0,
+                None => is_quick && is_steady(pass.began) || passes[..at].iter().any(found_it_gone),
+            };
+            if !is_proven {
+                continue;
+            }
+            reported.insert((pass.key, tombstone));
+            let (message, tombstone) = (number as usize, &key.messages[tombstone as usize]);
+            findings.add(Kind::ResurrectedKey, pass.key, || {
+                Details::new(history)
+                    .key(pass.key)
+                    .value(key.messages[message].value)
+                    .json("offset", offset)
+                    .json("record-key", log.names[record_key as usize].clone())
+                    .json("tombstone", history.values().json(tombstone.value))
+                    .json("tombstone-offset", deleted_at)
+                    .json("broker", pass.broker)
+                    .json(
+                        "served-by",
+                        pass.broker.or_else(|| leader(history, pass.key, passed)),
+                    )
+                    .op("writer", tombstone.writer())
+                    .op("reader", Some(reader))
+                    .op("op", Some(op))
+                    .finish()
+            });
+        }
+    }
+}
+
+/// Confirms that the reader got the value and not the tombstone, and that they share a record key.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let (history, seen) = (raw.history, raw.message(finding)?);
+    let (offset, deleted_at) = (
+        integer(finding, "offset"),
+        integer(finding, "tombstone-offset"),
+    );
+    claim(
+        offset.is_some() && offset < deleted_at,
+        "the tombstone is later",
+    )?;
+    let sent = |op, value, is_tombstone| {
+        history.keyed(op).iter().any(|it| {
+            (Some(it.key), Some(it.value), it.is_tombstone) == (finding.key, value, is_tombstone)
+                && Some(it.record_key) == finding.details.get("record-key")
+        })
+    };
+    let tombstone = (finding.details.get("tombstone")).and_then(|it| history.values().find(it));
+    let writer = raw
+        .op(finding, "writer")
+        .ok_or("somebody deleted the key")?;
+    claim(
+        sent(writer, tombstone, true),
+        "it is a tombstone of the key",
+    )?;
+    let mut sends = seen.sends.iter().map(|(id, _)| history.op(*id));
+    claim(
+        sends.any(|op| sent(op, finding.value, false)),
+        "it is a value of the key",
+    )?;
+    let reader = raw.op(finding, "reader").ok_or("somebody read the value")?;
+    let op = raw
+        .op(finding, "op")
+        .ok_or("somebody passed the tombstone")?;
+    if reader.function == Function::Audit {
+        let audits = history.audits.iter().filter(|it| {
+            (history.op(it.op).index, Some(it.key)) == (op.index, finding.key)
+                && Some(it.broker) == integer(finding, "broker")
+        });
+        let holds = |at| {
+            audits
+                .clone()
+                .flat_map(|it| &it.records)
+                .any(|it| Some(it.offset) == at)
+        };
+        return claim(
+            holds(offset) && !holds(deleted_at),
+            "the replica has only the value",
+        );
+    }
+    let polled = |&(id, at): &(OpId, _)| history.op(id).index == reader.index && at == offset;
+    claim(seen.polls.iter().any(polled), "the reader polled the value")?;
+    claim(op.process == reader.process, "one consumer did both")?;
+    let between = history.ops().iter().filter(|it| {
+        it.process == op.process
+            && (reader.completed.seq..=op.completed.seq).contains(&it.completed.seq)
+    });
+    let runs = between.flat_map(|it| history.runs_of(it, RunKind::Poll));
+    let mut records = runs
+        .filter(|it| Some(it.key) == finding.key)
+        .flat_map(|it| history.records(it));
+    claim(
+        !records.any(|it| Some(it.value) == tombstone),
+        "it did not poll the tombstone",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let who = match (has(witness, "broker"), has(witness, "served-by")) {
+        (true, _) => format!("broker {} still holds", is("broker")),
+        (false, true) => format!("broker {} later served", is("served-by")),
+        (false, false) => "a consumer later polled".to_owned(),
+    };
+    format!(
+        "Record key {} of {} was deleted at offset {} (operation {}), but {who} its old value at \
+         offset {} without the tombstone (operation {}).",
+        is("record-key"),
+        is("key"),
+        is("tombstone-offset"),
+        is("writer"),
+        is("offset"),
+        is("op")
+    )
+}

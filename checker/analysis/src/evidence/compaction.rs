@@ -1,0 +1,342 @@
+//! Which messages compaction may have removed, and from when on.
+//!
+//! A message may be gone once a later message with its record key has been sent, unless that send
+//! definitely failed. An indeterminate send that no consumer polled, not even in a final read,
+//! replaces nothing by itself: had it been the latest record of its key, it would have been polled.
+//! That does not hold for a tombstone, which may have expired. A tombstone may be gone
+//! `delete.retention.ms` after it was sent, and a transaction's message at any time unless the
+//! transaction is known to have committed. So may a message whose record key is not recorded.
+
+use checker_history::{Acks, History, KeyId, Moment, Op, Outcome, RunKind};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
+use crate::findings::Details;
+
+/// The share of `delete.retention.ms` on which a consumer can rely. The rest allows for the time
+/// that a cleaner takes, and for clock skew.
+const RELIABLE: f64 = 0.75;
+/// The position in a history of something that never happens.
+const NEVER: u32 = u32::MAX;
+/// A moment after all events.
+pub(crate) const END: Moment = Moment {
+    seq: NEVER,
+    time: i64::MAX,
+};
+
+/// What compaction may have done to each log. It is empty without record keys.
+#[derive(Debug, Default)]
+pub struct Compaction {
+    logs: Vec<CompactedLog>,
+    /// The time for which a tombstone certainly stays, in ns.
+    pub(crate) retention: i64,
+}
+
+/// The record keys of one log.
+#[derive(Debug, Default)]
+pub(crate) struct CompactedLog {
+    /// By message, the number of its record key, or [`NONE`].
+    pub record_key: Vec<u32>,
+    /// By message.
+    pub is_tombstone: Vec<bool>,
+    /// By record key.
+    pub names: Vec<Json>,
+    /// By record key, its messages.
+    pub messages: Vec<Vec<u32>>,
+    /// By message, the event after which it may have been replaced, or dropped as aborted.
+    replaced: Vec<u32>,
+    /// By message, the time from which it may have expired.
+    expires: Vec<i64>,
+}
+
+/// One send of a record key that may be in the log.
+struct Write {
+    number: u32,
+    invoked: u32,
+    /// The highest offset at which it is known.
+    offset: Option<i64>,
+    /// No copy of it was appended after this event.
+    appended_by: u32,
+    /// It may be in the log at offsets that are not known.
+    is_unplaced: bool,
+    /// Nothing refutes that it replaced its predecessors for good.
+    is_lasting: bool,
+}
+
+impl Compaction {
+    pub(crate) fn of(facts: &Facts) -> Self {
+        let history = facts.history;
+        if facts.dialect != Dialect::Own || !history.has_record_keys() {
+            return Self::default();
+        }
+        let clocks = Clocks::of(history);
+        let mut logs = record_keys(facts);
+        let offsets = acknowledged_offsets(facts);
+        for (log, key) in logs.iter_mut().zip(&facts.keys) {
+            log.replaced = replacements(facts, key, log, &offsets);
+            let expires = |(message, is_tombstone): (&Message, &bool)| match message.writer() {
+                Some(writer) if *is_tombstone => clocks.expiry(history.op(writer).invoked),
+                _ => i64::MAX,
+            };
+            log.expires = (key.messages.iter().zip(&log.is_tombstone).map(expires)).collect();
+        }
+        let retention = (clocks.retention / clocks.fastest) as i64;
+        Self { logs, retention }
+    }
+
+    /// Whether the history has a compacted topic and its record keys.
+    #[must_use]
+    pub fn is_judged(&self) -> bool {
+        !self.logs.is_empty()
+    }
+
+    pub(crate) fn log(&self, key: KeyId) -> Option<&CompactedLog> {
+        self.logs.get(key.at())
+    }
+
+    /// Whether compaction may have removed a message by then.
+    #[must_use]
+    pub fn may_have_removed(&self, key: KeyId, number: u32, at: Moment) -> bool {
+        self.log(key).is_some_and(|log| {
+            let expires = log.expires[number as usize];
+            log.may_be_replaced(number, at) || expires < i64::MAX && expires <= at.time
+        })
+    }
+
+    /// Whether a message would stay for good if it was committed: it is the only value of its key.
+    pub(crate) fn would_stay(&self, key: KeyId, number: u32) -> bool {
+        self.log(key).is_none_or(|log| {
+            let all = log.messages.get(log.record_key[number as usize] as usize);
+            all.is_some_and(|all| all.len() == 1) && !log.is_tombstone[number as usize]
+        })
+    }
+
+    /// Whether a message is a tombstone.
+    #[must_use]
+    pub fn is_tombstone(&self, key: KeyId, number: u32) -> bool {
+        (self.log(key)).is_some_and(|log| log.is_tombstone[number as usize])
+    }
+
+    /// Adds to the finding of a missing message why compaction does not explain it.
+    pub(crate) fn explain<'h>(
+        &self,
+        facts: &Facts,
+        (key, number): (KeyId, u32),
+        details: Details<'h>,
+    ) -> Details<'h> {
+        let Some((log, record_key)) = (self.log(key)).and_then(|log| {
+            let record_key = log.record_key[number as usize];
+            (record_key != NONE).then_some((log, record_key as usize))
+        }) else {
+            return details;
+        };
+        let message = |number: u32| &facts.key(key).messages[number as usize];
+        let is_later = |it: &&Message| it.failed() && it.writer > message(number).writer;
+        let mut others = log.messages[record_key].iter().map(|it| message(*it));
+        let details = details.json("record-key", log.names[record_key].clone());
+        match others.find(is_later) {
+            _ if log.is_tombstone[number as usize] => details.json("tombstone", true),
+            Some(failed) => details.op("failed-successor", failed.writer()),
+            None => details,
+        }
+    }
+}
+
+impl CompactedLog {
+    pub fn may_be_replaced(&self, number: u32, at: Moment) -> bool {
+        self.replaced[number as usize] < at.seq
+    }
+}
+
+/// How early a tombstone may expire, given the brokers' clocks.
+struct Clocks {
+    retention: f64,
+    slowest: f64,
+    fastest: f64,
+}
+
+impl Clocks {
+    fn of(history: &History) -> Self {
+        let rates = history.config.get("clock-rates").and_then(Json::as_array);
+        let rates = rates.into_iter().flatten().filter_map(Json::as_f64);
+        let is_steady = super::timeouts::has_steady_clocks(history);
+        let retention = history.delete_retention().filter(|_| is_steady);
+        Self {
+            retention: retention.map_or(0.0, |it| it.as_nanos() as f64 * RELIABLE),
+            slowest: rates.clone().fold(1.0, f64::min),
+            fastest: rates.fold(1.0, f64::max),
+        }
+    }
+
+    /// The slowest broker may set the delete horizon, and the fastest one act on it.
+    fn expiry(&self, sent: Moment) -> i64 {
+        match sent.time < 0 || sent.seq == 0 || self.retention == 0.0 {
+            true => i64::MIN,
+            false => ((sent.time as f64 * self.slowest + self.retention) / self.fastest) as i64,
+        }
+    }
+}
+
+fn record_keys(facts: &Facts) -> Vec<CompactedLog> {
+    let empty = |key: &KeyFacts| CompactedLog {
+        record_key: vec![NONE; key.messages.len()],
+        is_tombstone: vec![false; key.messages.len()],
+        ..CompactedLog::default()
+    };
+    let mut logs = Vec::from_iter(facts.keys.iter().map(empty));
+    let mut numbers: FxHashMap<(KeyId, &Json), u32> = FxHashMap::default();
+    for keyed in facts.data_ops().flat_map(|(_, op)| facts.history.keyed(op)) {
+        let Some(number) = facts.key(keyed.key).find(keyed.value) else {
+            continue;
+        };
+        let log = &mut logs[keyed.key.at()];
+        let entry = numbers.entry((keyed.key, keyed.record_key));
+        let record_key = *entry.or_insert_with(|| {
+            log.names.push(keyed.record_key.clone());
+            log.messages.push(Vec::new());
+            log.names.len() as u32 - 1
+        });
+        if log.record_key[number as usize] == NONE {
+            log.record_key[number as usize] = record_key;
+            log.is_tombstone[number as usize] = keyed.is_tombstone;
+            log.messages[record_key as usize].push(number);
+        }
+    }
+    logs
+}
+
+/// The offsets of the messages of transactions with an unknown outcome, which the log lacks.
+fn acknowledged_offsets(facts: &Facts) -> FxHashMap<(KeyId, u32), i64> {
+    let mut offsets = FxHashMap::default();
+    for (id, op) in facts.data_ops() {
+        if op.transactional && !facts.must_have_committed(id) {
+            for run in facts.history.runs_of(op, RunKind::Send) {
+                let placed = facts.messages_of(run).filter(|(it, _)| it.offset >= 0);
+                offsets.extend(placed.map(|(it, number)| ((run.key, number), it.offset)));
+            }
+        }
+    }
+    offsets
+}
+
+/// The invocation of the last final read of a key that reached its end; 0 if there is none.
+fn last_complete_read(history: &History, key: KeyId) -> u32 {
+    let is_complete = |op: &&Op| {
+        op.outcome == Outcome::Ok && history.detail(op).is_none_or(|it| it.error.is_none())
+    };
+    let reads = history.drains.iter().filter(|it| it.key == key);
+    let reads = reads.map(|it| history.op(it.op)).filter(is_complete);
+    reads.map(|op| op.invoked.seq).max().unwrap_or(0)
+}
+
+fn replacements(
+    facts: &Facts,
+    key: &KeyFacts,
+    log: &CompactedLog,
+    offsets: &FxHashMap<(KeyId, u32), i64>,
+) -> Vec<u32> {
+    let history = facts.history;
+    let final_read = last_complete_read(history, key.key);
+    let is_idempotent = crate::profile::idempotent(history, facts.acks);
+    let write = |&number: &u32| {
+        let message = &key.messages[number as usize];
+        let (id, op) = message.writer().map(|id| (id, history.op(id)))?;
+        let is_placed = key.last(message) != NONE;
+        if message.failed() && !is_placed && !facts.is_excused(id) {
+            return None;
+        }
+        let offset = is_placed.then(|| key.log.offsets.at(key.last(message)));
+        let offset = offset.or_else(|| offsets.get(&(key.key, number)).copied());
+        // Without idempotence, a retry that was given up may be appended at any later time.
+        let is_once = is_idempotent && !history.renewed(op) && message.sends == 1;
+        let is_stored = message.acknowledged() && facts.acks != Acks::Nobody;
+        let is_written =
+            message.acknowledged() || op.transactional && facts.must_have_committed(id);
+        Some(Write {
+            number,
+            invoked: op.invoked.seq,
+            offset,
+            appended_by: if is_once && is_stored {
+                op.completed.seq
+            } else {
+                NEVER
+            },
+            is_unplaced: offset.is_none() || !is_once,
+            is_lasting: is_placed
+                || is_written
+                || log.is_tombstone[number as usize]
+                || op.completed.seq > final_read,
+        })
+    };
+    let mut replaced = vec![0; key.messages.len()];
+    for messages in &log.messages {
+        let mut writes = Vec::from_iter(messages.iter().filter_map(write));
+        writes.sort_by_key(|it| std::cmp::Reverse(it.offset));
+        let successors = Successors::of(&writes, &log.is_tombstone);
+        for (at, write) in writes.iter().enumerate() {
+            let message = &key.messages[write.number as usize];
+            let is_uncommitted =
+                |id| history.op(id).transactional && !facts.must_have_committed(id);
+            // Compaction may have removed an earlier copy of a duplicated message.
+            let is_duplicate = key.first(message) != key.last(message);
+            if !message.writer().is_some_and(is_uncommitted) && !is_duplicate {
+                replaced[write.number as usize] = successors.first(at, write);
+            }
+        }
+    }
+    replaced
+}
+
+/// Finds the writes of one record key that may follow a given one in the log.
+struct Successors<'w> {
+    /// For the writes before each position: the first invocation, and whether one is lasting.
+    before: Vec<(u32, bool)>,
+    /// The first invocation of a write that may be anywhere, and whether it can be the only
+    /// successor, for each such write.
+    unplaced: Vec<(&'w Write, bool)>,
+    all: &'w [Write],
+}
+
+impl<'w> Successors<'w> {
+    /// `writes` are in descending order of their offsets, with the unknown ones last.
+    fn of(writes: &'w [Write], is_tombstone: &[bool]) -> Self {
+        let mut so_far = (NEVER, false);
+        let before = writes.iter().map(|write| {
+            let next = (so_far.0.min(write.invoked), so_far.1 || write.is_lasting);
+            std::mem::replace(&mut so_far, next)
+        });
+        // An unknown copy of a message that is known elsewhere would have been polled, too.
+        let lasts =
+            |it: &Write| it.is_lasting && (it.offset.is_none() || is_tombstone[it.number as usize]);
+        let unplaced = writes.iter().filter(|it| it.is_unplaced);
+        Self {
+            before: before.collect(),
+            unplaced: unplaced.map(|it| (it, lasts(it))).collect(),
+            all: writes,
+        }
+    }
+
+    /// The first invocation of a write that may have replaced the one at position `at`.
+    fn first(&self, at: usize, write: &Write) -> u32 {
+        let (mut first, mut is_lasting) = match write.offset {
+            Some(_) => self.before[at],
+            None => (NEVER, false),
+        };
+        let mut consider = |other: &Write, lasts: bool| {
+            if other.number != write.number && other.appended_by > write.invoked {
+                (first, is_lasting) = (first.min(other.invoked), is_lasting || lasts);
+            }
+            // No earlier event can matter.
+            is_lasting && first <= write.invoked
+        };
+        match write.offset {
+            Some(_) => self.unplaced.iter().any(|(it, lasts)| consider(it, *lasts)),
+            None => self.all.iter().any(|it| consider(it, it.is_lasting)),
+        };
+        if is_lasting { first } else { NEVER }
+    }
+}
+
+#[cfg(test)]
+mod tests;
