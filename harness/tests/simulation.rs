@@ -7,6 +7,8 @@ mod agreement;
 mod chains;
 #[path = "simulation/ci.rs"]
 mod ci;
+#[path = "simulation/compaction.rs"]
+mod compaction;
 #[path = "simulation/flags.rs"]
 mod flags;
 #[path = "simulation/incidents.rs"]

@@ -1,7 +1,7 @@
 //! What every layer of the harness uses.
 //!
 //! * [`history`]: events, the recorder and the online checker; [`folder`]: a run's files
-//! * [`seed`]: all randomness; [`payload`]: the contents of a message
+//! * [`seed`]: all randomness; [`payload`], [`keys`]: the contents of a message
 //! * [`output`], [`mod@notice`], [`exit`], [`invocation`], [`source`]: printing, progress, exit
 //!   codes, the program's name, and errors in TOML files
 //! * [`process`], [`signals`], [`threads`]: child processes and blocking work
@@ -16,6 +16,7 @@ pub mod flag;
 pub mod folder;
 pub mod history;
 pub mod invocation;
+pub mod keys;
 pub mod payload;
 pub mod process;
 pub mod seed;

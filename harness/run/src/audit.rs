@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use broker::log::dump::{Found, scan_log};
 use broker::types::Offset;
+use checker::history::record_keys::READ_MS;
 use nemesis::NodeId;
 use serde_json::{Value as Json, json};
 use uuid::Uuid;
@@ -56,7 +58,7 @@ fn event(kind: Kind, value: Value) -> Event {
 
 /// Records one `audit` operation, and returns its error.
 pub fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Result<()> {
-    let recorded = read.map(|logs| record_logs(recorder, logs));
+    let recorded = read.map(|logs| record_logs(recorder, logs, None));
     recorded.inspect_err(|error| {
         let why = json!({"code": "AUDIT", "message": format!("{error:#}")});
         recorder.record(event(Kind::Invoke, Value::Json(Json::Null)));
@@ -64,10 +66,13 @@ pub fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Resu
     })
 }
 
-/// Records a successful `audit` operation with this value.
-pub fn record_logs(recorder: &Recorder, logs: String) {
+/// Records a successful `audit` operation with this value, and the time that a consumer took.
+pub fn record_logs(recorder: &Recorder, logs: String, took: Option<Duration>) {
     recorder.record(event(Kind::Invoke, Value::Json(Json::Null)));
-    recorder.record(event(Kind::Ok, Value::Text(logs)));
+    let mut completion = event(Kind::Ok, Value::Text(logs));
+    let took = took.map(|it| (READ_MS.to_owned(), json!(it.as_millis() + 1)));
+    completion.beside.extend(took);
+    recorder.record(completion);
 }
 
 /// Encodes the results of `scan` as the value of one `audit` operation.
@@ -118,6 +123,8 @@ pub fn encode(
             first_record = false;
             let _ = match payload::decode(payload, run, partition) {
                 Ok(value) => write!(text, "{comma}[{offset},{epoch},{value}]"),
+                // A tombstone's identity is in a header. The checker knows it by its offset.
+                Err(_) if value.is_none() => write!(text, "{comma}[{offset},{epoch},null]"),
                 Err(why) => {
                     let why = Json::from(why.to_string());
                     write!(

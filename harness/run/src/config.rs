@@ -221,7 +221,7 @@ impl Config {
             let level = self.workload.isolation_level();
             tuning.push(("isolation.level".to_owned(), level.to_owned()));
         }
-        let settings = ClientSettings {
+        let mut settings = ClientSettings {
             bootstrap: bootstrap.to_owned(),
             acks: self.workload.acks,
             idempotence: self.workload.idempotence,
@@ -231,6 +231,10 @@ impl Config {
             manners: self.clients.options.clone(),
             who: ClientIdentity::default(),
         };
+        if self.workload.compacts() {
+            let plans = self.workload.plan_spec(self.seed, self.topic.partitions);
+            settings = settings.with_record_keys(plans.writers);
+        }
         match self.is_simulated() {
             true => settings,
             false => settings.for_real_cluster(),

@@ -19,6 +19,7 @@ const FLAGS: &[Flag] = &[
     workloads::NEW_PRODUCER_EVERY,
     super::requests_flag::REQUESTS,
     workloads::DELETE_RECORDS,
+    workloads::COMPACTION,
     harness_run::COMPARE_REPLICAS,
     harness_run::FAILOVER_LIMIT,
     harness_run::NO_RESTART,

@@ -6,6 +6,7 @@
 mod ambush;
 mod ci_args;
 mod client_args;
+mod compaction;
 mod effective;
 mod existing_topic;
 mod flags;

@@ -86,6 +86,7 @@ impl RunArgs {
         // These two are also released fields, which a caller may have set.
         spec.flags.set(&CHANGE_TOPICS, self.change_topics.into());
         spec.flags.set(&SLOW_CONSUMERS, self.slow_consumers);
+        self.resolve_compaction(&mut config);
         self.leave_to_existing_topic(&mut config);
         config
     }

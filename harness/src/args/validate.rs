@@ -196,6 +196,7 @@ impl RunArgs {
         self.validate_layout()?;
         self.validate_external()?;
         self.validate_existing_topic()?;
+        self.validate_compaction()?;
         self.validate_protocols()?;
         self.validate_clients()?;
         if self.keep && self.runtime().kind().is_some_and(|kind| !kind.can_keep()) {

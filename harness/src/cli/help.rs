@@ -72,7 +72,7 @@ const SECTIONS: [Section; 6] = [
         others: &[
             "batch", "rate", "size", "producers", "trickles", "consumers", "transactions",
             "transaction-version", "transaction-kinds", "transaction-timeout", "processors",
-            "group-protocol", "client-library",
+            "group-protocol", "client-library", "compaction",
             "sub-via", "members", "hot", "no-idempotence", "repeat", "delivery-timeout", "pipeline",
             "new-producer-every", "delete-records", "change-topics", "slow-consumers",
         ],

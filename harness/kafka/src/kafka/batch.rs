@@ -48,6 +48,12 @@ impl Batch {
         i64::from_be_bytes(self.at(0)).saturating_add(i32::from_be_bytes(self.at(23)).into())
     }
 
+    /// Whether it has no records, as compaction may leave it.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        i32::from_be_bytes(self.at(57)) == 0
+    }
+
     /// The epoch of the leader that appended it.
     #[must_use]
     pub fn leader_epoch(&self) -> i32 {

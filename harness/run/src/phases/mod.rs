@@ -3,6 +3,7 @@
 //! In a simulation, the order in which this code spawns tasks and sends requests decides what every
 //! seed's history is. Prefer `biased` selects, which draw no random number.
 
+mod cleaning;
 mod failover;
 mod failures;
 mod faults;
@@ -181,6 +182,7 @@ impl Run<'_> {
         if workload.spec.processors() > 0 && !self.nothing_to_read && self.recover(OUTPUT).await {
             self.await_end_of_transactions(OUTPUT).await;
         }
+        self.await_cleaning().await;
         self.final_reads(workload).await?;
         let topics = self.topics_to_audit().await;
         self.reach(Stage::Teardown, workload).await?;

@@ -49,7 +49,9 @@ impl Comparison<'_> {
         let (topic, run) = (self.clients.topic.clone(), self.clients.run);
         let (library, limits) = (settings.library, (self.deadline, self.shutdown.clone()));
         let work = async move { consume(&settings, (&topic, run), logs, limits).await };
+        let began = Instant::now();
         let logs = run_concurrently(library, "replicas", work).await;
+        let took = self.clients.settings.record_keys().map(|_| began.elapsed());
         let after = self.leaders().await.unwrap_or_default();
         let mut entries = Vec::new();
         for (partition, log) in logs {
@@ -67,7 +69,8 @@ impl Comparison<'_> {
         }
         self.read += entries.len();
         if !entries.is_empty() {
-            audit::record_logs(&self.clients.recorder, format!("{{{}}}", entries.join(",")));
+            let logs = format!("{{{}}}", entries.join(","));
+            audit::record_logs(&self.clients.recorder, logs, took);
         }
     }
 

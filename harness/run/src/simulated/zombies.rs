@@ -105,6 +105,9 @@ fn record(
         Some(outcome) => Value::Sent(topic, producers::concluded(clients, batch, outcome)),
     };
     let mut event = Event::new(process, kind, "send", value);
+    if kind == Kind::Invoke {
+        event = producers::with_record_keys(clients, batch, event);
+    }
     let identity = producer.identity().map(|(id, epoch)| json!([id, epoch]));
     event
         .beside

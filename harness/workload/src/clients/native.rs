@@ -18,10 +18,10 @@ use rdkafka::bindings::{
     rd_kafka_error_string, rd_kafka_error_txn_requires_abort, rd_kafka_event_destroy,
     rd_kafka_event_error_string, rd_kafka_event_log, rd_kafka_event_message_array,
     rd_kafka_event_message_count, rd_kafka_event_t, rd_kafka_event_topic_partition,
-    rd_kafka_event_topic_partition_list, rd_kafka_event_type, rd_kafka_message_status,
-    rd_kafka_message_t, rd_kafka_msg_status_t, rd_kafka_queue_destroy, rd_kafka_queue_get_consumer,
-    rd_kafka_queue_get_main, rd_kafka_queue_new, rd_kafka_queue_poll, rd_kafka_queue_t,
-    rd_kafka_set_log_queue, rd_kafka_t, rd_kafka_topic_partition_destroy,
+    rd_kafka_event_topic_partition_list, rd_kafka_event_type, rd_kafka_headers_t,
+    rd_kafka_message_status, rd_kafka_message_t, rd_kafka_msg_status_t, rd_kafka_queue_destroy,
+    rd_kafka_queue_get_consumer, rd_kafka_queue_get_main, rd_kafka_queue_new, rd_kafka_queue_poll,
+    rd_kafka_queue_t, rd_kafka_set_log_queue, rd_kafka_t, rd_kafka_topic_partition_destroy,
     rd_kafka_topic_partition_list_t,
 };
 use rdkafka::client::{Client, ClientContext};
@@ -33,6 +33,16 @@ use super::outcome::code_of;
 // The crate declares these too, but returning an enum instead of an integer.
 unsafe extern "C" {
     fn rd_kafka_event_error(event: *mut rd_kafka_event_t) -> c_int;
+    fn rd_kafka_message_headers(
+        message: *const rd_kafka_message_t,
+        headers: *mut *mut rd_kafka_headers_t,
+    ) -> c_int;
+    fn rd_kafka_header_get_last(
+        headers: *const rd_kafka_headers_t,
+        name: *const c_char,
+        value: *mut *const c_void,
+        length: *mut usize,
+    ) -> c_int;
     fn rd_kafka_commit(
         client: *mut rd_kafka_t,
         offsets: *const rd_kafka_topic_partition_list_t,
@@ -320,14 +330,32 @@ impl<'a> Message<'a> {
         unsafe { rd_kafka_message_status(self.native) }
     }
 
-    pub fn payload(self) -> &'a [u8] {
+    /// Its value; `None` for a tombstone.
+    pub fn value(self) -> Option<&'a [u8]> {
         // SAFETY: as above; a payload is `len` bytes, and lives as long as its message.
+        unsafe { bytes((*self.native).payload, (*self.native).len) }
+    }
+
+    pub fn key(self) -> Option<&'a [u8]> {
+        // SAFETY: the same holds for a key.
+        unsafe { bytes((*self.native).key, (*self.native).key_len) }
+    }
+
+    /// The value of its last header with that name.
+    pub fn header(self, name: &CStr) -> Option<&'a [u8]> {
+        let (mut headers, mut value, mut length) = (std::ptr::null_mut(), std::ptr::null(), 0);
+        // SAFETY: the headers belong to the message, and are read only if it has any.
         unsafe {
-            let (payload, length) = ((*self.native).payload, (*self.native).len);
-            match payload.is_null() {
-                true => &[],
-                false => std::slice::from_raw_parts(payload.cast(), length),
-            }
+            let has_it = rd_kafka_message_headers(self.native, &mut headers) == 0
+                && rd_kafka_header_get_last(headers, name.as_ptr(), &mut value, &mut length) == 0;
+            bytes(value, length).filter(|_| has_it)
         }
     }
+}
+
+/// # Safety
+/// `start` is null, or points to `length` bytes that live for `'a`.
+unsafe fn bytes<'a>(start: *const c_void, length: usize) -> Option<&'a [u8]> {
+    // SAFETY: as promised.
+    (!start.is_null()).then(|| unsafe { std::slice::from_raw_parts(start.cast(), length) })
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::ConsumerGroupMetadata;
 use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{
     BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext, PurgeConfig,
 };
@@ -22,7 +23,8 @@ use super::native;
 use super::reports::{Listener, Reports};
 use super::{BatchOutcome, ClientSettings, DeliveryOutcome, WriteKind, code_name, conclude};
 use harness_base::history::Kind;
-use harness_base::payload::{self, Identity};
+use harness_base::keys::{self, Keys, Parts};
+use harness_base::payload::Identity;
 
 /// How long to wait for reports beyond librdkafka's delivery timeout.
 const REPORT_SLACK: Duration = Duration::from_secs(3);
@@ -71,6 +73,7 @@ pub struct BatchProducer {
     inner: BaseProducer<Tickets>,
     reports: Arc<Reports>,
     delivery_timeout: Duration,
+    keys: Option<Keys>,
     /// The first ticket of the current batch, to recognize late reports of earlier batches.
     first_ticket: usize,
 }
@@ -78,10 +81,10 @@ pub struct BatchProducer {
 impl BatchProducer {
     /// Creates a producer, which connects in the background.
     pub fn new(settings: &ClientSettings) -> KafkaResult<Self> {
-        Self::of(settings.producer(), settings.delivery_timeout)
+        Self::of(settings.producer(), settings)
     }
 
-    fn of(mut config: ClientConfig, delivery_timeout: Duration) -> KafkaResult<Self> {
+    fn of(mut config: ClientConfig, settings: &ClientSettings) -> KafkaResult<Self> {
         Reports::listen(&mut config);
         let inner: BaseProducer<Tickets> = config.create_with_context(Tickets)?;
         let reports = Arc::new(Reports::default());
@@ -89,7 +92,8 @@ impl BatchProducer {
             _listener: Listener::start(inner.client(), reports.clone()),
             inner,
             reports,
-            delivery_timeout,
+            delivery_timeout: settings.delivery_timeout,
+            keys: settings.record_keys(),
             first_ticket: 0,
         })
     }
@@ -98,7 +102,7 @@ impl BatchProducer {
     /// open transaction. Fails if no coordinator responds in time.
     pub fn transactional(settings: &ClientSettings, id: &str) -> KafkaResult<Self> {
         let config = settings.transactional(id);
-        let producer = Self::of(config, settings.delivery_timeout)?;
+        let producer = Self::of(config, settings)?;
         producer.inner.init_transactions(INIT_WITHIN)?;
         Ok(producer)
     }
@@ -199,15 +203,14 @@ impl BatchProducer {
         // Caveats left over from an earlier batch must not apply to this one.
         self.reports.take_caveats();
         let mut open = batch.len();
-        let mut payload = Vec::new();
         for (i, message) in batch.iter().enumerate() {
             let identity = Identity {
                 run,
                 partition: message.partition,
                 value: message.value,
             };
-            payload::encode(&mut payload, identity, message.bytes);
-            if let Err(delivery) = self.enqueue(topic, message.partition, &payload, i, give_up) {
+            let parts = keys::record(self.keys, identity, message.bytes);
+            if let Err(delivery) = self.enqueue(topic, message.partition, &parts, i, give_up) {
                 outcomes[i] = Some((delivery, Instant::now()));
                 open -= 1;
             }
@@ -244,15 +247,19 @@ impl BatchProducer {
         &self,
         topic: &str,
         partition: i32,
-        payload: &[u8],
+        parts: &Parts,
         index: usize,
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> Result<(), DeliveryOutcome> {
         let deadline = Instant::now() + self.delivery_timeout;
         let ticket = self.first_ticket + index;
-        let mut record = BaseRecord::<(), [u8], usize>::with_opaque_to(topic, ticket)
-            .partition(partition)
-            .payload(payload);
+        let mut record =
+            BaseRecord::<[u8], [u8], usize>::with_opaque_to(topic, ticket).partition(partition);
+        (record.key, record.payload) = (parts.key.as_deref(), parts.value.as_deref());
+        record.headers = parts.header.as_ref().map(|value| {
+            let (key, value) = (&*keys::HEADER.to_string_lossy(), Some(value));
+            OwnedHeaders::new().insert(Header { key, value })
+        });
         loop {
             let (error, returned) = match self.inner.send(record) {
                 Ok(()) => return Ok(()),

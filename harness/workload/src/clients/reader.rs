@@ -28,7 +28,7 @@ use super::native::Message;
 use super::outcome::{code_name, code_text};
 use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
 use harness_base::history::Polled;
-use harness_base::payload;
+use harness_base::{keys, payload};
 
 /// Records taken from librdkafka at once.
 const BATCH: usize = 1000;
@@ -91,7 +91,9 @@ pub struct Received {
 impl Received {
     /// Adds a record, decoding its payload for `run`.
     pub(super) fn take(&mut self, record: Message<'_>, run: u64) {
-        let (partition, payload) = (record.partition(), record.payload());
+        let header = record.header(keys::HEADER);
+        let intact = keys::payload_of(record.key(), record.value(), header);
+        let (partition, payload) = (record.partition(), intact.unwrap_or_default());
         self.bytes += payload.len() as u64;
         let foreign = if payload::is_of_run(payload, run) {
             ""
@@ -101,7 +103,9 @@ impl Received {
         self.records.push(Polled {
             partition,
             offset: record.offset(),
-            value: payload::decode(payload, run, partition).map_err(|c| format!("{c}{foreign}")),
+            value: (intact.map_err(str::to_owned))
+                .and_then(|it| payload::decode(it, run, partition).map_err(|why| why.to_string()))
+                .map_err(|why| format!("{why}{foreign}")),
         });
     }
 

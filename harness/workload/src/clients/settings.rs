@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use harness_base::keys::Keys;
 use nemesis::Client;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
@@ -92,6 +93,8 @@ const REQUEST_TIMEOUT_MS: &str = "3000";
 pub(crate) const TRANSACTION_SLACK: Duration = Duration::from_secs(10);
 const TRANSACTION_TIMEOUT: &str = "transaction.timeout.ms";
 const GROUP_PROTOCOL: &str = "group.protocol";
+/// Not a setting of librdkafka: records have keys, which this many writers share.
+const KEY_WRITERS: &str = "harness.key.writers";
 const SESSION_TIMEOUT: &str = "session.timeout.ms";
 /// Kafka's default minimum, so that members are evicted within a fault.
 const SESSION_TIMEOUT_MS: &str = "6000";
@@ -126,6 +129,19 @@ impl ClientSettings {
             self.tune(SESSION_TIMEOUT, SESSION_TIMEOUT_MS);
         }
         self
+    }
+
+    /// Makes producers send keys and tombstones, for a topic with this many writers.
+    #[must_use]
+    pub fn with_record_keys(mut self, writers: u32) -> Self {
+        self.tune(KEY_WRITERS, writers);
+        self
+    }
+
+    /// The keys of the records, if they have any.
+    #[must_use]
+    pub fn record_keys(&self) -> Option<Keys> {
+        self.tuning_of(KEY_WRITERS)?.parse().ok().map(Keys::new)
     }
 
     /// Makes a member use the consumer protocol (KIP-848).
@@ -183,6 +199,7 @@ impl ClientSettings {
 
     fn tuned(&self, mut config: ClientConfig) -> ClientConfig {
         config.extend(self.tuning.iter().cloned());
+        config.remove(KEY_WRITERS);
         let backoff = number(&config, "reconnect.backoff.ms");
         self.adapt(&mut config, "reconnect.backoff.max.ms", backoff, u64::max);
         let backoff = number(&config, "retry.backoff.ms");

@@ -341,7 +341,7 @@ impl Clients {
     }
 
     /// The first offset of `partition` that no client has deleted.
-    pub(super) fn first_kept(&self, partition: i32) -> i64 {
+    pub(crate) fn first_kept(&self, partition: i32) -> i64 {
         let at = usize::try_from(partition).ok();
         let deleted_to = at.and_then(|at| self.deleted_to.get(at));
         deleted_to.map_or(0, |to| to.load(Ordering::Relaxed))

@@ -112,7 +112,8 @@ impl Plan {
             .collect()
     }
 
-    fn message(&mut self, partition: i32) -> Outgoing {
+    /// The next message to one partition.
+    pub fn message(&mut self, partition: i32) -> Outgoing {
         let used = &mut self.used[partition as usize];
         let value = *used * i64::from(self.spec.writers) + i64::from(self.writer);
         *used += 1;

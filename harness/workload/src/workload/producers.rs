@@ -1,12 +1,15 @@
 //! The producers of the main phase: one thread, one process of the history, one batch at a time.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use checker::history::record_keys::{RECORD_KEYS, TOMBSTONES};
+use harness_base::payload::Identity;
 use nemesis::Client;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
 use super::pace::Pace;
@@ -120,7 +123,8 @@ pub async fn send(
 ) -> Kind {
     let topic = &clients.topic;
     let value = Value::Sending(topic.clone(), invoked(clients, batch));
-    clients.record(process, Kind::Invoke, "send", value);
+    let event = Event::new(process, Kind::Invoke, "send", value);
+    (clients.recorder).record(with_record_keys(clients, batch, event));
     if producer.is_none() {
         match Producer::new(&clients.settings) {
             Ok(fresh) => *producer = Some(fresh),
@@ -141,6 +145,35 @@ pub fn invoked(clients: &Clients, batch: &[Outgoing]) -> Vec<Sent> {
     let messages = batch.len() as u64;
     clients.stats.invoked.fetch_add(messages, Ordering::Relaxed);
     offsets(batch, &[])
+}
+
+/// Adds a batch's record keys and tombstones, if it has any, to its invocation event.
+#[must_use]
+pub fn with_record_keys(clients: &Clients, batch: &[Outgoing], mut event: Event) -> Event {
+    let Some(keys) = clients.settings.record_keys() else {
+        return event;
+    };
+    let mut lists: BTreeMap<(&str, i32), Vec<Json>> = BTreeMap::new();
+    for &Outgoing {
+        partition, value, ..
+    } in batch
+    {
+        let run = clients.run;
+        let update = keys.update(Identity {
+            run,
+            partition,
+            value,
+        });
+        let mut add = |field, entry| lists.entry((field, partition)).or_default().push(entry);
+        add(RECORD_KEYS, json!([value, update.key]));
+        if update.is_tombstone {
+            add(TOMBSTONES, json!(value));
+        }
+    }
+    for ((field, partition), list) in lists {
+        event.beside.entry(field).or_insert(json!({}))[clients.key(partition)] = list.into();
+    }
+    event
 }
 
 /// The messages of `batch`, each with the offset at which it was acknowledged, if any.
@@ -208,7 +241,7 @@ fn ack_times(recorder: &Recorder, heard: &[Option<Instant>]) -> Json {
 
 fn never_sent(clients: &Clients, process: Process, batch: &[Outgoing], why: &str) -> Kind {
     let value = Value::Sent(clients.topic.clone(), offsets(batch, &[]));
-    let error = serde_json::json!({"code": "_INVALID_CLIENT", "message": why});
+    let error = json!({"code": "_INVALID_CLIENT", "message": why});
     let event = Event::new(process, Kind::Fail, "send", value);
     clients.recorder.record(event.with_error(Some(error)));
     let failed = batch.len() as u64;

@@ -14,7 +14,7 @@ use checker::history::transactions::UNANSWERED;
 use serde_json::{Value as Json, json};
 
 use super::Clients;
-use super::producers::{invoked, offsets};
+use super::producers::{invoked, offsets, with_record_keys};
 use super::throttling::Api;
 use crate::clients::{
     BatchOutcome, DeliveryOutcome, Member, Outgoing, TransactionError, TransactionalProducer,
@@ -70,7 +70,8 @@ impl Session {
             value = Value::concat(&[Value::Polling, value]);
         }
         let identity = self.producer.as_mut().and_then(|it| it.identity());
-        (clients.recorder).record(self.event(Kind::Invoke, value, identity));
+        let event = self.event(Kind::Invoke, value, identity);
+        (clients.recorder).record(with_record_keys(clients, &batch, event));
         let mut error = None;
         if self.producer.is_none() {
             let (id, to) = ((&*self.id, self.version), (&*clients.topic, clients.run));

@@ -6,6 +6,7 @@ use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::compaction::Rereads;
 use super::deletions::{DELETE_RECORDS, Deletions};
 use super::processing::Processing;
 use super::{Activity, Context, Stage, WorkloadSpec};
@@ -32,6 +33,9 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     }));
     if spec.flags.is_on(&DELETE_RECORDS) {
         all.push(Box::<Deletions>::default());
+    }
+    if spec.compacts() {
+        all.push(Box::<Rereads>::default());
     }
     if spec.processors() > 0 {
         all.push(Box::<Processing>::default());

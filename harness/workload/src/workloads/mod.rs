@@ -5,6 +5,7 @@
 
 mod activity;
 mod builtin;
+mod compaction;
 mod context;
 mod deletions;
 mod existing_topic;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use activity::{Activity, Stage};
 pub use builtin::{CHANGE_TOPICS, activities};
+pub use compaction::COMPACTION;
 pub use context::{Context, Workers};
 pub use deletions::DELETE_RECORDS;
 pub use existing_topic::TOPIC;

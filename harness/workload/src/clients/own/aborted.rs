@@ -34,9 +34,15 @@ pub(super) fn committed(
         while let Some(begun) = aborted.next_if(|it| it.first_offset <= head.last_offset()) {
             dropped.insert(begun.producer_id.0);
         }
-        let mut records = RecordBatchDecoder::decode(&mut head.bytes().clone())
-            .ok()?
-            .records;
+        // An empty batch may still name a codec, although it has nothing to decompress.
+        let mut records = match head.is_empty() {
+            true => Vec::new(),
+            false => {
+                RecordBatchDecoder::decode(&mut head.bytes().clone())
+                    .ok()?
+                    .records
+            }
+        };
         let producer = head.sequence().producer;
         if head.is_control() && records.iter().any(is_abort) {
             dropped.remove(&producer);

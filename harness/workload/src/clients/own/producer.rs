@@ -23,7 +23,8 @@ use super::classify::{self, Meaning};
 use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
 use super::sending::{Chunk, Completed, Layer, Sending};
 use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing};
-use harness_base::payload::{self, Identity};
+use harness_base::keys;
+use harness_base::payload::Identity;
 use harness_kafka::kafka::{Conn, RequestError, TransactionVersion};
 
 /// Largest record batch, in messages and in payload bytes.
@@ -240,19 +241,22 @@ impl OwnProducer {
     fn encode(&mut self, run: u64, partition: i32, batch: &[Outgoing], some: &[usize]) -> Bytes {
         let next = self.sequences.entry(partition).or_default();
         let (id, epoch) = self.identity.unwrap_or((NO_PRODUCER_ID, NO_PRODUCER_EPOCH));
-        let created = broker::clock::unix_millis();
+        let (created, keys) = (broker::clock::unix_millis(), self.settings.record_keys());
         let records: Vec<Record> = some
             .iter()
             .zip(0_i32..)
             .map(|(at, number)| {
-                let mut payload = Vec::new();
                 let message = batch[*at];
                 let identity = Identity {
                     run,
                     partition,
                     value: message.value,
                 };
-                payload::encode(&mut payload, identity, message.bytes);
+                let parts = keys::record(keys, identity, message.bytes);
+                let header = |value: Vec<u8>| {
+                    let name = keys::HEADER.to_string_lossy().into_owned();
+                    (name.into(), Some(value.into()))
+                };
                 Record {
                     transactional: self.transactional.is_some(),
                     control: false,
@@ -265,9 +269,9 @@ impl OwnProducer {
                     // The encoder needs consecutive sequences even without a producer id.
                     sequence: if id < 0 { number - 1 } else { *next + number },
                     timestamp: created,
-                    key: None,
-                    value: Some(payload.into()),
-                    headers: IndexMap::new(),
+                    key: parts.key.map(Bytes::from),
+                    value: parts.value.map(Bytes::from),
+                    headers: IndexMap::from_iter(parts.header.map(header)),
                 }
             })
             .collect();

@@ -23,7 +23,7 @@ use super::metadata::ClusterMetadata;
 use super::{aborted, classify};
 use crate::clients::{ClientOptions, ClientSettings, OffsetReset, ReadProblem, Received};
 use harness_base::history::Polled;
-use harness_base::payload;
+use harness_base::{keys, payload};
 use harness_kafka::kafka::{Conn, OffsetSpec, RequestError, offset_at};
 
 const FETCH_VERSION_MAX: i16 = 12;
@@ -358,12 +358,15 @@ fn deliver(
         }
         position.next = record.offset + 1;
         position.epoch = record.partition_leader_epoch;
-        let payload = record.value.unwrap_or_default();
-        received.bytes += payload.len() as u64;
+        let header = record.headers.get(keys::HEADER.to_bytes());
+        let header = header.and_then(Option::as_deref);
+        let payload = keys::payload_of(record.key.as_deref(), record.value.as_deref(), header);
+        received.bytes += payload.map_or(0, <[u8]>::len) as u64;
+        let decode = |it| payload::decode(it, run, partition).map_err(|why| why.to_string());
         received.records.push(Polled {
             partition,
             offset: record.offset,
-            value: payload::decode(&payload, run, partition).map_err(|c| c.to_string()),
+            value: payload.map_err(str::to_owned).and_then(decode),
         });
     }
     // Skip markers, aborted records, and the offsets that compaction removed.

@@ -1,0 +1,120 @@
+//! `--compaction`: the topic is compacted, and records have keys ([`harness_base::keys`]).
+//!
+//! The other consumers stay near the end of the log, which no cleaner touches. So one more consumer
+//! reads a partition from its beginning again and again, as an application restores its state. It
+//! sees what each leader has left of the log.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use async_trait::async_trait;
+use harness_base::flag::Flag;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::{Activity, Context, DELETE_RECORDS, Stage, WorkloadSpec};
+use crate::clients::{OffsetReset, run_concurrently};
+use crate::workload::Clients;
+use crate::workload::consumers::{POLL, assign, poll};
+
+/// `--compaction`.
+pub const COMPACTION: Flag = Flag::switch(
+    "compaction",
+    "Use a compacted topic that is cleaned within seconds, and send records with keys and \
+     tombstones. Each key's latest value must stay, and no deleted key may return",
+);
+
+/// Topic settings by which a broker cleans, and removes tombstones, many times in a short run.
+const TOPIC_SETTINGS: [(&str, &str); 4] = [
+    ("segment.ms", "500"),
+    ("min.cleanable.dirty.ratio", "0.01"),
+    ("max.compaction.lag.ms", "1000"),
+    ("delete.retention.ms", "3000"),
+];
+/// The least pause between two reads from the beginning.
+const PAUSE: Duration = Duration::from_millis(300);
+/// The pause grows with the log, so that these reads stay a small part of the history.
+const PAUSE_PER_RECORD: Duration = Duration::from_micros(200);
+/// A read that gets nothing for this long is given up.
+const SILENCE: Duration = Duration::from_secs(2);
+
+impl WorkloadSpec {
+    /// Whether the run's topics are compacted.
+    #[must_use]
+    pub fn compacts(&self) -> bool {
+        self.flags.is_on(&COMPACTION)
+    }
+
+    /// The topic settings that `--compaction` stands for.
+    #[must_use]
+    pub fn compaction_settings(&self) -> Vec<(&'static str, &'static str)> {
+        // Kafka refuses DeleteRecords unless the policy includes `delete`.
+        let policy = match self.flags.is_on(&DELETE_RECORDS) {
+            true => "compact,delete",
+            false => "compact",
+        };
+        let all = [("cleanup.policy", policy)]
+            .into_iter()
+            .chain(TOPIC_SETTINGS);
+        all.filter(|_| self.compacts()).collect()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Rereads {
+    task: Option<JoinHandle<()>>,
+}
+
+#[async_trait]
+impl Activity for Rereads {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        if stage == Stage::Setup {
+            context.clients.require_own_topic(COMPACTION.name)?;
+        } else if stage == Stage::Start {
+            let mut clients = context.consumers.clone();
+            clients.settings.manners.reset = OffsetReset::Error;
+            let library = clients.settings.library;
+            let work = async move { reread_until_stopped(&clients).await };
+            self.task = Some(tokio::spawn(run_concurrently(library, "reread", work)));
+        } else if let Some(task) = self.task.take_if(|_| stage == Stage::Finish) {
+            ensure!(
+                task.await.is_ok(),
+                "the consumer that rereads the log panicked"
+            );
+        }
+        Ok(None)
+    }
+}
+
+async fn reread_until_stopped(clients: &Clients) {
+    let mut records = 0;
+    for partition in (0..clients.partitions).cycle() {
+        if clients.wait(PAUSE.max(PAUSE_PER_RECORD * records)).await {
+            return;
+        }
+        records = reread(clients, partition).await;
+    }
+}
+
+/// Reads a partition as far as it was acknowledged at the start. Returns the number of records.
+async fn reread(clients: &Clients, partition: i32) -> u32 {
+    let (process, from) = (clients.new_process(), clients.first_kept(partition));
+    let end = clients.acknowledged_to()[partition.unsigned_abs() as usize];
+    let Some(mut reader) = assign(clients, process, &[(partition, from)]) else {
+        return 0;
+    };
+    let (mut records, mut last_progress) = (0, Instant::now());
+    while !clients.stopping() && last_progress.elapsed() < SILENCE {
+        let received = poll(clients, process, &mut reader, POLL).await;
+        records += received.records.len() as u32;
+        let last = received.records.last().map(|it| it.offset + 1);
+        let is_refused = received.problems.iter().any(|it| it.ends);
+        if is_refused || !received.ends.is_empty() || last >= Some(end) {
+            break;
+        }
+        if last.is_some() {
+            last_progress = Instant::now();
+        }
+    }
+    records
+}
