@@ -31,7 +31,7 @@ pub const CLUSTER_FLAGS: [&str; 14] = [
 /// Those about the job rather than a run.
 pub const JOB_FLAGS: [&str; 5] = ["seed", "shard", "fail-on", "out", "json"];
 /// Those that fix what a hunt would otherwise draw.
-const FIXING_FLAGS: [&str; 15] = [
+const FIXING_FLAGS: [&str; 16] = [
     "nemesis",
     "brokers",
     "partitions",
@@ -44,6 +44,7 @@ const FIXING_FLAGS: [&str; 15] = [
     "transaction-version",
     "transaction-kinds",
     "processors",
+    "compaction",
     "broker-config",
     "topic-config",
     "recovery-limit",

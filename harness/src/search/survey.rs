@@ -116,6 +116,11 @@ pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Re
         fixed.push("transactions");
     }
     offer.has_transactions = args.transactions;
+    offer.has_compaction = args.compacts();
+    // A cleaner that cannot be told to run often would make most such runs vacuous.
+    if args.cleaner_settings().is_empty() || !args.odd().is_empty() {
+        fixed.push("compaction");
+    }
     if !args.odd().is_empty() {
         fixed.extend(["transaction-version", "client-library", "group-protocol"]);
     }

@@ -34,6 +34,8 @@ pub struct Offer {
     pub is_simulated: bool,
     /// Whether the user's flags ask for transactions in every run.
     pub has_transactions: bool,
+    /// Whether they ask for a compacted topic in every run.
+    pub has_compaction: bool,
     /// The number of consecutive seeds that share their broker settings, and so a cluster.
     pub seeds_per_cluster: u64,
     /// How fast the cluster is with its default timers.
@@ -153,6 +155,8 @@ pub trait Validator {
 pub fn draw(seed: u64, offer: &Offer, validator: &dyn Validator) -> Result<Plan, String> {
     let mut dice = Dice(plan_stream(seed, 0));
     let mut of_cluster = Dice(plan_stream(seed / offer.seeds_per_cluster.max(1), 1));
+    let mut of_cleaner = Dice(plan_stream(seed / offer.seeds_per_cluster.max(1), 2));
+    let mut of_topic = Dice(plan_stream(seed, 3));
     let has = |wanted: fn(FaultKind) -> bool| u32::from(offer.kinds.iter().any(|it| wanted(*it)));
     // A real run is too expensive for the themes that rarely find anything, and far cheaper if it
     // restarts no broker.
@@ -168,10 +172,16 @@ pub fn draw(seed: u64, offer: &Offer, validator: &dyn Validator) -> Result<Plan,
     for attempt in 0..ATTEMPTS {
         // Other settings of the brokers need another cluster, so they are the last resort.
         cluster.take_if(|_| attempt % 5 == 0);
-        let drawn = || settings::of_cluster(&mut of_cluster, offer);
+        let drawn = || settings::of_cluster(&mut of_cluster, &mut of_cleaner, offer);
         let (mut settings, speed) = cluster.get_or_insert_with(drawn).clone();
         let of_run = settings::of_run(&mut dice, offer, theme, &settings);
         settings.extend(of_run);
+        settings.extend(settings::of_compacted_topic(
+            &mut of_topic,
+            offer,
+            &settings,
+            speed,
+        ));
         let plan = validator.facts(&settings).and_then(|facts| {
             let plan = Plan {
                 settings,

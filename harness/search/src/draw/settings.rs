@@ -39,7 +39,11 @@ impl<'a> Flags<'a> {
 }
 
 /// The settings that need a cluster of their own, and its speed with them.
-pub(super) fn of_cluster(dice: &mut Dice, offer: &Offer) -> (Vec<String>, Speed) {
+pub(super) fn of_cluster(
+    dice: &mut Dice,
+    of_cleaner: &mut Dice,
+    offer: &Offer,
+) -> (Vec<String>, Speed) {
     let (mut flags, mut speed) = (Flags::new(offer), offer.speed);
     if dice.percent(50) {
         flags.set("durability", "replicated");
@@ -62,7 +66,35 @@ pub(super) fn of_cluster(dice: &mut Dice, offer: &Offer) -> (Vec<String>, Speed)
             }
         }
     }
+    // It changes the settings of the brokers' cleaners.
+    flags.switch(
+        "compaction",
+        !offer.has_compaction && of_cleaner.percent(15),
+    );
     (flags.words, speed)
+}
+
+/// The timers of a compacted topic, if the plan has one: from far below the length of a fault to
+/// about that length.
+pub(super) fn of_compacted_topic(
+    dice: &mut Dice,
+    offer: &Offer,
+    settings: &[String],
+    speed: Speed,
+) -> Vec<String> {
+    let mut flags = Flags::new(offer);
+    if offer.has_compaction || settings.iter().any(|it| it == "--compaction") {
+        for (name, least, most) in [
+            ("segment.ms", 50, 1_000),
+            ("delete.retention.ms", 100, speed.failover_ms * 2),
+        ] {
+            flags.set(
+                "topic-config",
+                format!("{name}={}", dice.log_uniform(least, most)),
+            );
+        }
+    }
+    flags.words
 }
 
 pub(super) fn of_run(
