@@ -130,9 +130,11 @@ def main() -> None:
     parser.add_argument("--idle-seconds", type=float, default=20)
     arguments = parser.parse_args()
     partitions = arguments.topics * PER_TOPIC
+    started = time.monotonic()
     for topic in range(arguments.topics):
         create_topic(f"topic-{topic}".encode())
     wait_in_sync(0, partitions)
+    print(f"{partitions} partitions created in {time.monotonic() - started:.1f} s", flush=True)
     measure_idle(arguments.idle_seconds)
     spin = [sys.executable, "-c", "while True: pass"]
     busy = [subprocess.Popen(spin) for _ in range(arguments.busy)]

@@ -2,13 +2,18 @@
 //! requests and responses list only those that changed. Each follower has at most one session.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwapOption;
 use broker_base::types::{BrokerId, TopicId, TopicPartition};
+use broker_replica::changes::ViewWatch;
+use broker_replica::repeated_fetches::RepeatedFetch;
+use broker_replica::routing::Routing;
+use broker_replica::view::Seen;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use tokio::sync::Notify;
 
 /// One partition of a session.
 pub(crate) struct Cached {
@@ -17,6 +22,17 @@ pub(crate) struct Cached {
     pub fetch: FetchPartition,
     /// The partition's actor has accepted `fetch`.
     pub is_accepted: bool,
+    /// Set while there is nothing to send, so that the partition need not be read.
+    pub idle: Option<Idle>,
+    /// The state in which [`Session::wake`] was last parked on the partition.
+    pub parked: Option<Seen>,
+}
+
+/// What a session keeps of an idle partition.
+pub(crate) struct Idle {
+    /// Any new view ends the idleness.
+    pub watch: ViewWatch,
+    pub repeated: RepeatedFetch,
 }
 
 /// All partitions of a request, including those that it omits.
@@ -27,12 +43,26 @@ pub(crate) struct Session {
     epoch: i32,
     /// In the order in which they are read.
     pub partitions: Vec<Cached>,
+    /// Parked on the idle partitions, across requests.
+    pub wake: Arc<Notify>,
+    /// The routing table in which they were found.
+    routing: Weak<Routing>,
 }
 
 impl Session {
     /// Whether the response may omit partitions.
     pub fn is_incremental(&self) -> bool {
         self.epoch > 0
+    }
+
+    /// Forgets which partitions are idle if `routing` is new, since they may have other actors.
+    pub fn use_routing(&mut self, routing: &Arc<Routing>) {
+        if self.routing.as_ptr() != Arc::as_ptr(routing) {
+            (self.routing, self.wake) = (Arc::downgrade(routing), Arc::default());
+            for cached in &mut self.partitions {
+                (cached.idle, cached.parked) = (None, None);
+            }
+        }
     }
 
     fn update(&mut self, request: FetchRequest) {
@@ -48,7 +78,8 @@ impl Session {
         let mut changed: BTreeMap<_, _> = listed(request.topics).map(|it| (it.tp, it)).collect();
         self.partitions.retain_mut(|cached| {
             if let Some(new) = changed.remove(&cached.tp) {
-                *cached = new;
+                let parked = cached.parked;
+                *cached = Cached { parked, ..new };
             }
             !forgotten.contains(&cached.tp)
         });
@@ -66,6 +97,8 @@ fn listed(topics: Vec<FetchTopic>) -> impl Iterator<Item = Cached> {
             },
             fetch,
             is_accepted: false,
+            idle: None,
+            parked: None,
         })
     })
 }
@@ -106,6 +139,8 @@ impl FetchSessions {
                 id: slot.map(next).filter(|_| epoch == 0).unwrap_or(0),
                 epoch,
                 partitions: listed(request.topics).collect(),
+                wake: Arc::default(),
+                routing: Weak::new(),
             });
         }
         let session = stored.and_then(Arc::into_inner);

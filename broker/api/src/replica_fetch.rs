@@ -7,7 +7,8 @@
 //!
 //! The first phase sends each fetch position to its partition's actor, which validates and records
 //! it (rules R2 to R5). The second phase reads from the views. A position that the follower only
-//! repeats, by omitting it in a fetch session, does not wake the actor of an idle partition.
+//! repeats, by omitting it in a fetch session, does not wake the actor of an idle partition. From
+//! the second repetition on, not even its view is read until it changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use broker_replica::partition::{Cleaned, Partition};
 use broker_replica::routing::{Found, Routing};
+use broker_replica::view::{Isolation, Seen};
 use broker_replication::leader::{FetchOutcome, FetchRefusal, FollowerFetch};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchRequest;
@@ -23,7 +25,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::fetch::{WAIT_MAX, partition_data, refuse};
-use crate::fetch_sessions::{Cached, Session};
+use crate::fetch_sessions::{Cached, Idle, Session};
 use crate::fetch_wait::{FetchResult, Fetcher, Limits, PartitionFetch};
 use crate::{Context, Pending, encode_sharing, fetch_wait};
 
@@ -34,10 +36,13 @@ enum State {
     /// The result is known without reading.
     Ended(Box<FetchResult>),
     /// The position is valid, and the log is read.
-    Accepted,
-    /// An earlier request's position is still valid.
-    Repeated(Arc<Partition>),
+    Accepted(Arc<Partition>),
+    /// The same, for a repeated position. The partition is idle if there is nothing to send.
+    Repeated(Arc<Partition>, Idle, Seen),
 }
+
+/// The partitions of a request that are not idle, by their index in the session.
+type Active = Vec<(usize, State)>;
 
 /// Handles a follower's Fetch.
 #[must_use]
@@ -60,11 +65,19 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pendin
         Err(error) => return refuse(version, error),
     };
     let (routing, now) = (ctx.replicas.routing(), Instant::now());
-    let start = |cached| start(&routing, cached, (replica, broker_epoch), now);
-    let states = session.partitions.iter().map(start).collect();
+    session.use_routing(&routing);
+    let mut active = Vec::new();
+    for (at, cached) in session.partitions.iter_mut().enumerate() {
+        cached.idle.take_if(|idle| idle.watch.has_changed());
+        match &cached.idle {
+            Some(idle) => idle.repeated.note(now),
+            None => active.push((at, start(&routing, cached, (replica, broker_epoch), now))),
+        }
+    }
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
-        let reply = respond(version, replica, &mut session, states, limits).await;
+        let results = wait_and_read(&routing, replica, &mut session, &mut active, limits).await;
+        let reply = encode_results(version, &mut session, active, results);
         ctx.fetch_sessions.put_back(replica, session);
         reply
     })
@@ -91,8 +104,13 @@ fn start(
         offset: Offset(fetch.fetch_offset),
         last_epoch: (last >= 0).then_some(LeaderEpoch(last)),
     };
-    if cached.is_accepted && partition.view().repeat_fetch(&position, now) {
-        return State::Repeated(Arc::clone(partition));
+    if cached.is_accepted {
+        let (watch, view) = partition.watched_view();
+        if let Some(repeated) = view.repeatable(&position).cloned() {
+            repeated.note(now);
+            let seen = Seen::of(&view, Isolation::Replica);
+            return State::Repeated(Arc::clone(partition), Idle { watch, repeated }, seen);
+        }
     }
     let outcome = partition.fetch(position, Offset(fetch.log_start_offset));
     State::Validating(Arc::clone(partition), outcome)
@@ -108,10 +126,10 @@ fn refused(error: ResponseError) -> State {
     }))
 }
 
-/// The state after the actor's `outcome`, if that is not a valid position.
-fn ended(outcome: Option<FetchOutcome>, partition: &Partition) -> Option<State> {
+/// The state after the actor's `outcome`; `None` if it has exited.
+fn validated(partition: &Arc<Partition>, outcome: Option<FetchOutcome>) -> State {
     let view = partition.view();
-    Some(match outcome {
+    match outcome {
         None => refused(ResponseError::NotLeaderOrFollower),
         Some(FetchOutcome::Refused(refusal)) => refused(refusal_code(refusal)),
         Some(FetchOutcome::OutOfRange { log_start }) => State::Ended(Box::new(FetchResult {
@@ -127,53 +145,64 @@ fn ended(outcome: Option<FetchOutcome>, partition: &Partition) -> Option<State> 
             log_start: view.log_start(),
             ..FetchResult::default()
         })),
-        Some(FetchOutcome::Recorded) => return None,
-    })
+        Some(FetchOutcome::Recorded) => State::Accepted(Arc::clone(partition)),
+    }
 }
 
-async fn respond(
-    version: i16,
+fn to_read(partition: &Arc<Partition>, Cached { fetch, .. }: &Cached) -> PartitionFetch {
+    PartitionFetch {
+        partition: Arc::clone(partition),
+        offset: Offset(fetch.fetch_offset),
+        max_bytes: usize::try_from(fetch.partition_max_bytes).unwrap_or(0),
+        fetcher: Fetcher::Follower {
+            // The epoch that was validated: this broker may have been re-elected since.
+            epoch: LeaderEpoch(fetch.current_leader_epoch),
+            hw: Offset(fetch.high_watermark),
+            log_start: Offset(fetch.log_start_offset),
+        },
+    }
+}
+
+/// Returns one result for each valid position in `active`. Idle partitions that change during the
+/// long poll are added to it.
+async fn wait_and_read(
+    routing: &Routing,
     replica: BrokerId,
     session: &mut Session,
-    mut states: Vec<State>,
+    active: &mut Active,
     mut limits: Limits,
-) -> crate::Reply {
-    let mut fetches = Vec::with_capacity(states.len());
-    for (cached, state) in session.partitions.iter_mut().zip(&mut states) {
-        let accepted = match std::mem::replace(state, State::Accepted) {
-            State::Repeated(partition) => Ok(partition),
-            State::Validating(partition, outcome) => {
-                let ended = ended(outcome.await.ok(), &partition);
-                if ended.is_none() {
-                    let epoch = LeaderEpoch(cached.fetch.current_leader_epoch);
-                    partition.report_cleaned(epoch, replica, cleaned(cached));
-                }
-                ended.map_or(Ok(partition), Err)
+) -> Vec<FetchResult> {
+    let mut fetches = Vec::with_capacity(active.len());
+    for (at, state) in active.iter_mut() {
+        let cached = &mut session.partitions[*at];
+        if let State::Validating(partition, outcome) = state {
+            *state = validated(partition, outcome.await.ok());
+            if let State::Accepted(partition) = state {
+                let epoch = LeaderEpoch(cached.fetch.current_leader_epoch);
+                partition.report_cleaned(epoch, replica, cleaned(cached));
             }
-            known => Err(known),
-        };
-        cached.is_accepted = accepted.is_ok();
-        let fetch = &cached.fetch;
-        match accepted {
-            Ok(partition) => fetches.push(PartitionFetch {
-                partition,
-                offset: Offset(fetch.fetch_offset),
-                max_bytes: usize::try_from(fetch.partition_max_bytes).unwrap_or(0),
-                fetcher: Fetcher::Follower {
-                    // The epoch that was validated: this broker may have been re-elected since.
-                    epoch: LeaderEpoch(fetch.current_leader_epoch),
-                    hw: Offset(fetch.high_watermark),
-                    log_start: Offset(fetch.log_start_offset),
-                },
-            }),
-            Err(known) => {
-                *state = known;
-                limits.deadline = Instant::now();
+        }
+        cached.is_accepted = !matches!(state, State::Ended(_));
+        match state {
+            State::Accepted(it) | State::Repeated(it, ..) => fetches.push(to_read(it, cached)),
+            State::Ended(_) | State::Validating(..) => limits.deadline = Instant::now(),
+        }
+    }
+    loop {
+        tokio::select! {
+            biased;
+            () = session.wake.notified() => {}
+            results = fetch_wait::wait_and_read(&fetches, &limits) => return results,
+        }
+        for (at, cached) in session.partitions.iter_mut().enumerate() {
+            if cached.idle.take_if(|it| it.watch.has_changed()).is_some()
+                && let Found::Here(partition) = routing.by_id(cached.tp.topic, cached.tp.partition)
+            {
+                fetches.push(to_read(partition, cached));
+                active.push((at, State::Accepted(Arc::clone(partition))));
             }
         }
     }
-    let results = fetch_wait::wait_and_read(&fetches, &limits).await;
-    encode_results(version, session, states, results)
 }
 
 /// How far the follower has compacted the partition. What it fetches again is dirty again.
@@ -196,21 +225,30 @@ fn has_update(cached: &Cached, result: &FetchResult) -> bool {
 fn encode_results(
     version: i16,
     session: &mut Session,
-    states: Vec<State>,
+    active: Active,
     results: Vec<FetchResult>,
 ) -> crate::Reply {
     let mut results = results.into_iter();
     let mut shared = Vec::new();
     let mut topics: Vec<FetchableTopicResponse> = Vec::new();
-    let mut served = 0;
-    for (at, (cached, state)) in session.partitions.iter().zip(states).enumerate() {
-        let result = match state {
-            State::Ended(result) => *result,
+    let (is_incremental, mut served) = (session.is_incremental(), 0);
+    for (at, mut state) in active {
+        let cached = &mut session.partitions[at];
+        let result = match &mut state {
+            State::Ended(result) => std::mem::take(&mut **result),
             _ => results
                 .next()
                 .expect("one answer for each accepted position"),
         };
-        if session.is_incremental() && !has_update(cached, &result) {
+        if is_incremental && !has_update(cached, &result) {
+            if let State::Repeated(partition, idle, seen) = state {
+                // The registration lasts until the state changes, so one for each state is enough.
+                // The next request notices a change that precedes it.
+                if cached.parked.replace(seen) != Some(seen) {
+                    let _ = partition.park(seen, &session.wake);
+                }
+                cached.idle = Some(idle);
+            }
             continue;
         }
         if !result.records.is_empty() {

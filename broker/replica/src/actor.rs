@@ -29,6 +29,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
+use crate::changes::Counter;
 use crate::partition::compaction::Reports;
 use crate::partition::transactions::TransactionalAppend;
 use crate::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
@@ -92,6 +93,8 @@ pub(super) struct Actor {
     /// A [`Message::Held`] is already queued.
     held_pending: Arc<AtomicBool>,
     published: Published,
+    /// Counts the published views.
+    pub(super) counter: Counter,
     visible_hw: VisibleHw,
     produces: ProduceWaiters<Waiting>,
     /// Fetchers that wait for the next fetch position.
@@ -160,6 +163,7 @@ impl Actor {
             verifying: BTreeMap::new(),
             unverified: BTreeMap::new(),
             published: Arc::new(Publication::new(Arc::new(view), SWEEP_FROM)),
+            counter: shared.counters.allocate(),
             shared,
             log,
             core,
@@ -586,7 +590,8 @@ impl Actor {
         let same_leadership = before.is_leader() && view.is_leader() && before.epoch == view.epoch;
         let monotone = !same_leadership || before.hw <= view.hw;
         uphold(Invariant::HwMonotone, bugs, monotone);
-        self.published.publish(Arc::new(view));
+        self.published
+            .publish_with(Arc::new(view), || self.counter.increment());
     }
 
     fn send_responses(&mut self) {

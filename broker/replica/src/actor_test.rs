@@ -59,6 +59,7 @@ fn bench_on(store: LogStore, bugs: BugSet) -> Bench {
         settings,
         meta: MetadataHandle::new(proposals, image, epoch, controller),
         ticks: mpsc::unbounded_channel().0,
+        counters: Default::default(),
         isr_proposals: mpsc::unbounded_channel().0,
         started: Instant::now() - A_MINUTE,
         following: watch::Sender::new(0),
@@ -246,15 +247,17 @@ fn an_idle_leader_needs_no_tick_and_no_message_for_a_repeated_fetch() {
     let (at_end, later) = (fetch(2, 1, 0, None), Instant::now() + A_MINUTE);
     bench.turn(vec![Message::Tick]);
     assert!(bench.actor.awaits_tick, "broker 2 has not fetched");
-    assert!(!view(&bench).repeat_fetch(&at_end, later));
+    assert!(view(&bench).repeatable(&at_end).is_none());
     bench.fetched(1, 0);
     bench.turn(vec![Message::Tick]);
     assert!(!bench.actor.awaits_tick);
-    assert!(!view(&bench).repeat_fetch(&fetch(2, 0, 0, None), later));
-    assert!(view(&bench).repeat_fetch(&at_end, later));
+    assert!(view(&bench).repeatable(&fetch(2, 0, 0, None)).is_none());
+    let watch = bench.actor.counter.watch();
+    view(&bench).repeatable(&at_end).expect("idle").note(later);
+    assert!(!watch.has_changed());
     bench.produce(Acks::One, &[0]);
     assert!(bench.actor.awaits_tick);
-    assert!(!view(&bench).repeat_fetch(&at_end, later));
+    assert!(watch.has_changed() && view(&bench).repeatable(&at_end).is_none());
     let leader = bench.actor.core.as_leader().expect("it leads");
     let (progress, second) = (&leader.progress()[&BrokerId(2)], Duration::from_secs(1));
     assert!(!progress.lags(Offset(2), A_MINUTE * 2, second));

@@ -32,9 +32,10 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
+use crate::changes::ViewWatch;
 use crate::manager::ReplicaManager;
 use crate::partition::{Cleaned, FollowOutcome, Message, Partition};
-use crate::routing::Found;
+use crate::routing::{Found, Routing};
 
 /// From this version on, a follower reports its high watermark (KIP-1166).
 pub const FETCH_VERSION: i16 = 18;
@@ -52,6 +53,8 @@ const RECONNECT_BACKOFF: (Duration, Duration) =
 const PARTITION_BACKOFF: Duration = Duration::from_millis(50);
 /// Leader changes come in bursts, which end with a pause this long, or after this many periods.
 const BURST: (Duration, u32) = (Duration::from_millis(2), 25);
+/// Cancelling a poll costs a full fetch, so it is delayed by this much for each partition in it.
+const CANCEL_DELAY: Duration = Duration::from_micros(100);
 
 /// The dependencies of a fetcher.
 pub(super) struct FetcherParts {
@@ -83,7 +86,8 @@ pub(super) async fn run(parts: FetcherParts) {
         timeout: TIMEOUT.0,
         paused: BTreeMap::new(),
         session: Session::default(),
-        followers: (None, Vec::new()),
+        routing: Arc::default(),
+        replicas: Vec::new(),
         turn: 0,
     };
     tokio::select! {
@@ -101,9 +105,10 @@ struct Fetcher {
     /// Partitions whose last response was an error, and the end of their backoff.
     paused: BTreeMap<TopicPartition, Instant>,
     session: Session,
-    /// The partitions that followed this leader at a version of `following`, in the order of their
-    /// ids.
-    followers: (Option<u64>, Vec<Arc<Partition>>),
+    /// The routing table that `replicas` was made from.
+    routing: Arc<Routing>,
+    /// All partitions of this broker, in the order of their ids.
+    replicas: Vec<Replica>,
     /// Rotates the partition order, so that full responses starve no partition.
     turn: usize,
 }
@@ -128,6 +133,32 @@ struct PartitionFetch {
     hw: Offset,
     log_start: Offset,
     cleaned: Cleaned,
+}
+
+/// What the fetcher has read from a partition's view.
+struct Replica {
+    partition: Arc<Partition>,
+    watch: ViewWatch,
+    /// Set if it follows this leader and holds its whole log.
+    fetch: Option<PartitionFetch>,
+}
+
+impl Replica {
+    fn of(partition: &Arc<Partition>, leader: BrokerId) -> Self {
+        let (watch, view) = partition.watched_view();
+        let position = view.position.filter(|at| at.leader == leader);
+        Self {
+            partition: Arc::clone(partition),
+            watch,
+            fetch: position.map(|position| PartitionFetch {
+                tp: view.tp,
+                position,
+                hw: view.hw,
+                log_start: view.log_start(),
+                cleaned: view.cleaned(),
+            }),
+        }
+    }
 }
 
 impl Session {
@@ -172,6 +203,7 @@ impl Session {
 impl Fetcher {
     async fn fetch_forever(&mut self) {
         loop {
+            self.parts.following.mark_unchanged();
             let now = Instant::now();
             self.paused.retain(|_, until| *until > now);
             let fetches = self.ready_partitions();
@@ -201,23 +233,17 @@ impl Fetcher {
 
     /// The partitions that follow this leader, hold their whole log, and are not backing off.
     fn ready_partitions(&mut self) -> Vec<PartitionFetch> {
-        let version = Some(*self.parts.following.borrow_and_update());
-        if self.followers.0 != version {
-            let routing = self.parts.manager.routing();
-            let follows = |it: &&Arc<Partition>| it.view().leader == Some(self.parts.leader);
-            let followers = routing.partitions_from(None).filter(follows);
-            self.followers = (version, followers.cloned().collect());
+        let (routing, leader) = (self.parts.manager.routing(), self.parts.leader);
+        if !Arc::ptr_eq(&routing, &self.routing) {
+            let all = routing.partitions_from(None);
+            self.replicas = all.map(|it| Replica::of(it, leader)).collect();
+            self.routing = routing;
         }
-        let ready = self.followers.1.iter().filter_map(|partition| {
-            let view = partition.view();
-            let position = view.position.filter(|at| at.leader == self.parts.leader)?;
-            (!self.paused.contains_key(&view.tp)).then(|| PartitionFetch {
-                tp: view.tp,
-                position,
-                hw: view.hw,
-                log_start: view.log_start(),
-                cleaned: view.cleaned(),
-            })
+        let ready = self.replicas.iter_mut().filter_map(|replica| {
+            if replica.watch.has_changed() {
+                *replica = Replica::of(&replica.partition, leader);
+            }
+            replica.fetch.filter(|it| !self.paused.contains_key(&it.tp))
         });
         ready.collect()
     }
@@ -274,6 +300,8 @@ impl Fetcher {
                     break;
                 }
             }
+            let sent = u32::try_from(self.session.fetches.len()).unwrap_or(u32::MAX);
+            tokio::time::sleep(CANCEL_DELAY * sent).await;
             let ready = self.ready_partitions();
             let is_new = |fetch: &PartitionFetch| {
                 self.session.get(fetch.tp).map(|sent| sent.position) != Some(fetch.position)
@@ -376,7 +404,7 @@ impl Fetcher {
             return;
         }
         self.session.advance(response.session_id);
-        let routing = self.parts.manager.routing();
+        let routing = Arc::clone(&self.routing);
         let mut settling = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {

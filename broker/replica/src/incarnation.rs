@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use crate::actor::{Actor, Parts};
+use crate::changes::Counters;
 use crate::fetcher::FetcherParts;
 use crate::manager::ReplicaManager;
 use crate::partition::{Message, Partition};
@@ -88,6 +89,7 @@ impl Incarnation {
                 bugs: config.bugs,
             },
             meta: manager.meta.clone(),
+            counters: Counters::default(),
             isr_proposals,
             ticks,
             started: manager.started,
@@ -298,6 +300,7 @@ impl Incarnation {
             Arc::from(topic),
             mailbox,
             actor.published(),
+            actor.counter.clone(),
             Arc::clone(&self.shared.inbox),
         ));
         exec::spawn("partition", actor.run());

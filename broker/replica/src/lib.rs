@@ -5,6 +5,7 @@
 //! according to the metadata.
 
 mod actor;
+pub mod changes;
 mod cleaner;
 mod fetcher;
 mod incarnation;
@@ -13,7 +14,7 @@ pub mod manager;
 pub mod partition;
 pub mod publication;
 mod publish;
-mod repeated_fetches;
+pub mod repeated_fetches;
 pub mod routing;
 mod scrub;
 mod sequences;

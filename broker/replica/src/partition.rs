@@ -16,6 +16,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, mpsc, oneshot};
 
+use crate::changes::{Counter, ViewWatch};
 use crate::view::{PartitionView, Published, Seen};
 
 pub(crate) mod compaction;
@@ -246,6 +247,7 @@ pub struct Partition {
     topic: Arc<str>,
     mailbox: mpsc::UnboundedSender<Message>,
     view: Published,
+    counter: Counter,
     inbox: Arc<Inbox>,
 }
 
@@ -255,6 +257,7 @@ impl Partition {
         topic: Arc<str>,
         mailbox: mpsc::UnboundedSender<Message>,
         view: Published,
+        counter: Counter,
         inbox: Arc<Inbox>,
     ) -> Self {
         Self {
@@ -262,6 +265,7 @@ impl Partition {
             topic,
             mailbox,
             view,
+            counter,
             inbox,
         }
     }
@@ -282,6 +286,12 @@ impl Partition {
     #[must_use]
     pub fn view(&self) -> Arc<PartitionView> {
         self.view.load()
+    }
+
+    /// The latest view, and a watch for later ones. Lock-free.
+    #[must_use]
+    pub fn watched_view(&self) -> (ViewWatch, Arc<PartitionView>) {
+        (self.counter.watch(), self.view())
     }
 
     /// Registers `wake` to be notified by the next view that differs from `seen`. Returns the

@@ -71,7 +71,13 @@ impl<V: Observable, W: Wake> Publication<V, W> {
 
     /// Publishes `value`, then wakes every waiter for which it differs.
     pub fn publish(&self, value: Arc<V>) {
+        self.publish_with(value, || {});
+    }
+
+    /// Like [`Self::publish`], and calls `stored` before any waiter is woken.
+    pub fn publish_with(&self, value: Arc<V>, stored: impl FnOnce()) {
         self.current.store(value.clone());
+        stored();
         self.wake_changed(&value);
     }
 

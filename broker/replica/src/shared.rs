@@ -8,6 +8,7 @@ use broker_replication::core::Settings;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::changes::Counters;
 use crate::isr_proposals::Queued;
 use crate::partition::{Inbox, Message};
 
@@ -21,6 +22,8 @@ pub struct Shared {
     pub(crate) isr_proposals: mpsc::UnboundedSender<Queued>,
     /// The mailboxes that the next tick goes to.
     pub(crate) ticks: mpsc::UnboundedSender<mpsc::WeakUnboundedSender<Message>>,
+    /// Counts each partition's views.
+    pub(crate) counters: Counters,
     /// The process's start time, and the origin of every core's clock.
     pub started: Instant,
     /// Incremented when a partition starts following a leader, to wake the fetchers.

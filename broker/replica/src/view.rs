@@ -17,11 +17,10 @@ use broker_replication::leader;
 use broker_txn::aborted::{AbortedIndex, AbortedTransaction};
 use kafka_protocol::ResponseError;
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 use crate::partition::compaction::{Cleaned, Reports};
 use crate::publication::{Observable, Publication};
-use crate::repeated_fetches::RepeatedFetches;
+use crate::repeated_fetches::{RepeatedFetch, RepeatedFetches};
 use crate::transactions::Transactions;
 
 /// The kind of reader, which determines how far it may read.
@@ -171,24 +170,22 @@ impl PartitionView {
         Self { repeated, ..self }
     }
 
-    /// Records that a follower repeated, at `now`, a fetch that the actor had accepted. Succeeds
-    /// only if it is in the ISR and at the log end offset, where nothing but the time is new.
-    /// Otherwise the fetch must be sent to the actor.
+    /// Where to note a repetition of `fetch`, which the actor has accepted before. `None` unless
+    /// the follower is in the ISR and at the log end offset, where nothing but the time is new; the
+    /// fetch must then be sent to the actor.
     #[must_use]
-    pub fn repeat_fetch(&self, fetch: &leader::FollowerFetch, now: Instant) -> bool {
-        let (Some(leadership), Some(repeated)) = (&self.leadership, &self.repeated) else {
-            return false;
-        };
+    pub fn repeatable(&self, fetch: &leader::FollowerFetch) -> Option<&RepeatedFetch> {
+        let leadership = self.leadership.as_ref()?;
         let is_recorded =
             |known: &FollowerView| known.id == fetch.replica && known.offset == Some(fetch.offset);
         let is_idle = fetch.leader_epoch == self.epoch
             && fetch.offset == self.end()
             && leadership.isr.contains(&fetch.replica)
             && leadership.followers.iter().any(is_recorded);
-        if is_idle {
-            repeated.note(fetch.replica, now);
-        }
-        is_idle
+        self.repeated
+            .as_ref()?
+            .of(fetch.replica)
+            .filter(|_| is_idle)
     }
 
     pub(crate) fn with_cleaning(mut self, cleaning: CleaningView) -> Self {

@@ -247,3 +247,49 @@ async fn every_version_of_a_response_can_be_encoded() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetch_session_omits_idle_partitions_until_an_append_ends_the_long_poll() {
+    let mut cluster = Cluster::start(1).await;
+    let leader = cluster.wait_leader(0).await;
+    let id = 1 + leader % 3;
+    cluster.stop(id).await;
+    let (ctx, image) = (cluster.ctx(leader), cluster.controller.image());
+    let state = ReplicaState::default()
+        .with_replica_id(BrokerId(id))
+        .with_replica_epoch(image.brokers[&broker::types::BrokerId(id)].epoch.get());
+    let request = |session: i32, epoch: i32, wait_ms: i32| {
+        FetchRequest::default()
+            .with_replica_state(state.clone())
+            .with_session_id(session)
+            .with_session_epoch(epoch)
+            .with_max_wait_ms(wait_ms)
+            .with_min_bytes(1)
+            .with_max_bytes(1 << 20)
+    };
+    let decoded = async |pending| FetchResponse::decode(&mut body(pending).await, 18).unwrap();
+    let partition = FetchPartition::default()
+        .with_current_leader_epoch(cluster.view(leader, 0).expect("leads").epoch.get())
+        .with_high_watermark(0)
+        .with_log_start_offset(0)
+        .with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default()
+        .with_topic_id(image.topic_by_name(TOPIC).expect("created").id.0)
+        .with_partitions(vec![partition]);
+    let full = request(0, 0, 0).with_topics(vec![topic]);
+    let full = decoded(replica_fetch::handle(ctx, 18, full)).await;
+    assert_eq!(full.responses.len(), 1);
+    let send = |epoch, wait| replica_fetch::handle(ctx, 18, request(full.session_id, epoch, wait));
+    for epoch in 1..=3 {
+        let idle = decoded(send(epoch, 0)).await;
+        assert_eq!((idle.error_code, idle.responses.len()), (0, 0));
+    }
+    let poll = send(4, 60_000);
+    produced(ctx, 0, 1, batch(&numbered("a", 1), None)).await;
+    let woken = decoded(poll).await;
+    assert_eq!(
+        crate::client::values(&woken.responses[0].partitions[0]).len(),
+        1
+    );
+    assert_eq!(decoded(send(4, 0)).await.error_code, 71);
+}
