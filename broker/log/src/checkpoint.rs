@@ -8,7 +8,7 @@
 //! newest checkpoint if the oldest files are gone. It is written after the checkpoint's frame is
 //! synced, so it also proves that the WAL was durable up to there.
 //!
-//! Layout, integers little-endian: version (u32, 2), as-of LSN (u64); number of deleted topics
+//! Layout, integers little-endian: version (u32, 2 or 3), as-of LSN (u64); number of deleted topics
 //! (u32) and their ids (16 bytes each); number of partitions (u32), and for each: topic id,
 //! partition (i32), log start offset, log end offset, high watermark (i64 each), producer state at
 //! the log start (u32 length and bytes), offset of the later producer snapshot (i64, -1 if none)

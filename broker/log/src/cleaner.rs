@@ -50,7 +50,7 @@ const DEAD_BYTES_TOLERATED: u64 = 1 << 20;
 const CHECKPOINT_PAYOFF: u64 = 8;
 
 /// Settings of a cleaner.
-pub(super) struct CleanerConfig {
+pub(super) struct WalCleanerConfig {
     pub files: Arc<WalFiles>,
     pub metrics: Arc<LogMetrics>,
     pub erasure: Arc<Erasure>,
@@ -74,8 +74,8 @@ struct InFlight {
 }
 
 /// Writes checkpoints and reclaims WAL files. See the module documentation.
-pub(super) struct Cleaner {
-    config: CleanerConfig,
+pub(super) struct WalCleaner {
+    config: WalCleanerConfig,
     wal_state: WalState,
     /// `wal_state` covers the frames below this LSN.
     folded: Lsn,
@@ -110,10 +110,10 @@ pub(super) struct Cleaner {
 /// Enqueues a record. Returns its frame's start and end LSN, or `None` if it is rejected.
 pub(super) type Enqueue<'a> = &'a mut dyn FnMut(Payload, Receipt) -> Option<(Lsn, Lsn)>;
 
-impl Cleaner {
+impl WalCleaner {
     /// Creates a cleaner for a WAL that ends at `end` and replays to `wal_state`. The newest
     /// checkpoint ends at `last`.
-    pub fn new(config: CleanerConfig, wal_state: WalState, end: Lsn, last: Lsn) -> Self {
+    pub fn new(config: WalCleanerConfig, wal_state: WalState, end: Lsn, last: Lsn) -> Self {
         let remains = wal_state.last_deleted.map(|topic| (topic, end));
         if remains.is_some() {
             config.erasure.offer(wal_state.live_bytes());
@@ -149,7 +149,8 @@ impl Cleaner {
         self.stuck &= !payload.may_free_space() || is_own;
         match record {
             Record::Append { batches, .. } => self.appended += batches.len(),
-            Record::Cleaned { .. } => (self.compacted, self.needs_sync) = (true, true),
+            Record::CleanerCheckpoint { .. } => (self.compacted, self.needs_sync) = (true, true),
+            Record::DeleteTopic { topic } => self.config.relocations.forget(topic),
             _ => {}
         }
         self.frames += 1;
@@ -413,7 +414,7 @@ impl Cleaner {
         let pinning = states.filter(|(_, it)| it.index.lowest().is_some_and(|lsn| lsn < end));
         let mut copied = false;
         for tp in pinning.map(|(tp, _)| *tp).collect::<Vec<_>>() {
-            match self.copy_of(tp, end, &mut left) {
+            match self.copy_run(tp, end, &mut left) {
                 Ok((payload, bytes)) if self.relocate(tp, payload.clone(), enqueue) => {
                     self.config.metrics.copied_bytes.add(bytes as u64);
                     copied = true;
@@ -433,7 +434,7 @@ impl Cleaner {
 
     /// A record that copies the partition's first run of batches below `end`, and their size. They
     /// are verified, so that corruption is not copied.
-    fn copy_of(
+    fn copy_run(
         &self,
         tp: TopicPartition,
         end: Lsn,

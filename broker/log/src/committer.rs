@@ -19,7 +19,7 @@ use broker_runtime::locks::{Condvar, Lock, Mutex, MutexGuard};
 use broker_storage::room::FULL_POLL;
 use tokio::sync::Notify;
 
-use crate::cleaner::Cleaner;
+use crate::cleaner::WalCleaner;
 use crate::extent::Cached;
 use crate::frame::Payload;
 use crate::metrics::LogMetrics;
@@ -57,7 +57,7 @@ struct Queue {
 
 struct Writer {
     wal: Wal,
-    cleaner: Cleaner,
+    cleaner: WalCleaner,
     /// Dequeued but unwritten frames: the excess over one group, or those left by a full disk.
     pending: VecDeque<Frame>,
     /// Written batches still in memory, oldest first.
@@ -95,7 +95,7 @@ pub(super) struct Committer {
 }
 
 impl Committer {
-    pub fn new(config: CommitterConfig, wal: Wal, cleaner: Cleaner) -> Arc<Self> {
+    pub fn new(config: CommitterConfig, wal: Wal, cleaner: WalCleaner) -> Arc<Self> {
         let end = wal.written();
         Arc::new(Self {
             config,

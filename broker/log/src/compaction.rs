@@ -26,8 +26,8 @@ pub struct CleanerCheckpoint {
 }
 
 impl CleanerCheckpoint {
-    /// The first dirty offset. Below it each key has at most one record, and no batch is aborted or
-    /// transactional.
+    /// The first dirty offset. Below it each key has at most one record, and no record is aborted
+    /// or transactional.
     #[must_use]
     pub const fn cleaned(&self) -> Offset {
         self.cleaned
@@ -215,6 +215,13 @@ impl PartitionLog {
     /// # Errors
     /// The batches do not fit the log, the disk is full or unreadable, or the WAL is closed.
     pub fn replace_cleaned(&mut self, batches: &[u8]) -> Result<(), AppendError> {
+        // Retention may have overtaken the cleaner.
+        let deleted = batch::headers(batches).map_while(Result::ok);
+        let deleted = deleted.take_while(|header| header.next_offset() <= self.log_start());
+        let batches = &batches[deleted.map(|header| header.size).sum()..];
+        if batches.is_empty() {
+            return Ok(());
+        }
         let range = self.range_of(batches)?;
         self.rewrite(|log| log.splice(log.snapshot().replacement(range, batches, None)?, true))
     }

@@ -121,13 +121,13 @@ impl PartitionLog {
         records: &[u8],
     ) -> Result<RepairOutcome, AppendError> {
         let begins = damaged.max(self.log_start());
-        let (mut at, mut same, mut to, mut parted) = (0, Vec::new(), begins, None);
+        let (mut at, mut shared_batches, mut to, mut diverges_at) = (0, Vec::new(), begins, None);
         while at < records.len() && to < extent.next {
             let header = batch::check(&records[at..])?;
             let base = header.base_offset.max(begins);
             if header.next_offset() > begins {
                 if self.state.epochs.at(base) != Some(header.leader_epoch) {
-                    parted = Some(base);
+                    diverges_at = Some(base);
                     break;
                 }
                 to = header.next_offset();
@@ -135,9 +135,9 @@ impl PartitionLog {
                     Some(gap) => {
                         let epoch_end = self.end_offset_for(header.leader_epoch).end;
                         to = to.min(extent.next).min(epoch_end);
-                        same.extend_from_slice(&gap.within(base, to).batch());
+                        shared_batches.extend_from_slice(&gap.within(base, to).batch());
                     }
-                    None => same.extend_from_slice(&records[at..at + header.size]),
+                    None => shared_batches.extend_from_slice(&records[at..at + header.size]),
                 }
                 if to < header.next_offset() {
                     break;
@@ -145,19 +145,19 @@ impl PartitionLog {
             }
             at += header.size;
         }
-        let copy = self.state.copy_of(extent, &same);
-        let is_copy = copy.is_some_and(|copy| copy.len as usize == same.len());
-        let may_differ = self.store.splices_enabled.load(Ordering::Acquire)
-            && self.range_of(&same).is_ok_and(|range| {
+        let copy = self.state.copy_of(extent, &shared_batches);
+        let is_copy = copy.is_some_and(|copy| copy.len as usize == shared_batches.len());
+        let is_cleaned_copy = self.store.splices_enabled.load(Ordering::Acquire)
+            && self.range_of(&shared_batches).is_ok_and(|range| {
                 range.start.max(self.log_start()) == begins && range.end <= extent.next
             });
-        match parted {
+        match diverges_at {
             _ if is_copy => {}
-            None if may_differ => {}
-            Some(parted) => {
+            None if is_cleaned_copy => {}
+            Some(diverges_at) => {
                 return Ok(RepairOutcome::Parted {
                     from: begins,
-                    at: parted,
+                    at: diverges_at,
                     shared: at,
                 });
             }
@@ -170,11 +170,12 @@ impl PartitionLog {
         }
         self.forget_derived_from(begins, is_copy)?;
         if is_copy {
-            self.replace(extent, &same)?;
+            self.replace(extent, &shared_batches)?;
         } else {
-            let range = self.range_of(&same)?;
+            let range = self.range_of(&shared_batches)?;
             self.splice(
-                self.snapshot().replacement(range, &same, Some(extent))?,
+                self.snapshot()
+                    .replacement(range, &shared_batches, Some(extent))?,
                 true,
             )?;
         }

@@ -88,7 +88,7 @@ pub(super) enum Record<'a> {
         content: &'a [u8],
     },
     /// The progress of compaction.
-    Cleaned {
+    CleanerCheckpoint {
         tp: TopicPartition,
         checkpoint: CleanerCheckpoint,
     },
@@ -118,7 +118,7 @@ const MOVED: u8 = 8;
 const PRODUCERS: u8 = 9;
 const REPLACED: u8 = 10;
 const SPLICE: u8 = 11;
-const CLEANED: u8 = 12;
+const CLEANER_CHECKPOINT: u8 = 12;
 
 /// Bytes of a payload before its producer state: the partition and an offset.
 const PRODUCERS_PREFIX: usize = 28;
@@ -174,7 +174,7 @@ impl Payload {
         let mut bytes = BytesMut::new();
         put_tp(&mut bytes, tp);
         checkpoint.put(&mut bytes);
-        Self::new(CLEANED, bytes)
+        Self::new(CLEANER_CHECKPOINT, bytes)
     }
 
     fn batches_of(
@@ -395,7 +395,7 @@ pub(super) fn decode_record(kind: u8, payload: &[u8]) -> Result<Record<'_>, Stri
             tp: tp_at(payload, 0),
             content: &payload[APPEND_PREFIX..],
         },
-        CLEANED if len > APPEND_PREFIX => Record::Cleaned {
+        CLEANER_CHECKPOINT if len > APPEND_PREFIX => Record::CleanerCheckpoint {
             tp: tp_at(payload, 0),
             checkpoint: CleanerCheckpoint::get(&mut &payload[APPEND_PREFIX..])
                 .ok_or("a cleaner checkpoint ends too early")?,

@@ -76,6 +76,7 @@ impl Relocations {
         turn.published.clone()
     }
 
+    /// Call it only when the deletion is folded: until then a writer may have the turn.
     pub fn forget(&self, topic: TopicId) {
         self.0.lock().retain(|tp, _| tp.topic != topic);
     }

@@ -21,6 +21,10 @@ use crate::snapshot::LogSnapshot;
 /// Marks a position within the frame.
 const IN_FRAME: u64 = 1 << 63;
 
+/// Batches further apart in time get extents of their own. Segments consist of whole extents, so
+/// old records would otherwise age with new ones.
+const EXTENT_MS: u64 = 1000;
+
 /// Extents in an index page. Tests get deep trees from few batches.
 pub(super) const PAGE_EXTENTS: usize = if cfg!(test) { 4 } else { 128 };
 /// Beyond this many extents, those of different depths may share a page.
@@ -41,8 +45,16 @@ impl Splice {
     }
 
     fn add_batches(&mut self, batches: &[u8]) {
-        Extent::each_of(self.position(), batches, None, |it| self.extents.push(it));
-        self.data.extend_from_slice(batches);
+        let mut rest = batches;
+        while let Some(Ok(first)) = batch::headers(rest).next() {
+            let headers = batch::headers(rest).map_while(Result::ok);
+            let close = headers
+                .take_while(|it| it.max_timestamp.abs_diff(first.max_timestamp) <= EXTENT_MS);
+            let run;
+            (run, rest) = rest.split_at(close.map(|header| header.size).sum());
+            Extent::each_of(self.position(), run, None, |it| self.extents.push(it));
+            self.data.extend_from_slice(run);
+        }
     }
 
     fn add_page(&mut self, children: &[Extent]) {

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::checkpoint;
-use crate::cleaner::{Cleaner, CleanerConfig};
+use crate::cleaner::{WalCleaner, WalCleanerConfig};
 use crate::committer::{Committer, CommitterConfig, OnFatal};
 use crate::config::LogConfig;
 use crate::erasure::Erasure;
@@ -245,7 +245,6 @@ impl LogStore {
         }
         partitions.forget(topic);
         drop(partitions);
-        self.inner.relocations.forget(topic);
         self.inner
             .enqueue(Payload::delete_topic(topic), Receipt::default())?;
         Ok(())
@@ -394,8 +393,8 @@ fn committer(
         metrics.clone(),
         end,
     );
-    let cleaner = Cleaner::new(
-        CleanerConfig {
+    let cleaner = WalCleaner::new(
+        WalCleanerConfig {
             erasure,
             relocations,
             splices_enabled,

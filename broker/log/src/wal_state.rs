@@ -91,7 +91,7 @@ impl WalState {
                     spliced.map_err(|reason| format!("{tp}: {reason}"))?;
                 }
             }
-            Record::Cleaned { tp, checkpoint } => {
+            Record::CleanerCheckpoint { tp, checkpoint } => {
                 if let Some(state) = partitions.get_mut(&tp) {
                     state.cleaner = Arc::new(checkpoint);
                 }

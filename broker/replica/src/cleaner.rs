@@ -51,18 +51,25 @@ pub(super) async fn run(manager: Arc<ReplicaManager>, mut ended: watch::Receiver
             // The backoff may have been altered.
             Ok(()) = images.changed() => continue,
         }
-        was_busy = config.enable
+        let has_work = config.enable
             && image.compaction_enabled()
-            && clean_all(&manager, config, &ended).await;
+            && manager
+                .routing()
+                .by_id
+                .values()
+                .any(|it| it.compaction.is_some())
+            && !manager.disk_is_full();
+        let round = clean_all(Arc::clone(&manager), config, ended.clone());
+        was_busy = has_work && exec::in_background("log-cleaner", round).await == Some(true);
         last = Instant::now();
     }
 }
 
 /// Visits every compacted partition. Returns whether any made progress.
 async fn clean_all(
-    manager: &ReplicaManager,
+    manager: Arc<ReplicaManager>,
     config: CleanerConfig,
-    ended: &watch::Receiver<bool>,
+    ended: watch::Receiver<bool>,
 ) -> bool {
     let (routing, mut progressed) = (manager.routing(), false);
     for topic in routing.by_id.values() {
@@ -94,10 +101,7 @@ async fn clean_all(
             if *ended.borrow() {
                 return false;
             }
-            progressed |= exec::in_background("log-cleaner", job.run())
-                .await
-                .flatten()
-                .is_some();
+            progressed |= job.run().await.is_some();
         }
     }
     progressed

@@ -310,8 +310,8 @@ impl Producers {
     }
 
     /// Encodes the state of the batches below `at`, which must not exceed the high watermark `hw`,
-    /// for a log that starts at `log_start`.
-    pub fn store(&mut self, log_start: Offset, at: Offset, hw: Offset) -> Bytes {
+    /// with the aborted transactions from `from` on.
+    pub fn store(&mut self, from: Offset, at: Offset, hw: Offset) -> Bytes {
         self.commit(hw);
         let sequences = self.committed.store(at);
         if self.transactions.is_empty() {
@@ -320,7 +320,7 @@ impl Producers {
         let mut out = vec![WITH_TRANSACTIONS];
         out.put_u32_le(u32::try_from(sequences.len()).expect("producers are bounded"));
         out.put_slice(&sequences);
-        self.transactions.store(log_start, at, &mut out);
+        self.transactions.store(from, at, &mut out);
         out.into()
     }
 
@@ -331,9 +331,9 @@ impl Producers {
         batches.chain(self.transactions.last_markers()).collect()
     }
 
-    /// Frees the state that only deleted records needed.
-    pub fn advance_log_start(&mut self, at: Offset) {
-        self.transactions.advance_log_start(at);
+    /// Frees the aborted transactions below `at`, whose records are deleted or compacted away.
+    pub fn forget_aborted(&mut self, at: Offset) {
+        self.transactions.forget_aborted(at);
     }
 
     /// Whether enough has been committed up to `hw` for a new snapshot. With `force`, one batch is

@@ -49,14 +49,14 @@ impl Transactions {
         }
     }
 
-    /// Serializes the committed state below `at`, for a log that starts at `log_start`.
-    pub fn store(&self, log_start: Offset, at: Offset, out: &mut impl BufMut) {
+    /// Serializes the committed state below `at`, with the aborted transactions from `from` on.
+    pub fn store(&self, from: Offset, at: Offset, out: &mut impl BufMut) {
         match self.in_doubt {
             // Their markers may be lost with the deleted records. A replay reopens the others.
             Some(_) => self.committed.clone().without_open().store(at, out),
             None => self.committed.store(at, out),
         }
-        self.aborted.store(log_start, at, out);
+        self.aborted.store(from, at, out);
     }
 
     /// Whether no transaction is known to have been committed or aborted here, or to be open.
@@ -135,7 +135,7 @@ impl Transactions {
         true
     }
 
-    pub fn advance_log_start(&mut self, at: Offset) {
+    pub fn forget_aborted(&mut self, at: Offset) {
         self.aborted.advance_start(at);
     }
 }

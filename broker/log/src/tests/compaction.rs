@@ -130,12 +130,14 @@ proptest! {
         let mut bench = Bench::new(4096);
         for step in steps {
             let model = &bench.model;
-            let offset = |at: Index| model.log_start + at.index((model.end - model.log_start + 1) as usize) as i64;
+            let offsets = (model.end - model.log_start + 1) as usize;
+            let offset = |at: Index| model.log_start + at.index(offsets) as i64;
             match step {
                 Step::Append(count) => bench.append(count, 40),
                 Step::Compact(..) if model.batches.is_empty() => {}
                 Step::Compact(at, count, removed) => {
-                    bench.compact(at.index(model.batches.len()), count, |it| removed >> it & 1 == 1);
+                    let at = at.index(model.batches.len());
+                    bench.compact(at, count, |it| removed >> it & 1 == 1);
                 }
                 Step::Truncate(at) => {
                     let to = offset(at);
@@ -243,4 +245,27 @@ fn nothing_is_written_that_earlier_releases_cannot_read_until_compaction_is_enab
     assert_eq!(append(100), 100);
     store.enable_compaction();
     assert!(append(10) < 20);
+}
+
+#[test]
+fn rewritten_batches_keep_their_age() {
+    let mut bench = Bench::new(1 << 20);
+    for _ in 0..3 {
+        bench.serial += 3_600_000;
+        let bytes = batch(bench.serial, 2, 1);
+        bench.log.append(LeaderEpoch(0), &produced(&bytes)).unwrap();
+        bench.model.append(0, &bytes);
+    }
+    bench.compact(0, 3, |_| false);
+    let retention = crate::Retention {
+        segment_bytes: i64::MAX,
+        segment_ms: 60_000,
+        retention_bytes: -1,
+        retention_ms: 5_000_000,
+    };
+    let kept = bench
+        .log
+        .snapshot()
+        .start_to_keep(&retention, 3 * 3_600_000, Offset(6));
+    assert_eq!(kept, Offset(2));
 }

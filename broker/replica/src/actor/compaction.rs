@@ -79,7 +79,7 @@ impl Actor {
         };
         self.log.store_cleaner_checkpoint(next)?;
         if let Some(producers) = &mut self.producers {
-            producers.advance_log_start(offset);
+            producers.forget_aborted(offset);
         }
         Ok(())
     }

@@ -179,7 +179,8 @@ impl Bench {
 
     /// The log's records as `offset:key=value`, and its markers as `offset:commit`.
     fn content(&self) -> String {
-        let (bytes, mut at, mut all) = (self.read(0, Isolation::Replica), 0, Vec::new());
+        let bytes = self.read(self.actor.log.log_start().get(), Isolation::Replica);
+        let (mut at, mut all) = (0, Vec::new());
         for header in headers(&bytes).map(Result::unwrap) {
             let batch = &bytes[at..at + header.size];
             at += header.size;
@@ -325,6 +326,16 @@ fn a_truncation_voids_the_pass_in_progress() {
     bench.actor.truncate(Offset(2)).unwrap();
     assert!(!bench.finish_pass(pass));
     assert_eq!(bench.content(), "0:a=1 1:a=2");
+}
+
+#[test]
+fn a_pass_that_retention_overtakes_still_completes() {
+    let mut bench = compacting(BugSet::NONE);
+    bench.write("a=1, a=2, b=1, b=2", None);
+    let pass = bench.begin_pass(4, 0, u64::MAX);
+    bench.actor.advance_log_start(Offset(1));
+    assert!(bench.finish_pass(pass));
+    assert_eq!(bench.content(), "1:a=2 3:b=2");
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl Actor {
                 debug!(partition = %self.tp, %at, "the log begins later");
                 self.grew = true;
                 if let Some(producers) = &mut self.producers {
-                    producers.advance_log_start(at);
+                    producers.forget_aborted(at);
                 }
                 self.rebuild_partial_producers();
             }

@@ -27,15 +27,14 @@ impl Actor {
         );
     }
 
-    /// Replaces corrupt records with the leader's. Returns whether that succeeded. They can be read
-    /// at once, so the producer state is rebuilt to learn their aborted transactions.
+    /// Replaces corrupt records with the leader's. Returns whether that succeeded.
     pub(super) fn repair(&mut self, records: &Bytes) -> Result<bool, AppendError> {
         match self.log.repair(records)? {
             RepairOutcome::Replaced => {
                 let next = self.log.fetch_position().0;
                 info!(partition = %self.tp, %next, "damaged records were replaced");
                 self.grew = true;
-                self.rebuild_producers();
+                self.reread_producers();
             }
             RepairOutcome::Parted { at, .. } if at < self.core.hw() => {
                 error!(
@@ -51,10 +50,19 @@ impl Actor {
             RepairOutcome::Parted { shared, .. } => {
                 self.log.replace_suffix(&records.slice(..shared))?;
                 self.grew = true;
-                self.rebuild_producers();
+                self.reread_producers();
             }
         }
         Ok(true)
+    }
+
+    /// Repaired batches can be read at once, so their aborted transactions must be known first. A
+    /// long repair rereads the log only at its end, or when the state is needed.
+    fn reread_producers(&mut self) {
+        self.producers = None;
+        if !self.log.is_damaged() || self.core.as_leader().is_some() {
+            self.rebuild_producers();
+        }
     }
 
     /// Handles damage on a leader, which cannot refetch: it rewrites batches with a single flipped
@@ -74,7 +82,7 @@ impl Actor {
             Ok(true) => {
                 info!(partition = %self.tp, "damaged records were written again as they were");
                 self.grew = true;
-                self.rebuild_producers();
+                self.reread_producers();
             }
             Err(error) => warn!(partition = %self.tp, %error, "damaged records stay as they are"),
         }

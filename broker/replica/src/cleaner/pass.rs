@@ -79,6 +79,8 @@ pub(crate) struct Pass {
     room: u64,
     output: Output,
     first_expiring: Option<Offset>,
+    /// Where a read last needed a newer snapshot.
+    gone_at: Option<Offset>,
     io_bytes: u64,
 }
 
@@ -100,6 +102,7 @@ impl Pass {
             room,
             output: Output::default(),
             first_expiring: None,
+            gone_at: None,
             io_bytes: 0,
             input,
         }
@@ -125,12 +128,19 @@ impl Pass {
 
     /// Continues with the log after a step was applied. Older snapshots may lose their files.
     pub fn continue_with(&mut self, log: LogSnapshot) {
+        self.at = self.at.max(log.log_start());
         self.input.log = log;
     }
 
     /// Does the next part. Returns a step that must be applied before it continues.
     pub fn advance(&mut self) -> Result<Option<Step>, ReadError> {
-        let chunk = self.read()?;
+        let chunk = match self.read() {
+            // Retention has overtaken the pass, or the WAL cleaner has moved the batches.
+            Err(ReadError::Gone { .. }) if self.gone_at.replace(self.at) != Some(self.at) => {
+                return Ok(self.flush().or(Some(Step::Replace(Vec::new()))));
+            }
+            read => read?,
+        };
         let aborted = self.aborted_in(&chunk);
         let mut batches = split(&chunk).map(|(header, batch)| {
             let is_aborted = header.is_transactional()
