@@ -287,6 +287,17 @@ impl Client {
         }
     }
 
+    /// The offsets of the records in the leader's first response, tombstones included.
+    pub fn record_offsets(&mut self, topic: &str, index: i32) -> Vec<i64> {
+        let mut bytes = self.until("records", |client, id| {
+            let data = client.fetch(id, topic, index, 0)?;
+            data.records.filter(|it| data.error_code == 0 && !it.is_empty())
+        });
+        let batches = RecordBatchDecoder::decode_all(&mut bytes).expect("records decode");
+        let records = batches.into_iter().flat_map(|batch| batch.records);
+        records.map(|record| record.offset).collect()
+    }
+
     fn read(&mut self, id: i32, topic: &str, index: i32, from: i64) -> Option<Vec<(i64, String)>> {
         let data = self.fetch(id, topic, index, from)?;
         if data.error_code != 0 {
@@ -347,10 +358,17 @@ pub fn batch(values: &[String]) -> Bytes {
 
 /// The same with a timestamp, in milliseconds since 1970.
 pub fn batch_at(values: &[String], timestamp: i64) -> Bytes {
-    let records: Vec<_> = values
+    let records: Vec<_> = values.iter().map(|it| (None, Some(it.as_str()))).collect();
+    keyed_batch(&records, timestamp)
+}
+
+/// One record batch with these keys and values.
+pub fn keyed_batch(records: &[(Option<&str>, Option<&str>)], timestamp: i64) -> Bytes {
+    let bytes = |text: &str| Bytes::from(text.to_owned());
+    let records: Vec<_> = records
         .iter()
         .zip(0..)
-        .map(|(value, at)| Record {
+        .map(|((key, value), at)| Record {
             transactional: false,
             control: false,
             delete_horizon: false,
@@ -362,8 +380,8 @@ pub fn batch_at(values: &[String], timestamp: i64) -> Bytes {
             // The encoder puts records into one batch whose sequence numbers follow each other.
             sequence: at - 1,
             timestamp,
-            key: None,
-            value: Some(Bytes::from(value.clone())),
+            key: key.map(bytes),
+            value: value.map(bytes),
             headers: Default::default(),
         })
         .collect();

@@ -4,6 +4,7 @@
 mod admin;
 mod authority;
 mod client;
+mod compaction;
 mod compatibility;
 mod deletion;
 mod groups;

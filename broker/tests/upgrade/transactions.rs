@@ -1,4 +1,5 @@
-//! The upgrade from the last release without transactions, which begin to work when it is complete.
+//! The upgrade from the last release without transactions and compaction, which begin to work when
+//! it is complete.
 
 use std::path::Path;
 
@@ -6,7 +7,7 @@ use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest};
 
 use crate::admin::text;
-use crate::client::Client;
+use crate::client::{Client, keyed_batch};
 use crate::nodes::wait_until;
 use crate::producer::{Outcome, Producer, Protocol, TRANSACTION, outcome};
 use crate::{Cluster, Load, old};
@@ -33,13 +34,18 @@ fn find_coordinator(client: &mut Client, id: i32) -> Outcome {
 }
 
 #[test]
-fn transactions_begin_to_work_when_the_last_broker_is_upgraded() {
+fn transactions_and_compaction_begin_to_work_when_the_last_broker_is_upgraded() {
     let old = &*old::build_without_transactions();
     let new = Path::new(env!("CARGO_BIN_EXE_broker"));
     let mut cluster = Cluster::start(old);
     let mut client = cluster.client();
     let load = Load::start(&cluster);
     client.create_topic("output", 1, 3);
+    let compacted = [("cleanup.policy", "compact"), ("segment.ms", "1")];
+    client.create_topic_with("table", 1, 3, &compacted);
+    for (key, timestamp) in [("a", 10), ("b", 20), ("a", 30), ("c", 40)] {
+        client.produce("table", 0, -1, keyed_batch(&[(Some(key), Some("value"))], timestamp));
+    }
 
     // Broker 2 is downgraded once, so that each broker has been new, but never all at once.
     let mut binaries = [old; 3];
@@ -56,6 +62,7 @@ fn transactions_begin_to_work_when_the_last_broker_is_upgraded() {
             );
             assert_eq!(finalized_features(&mut client, id), [], "broker {id}");
         }
+        assert_eq!(client.record_offsets("table", 0), [0, 1, 2, 3]);
         cluster.replace_and_rejoin(id, binary);
         binaries[id as usize - 1] = binary;
         load.goes_on();
@@ -77,6 +84,7 @@ fn transactions_begin_to_work_when_the_last_broker_is_upgraded() {
         assert_eq!(client.committed_offset(name, "load", true), Ok(7));
     }
     assert_eq!(client.read_committed("output", 0), ["V1", "V2"]);
+    wait_until("compaction", || client.record_offsets("table", 0) == [1, 2, 3]);
     load.goes_on();
     load.stop_and_check(&mut client);
 
