@@ -136,8 +136,8 @@ def memory(arguments: argparse.Namespace) -> None:
     for batches in (arguments.batches // 100, arguments.batches // 10, arguments.batches):
         produce(repeat(request, (batches - written) // 100))
         written = end_offsets("small", 100)
-        sizes = f"{disk_megabytes('small'):,.0f} MB on disk, {resident_megabytes(0):.0f} MB resident"
-        print(f"{written:,} batches: {sizes}", flush=True)
+        disk, resident = disk_megabytes("small"), resident_megabytes(0)
+        print(f"{written:,} batches: {disk:,.0f} MB on disk, {resident:.0f} MB resident")
     for how in (signal.SIGKILL, signal.SIGTERM):
         stop(0, how)
         for path in SCRATCH.glob("0/log/*.wal"):

@@ -243,6 +243,18 @@ fn partitions(sources: &Sources, encoder: &mut DescriptorEncoder<'_>) -> Encoded
             .map(|(labels, view)| (labels.clone(), value(view)));
         gauges(encoder, name, help, samples)?;
     }
+    let cleaned = views.iter().flat_map(|(labels, view)| {
+        let cleaned = view.cleaned();
+        let scopes = [("this", cleaned.here), ("all", cleaned.everywhere)];
+        let scopes = scopes.into_iter().filter(move |_| cleaned.here.get() > 0);
+        scopes.map(|(replicas, offset)| {
+            let mut labels = labels.clone();
+            labels.push(("replicas", replicas.to_owned()));
+            (labels, offset.get())
+        })
+    });
+    let help = "The offset below which this replica, or every one, has compacted the partition";
+    gauges(encoder, "broker_partition_cleaned_offset", help, cleaned)?;
     let led = || views.iter().filter(|(_, view)| view.is_leader());
     for (name, help, value) in LEADER_GAUGES {
         let samples = led().map(|(labels, view)| (labels.clone(), value(view)));

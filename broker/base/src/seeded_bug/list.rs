@@ -660,7 +660,8 @@ macro_rules! with_seeded_bugs {
             rule: "A producer's last batch stays, even if empty (KAFKA-5490).",
             decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
             anomalies: ["sequence-refused"], nemeses: ["kill"],
-            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::LastBatchOfProducerRemoved"],
+            shown: ["replica/src/actor/compaction_test.rs":
+                        "SeededBug::LastBatchOfProducerRemoved"],
             flags: &["--compaction"],
         }
         /// M74: a consumer gets nothing where only removed records follow.

@@ -205,7 +205,7 @@ pub const REGISTRY: &[Entry] = &[
         Lock::WalRelocations,
         (35, "wal-relocations"),
         "log/src/relocation.rs",
-        "Whether a partition's writer or the WAL cleaner changes its index. Never taken to append or \
-         to read; no IO under it.",
+        "Whether a partition's writer or the WAL cleaner changes its index. Never taken to append \
+         or to read; no IO under it.",
     ),
 ];

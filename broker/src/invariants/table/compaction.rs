@@ -5,8 +5,8 @@ use super::{Entry, SeededBug, link};
 pub(super) const LATEST_STAYS: Entry = Entry {
     id: "I28",
     invariant: None,
-    statement: "Compaction changes no key's latest committed value, and no producer's state, on any \
-                replica.",
+    statement: "Compaction changes no key's latest committed value, and no producer's state, on \
+                any replica.",
     asserted: &[
         link("replica/src/cleaner/pass.rs", "fn filter"),
         link("replica/src/actor/compaction.rs", "fn cleaned_everywhere"),
