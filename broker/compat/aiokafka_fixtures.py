@@ -12,6 +12,8 @@ def setup_test_class(request: pytest.FixtureRequest) -> Iterator[None]:
     """Gives a class of tests an event loop and the addresses of the running cluster."""
     tests = request.cls
     tests.hosts = os.environ["BROKERS"].split(",")
+    tests.kafka_host, port = tests.hosts[0].split(":")
+    tests.kafka_port = int(port)
     tests.kafka_version = "4.1.0"
     tests.loop = asyncio.new_event_loop()
     asyncio.set_event_loop(tests.loop)
