@@ -11,17 +11,20 @@ use super::args::BenchArgs;
 use super::plan::Case;
 use crate::args::{DurabilityName, Target};
 use harness_base::folder::Folder;
+use harness_base::threads::on_thread;
 use harness_cluster::runtime::ClusterSpec;
 use harness_kafka::kafka::{CreateTopic, RequestError, newest};
 use harness_kafka::secure::claim::{Claim, Names};
 use harness_kafka::secure::concealed;
 use harness_run::testbed::{Testbed, UP_WITHIN, durability_args};
-use harness_run::{ClientConfig, ManagedRuntime, journal_dir};
+use harness_run::{ManagedRuntime, journal_dir};
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 
 const WITHIN: Duration = Duration::from_secs(10);
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(50);
+/// Time for a broker to remove the files of a deleted topic.
+pub const ERASED_WITHIN: Duration = Duration::from_secs(2);
 /// A message that takes longer fails; the case reports how many did.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -31,12 +34,10 @@ pub struct BenchCluster {
     pub folder: Folder,
     /// Human-readable description of the cluster.
     pub named: String,
-    journal: Option<Journal>,
     /// `None` for an external cluster.
-    spec: Option<ClusterSpec>,
+    journal: Option<Journal>,
     replicas: i16,
     min_isr: i32,
-    clients: ClientConfig,
 }
 
 impl BenchCluster {
@@ -51,7 +52,7 @@ impl BenchCluster {
         let out = args.out.join("bench");
         let folder = Folder::create(&out, 0)
             .with_context(|| format!("cannot create a folder in {}", out.display()))?;
-        let (testbed, journal, named, spec) = match (own, &args.bootstrap) {
+        let (testbed, journal, named) = match (own, &args.bootstrap) {
             (Some(own), _) => {
                 let owner = Owner {
                     run: format!("bench-{}", folder.name().to_lowercase()),
@@ -69,6 +70,11 @@ impl BenchCluster {
                     ""
                 };
                 let mut broker_args = durability_args(target, durability);
+                if target == Target::Kafka {
+                    // By default, a deleted topic's files stay for a minute. This is also how often
+                    // Kafka looks for them, so it must not be 0.
+                    broker_args.push("log.segment.delete.delay.ms=500".to_owned());
+                }
                 broker_args.extend(flags.broker_settings());
                 let spec = ClusterSpec {
                     run_id: owner.run,
@@ -91,11 +97,11 @@ impl BenchCluster {
                     args.brokers,
                     own.kind.name()
                 );
-                (testbed, Some(journal), named, Some(spec))
+                (testbed, Some(journal), named)
             }
             (None, Some(bootstrap)) => {
                 let testbed = Testbed::external(bootstrap, &clients, &args.out).await?;
-                (testbed, None, format!("the cluster at {bootstrap}"), None)
+                (testbed, None, format!("the cluster at {bootstrap}"))
             }
             (None, None) => anyhow::bail!("neither a runtime nor --bootstrap"),
         };
@@ -109,10 +115,8 @@ impl BenchCluster {
             folder,
             named,
             journal,
-            spec,
             replicas: i16::try_from(brokers.min(3)).unwrap_or(3),
             min_isr: i32::try_from(brokers.min(2)).unwrap_or(2),
-            clients,
         };
         if let Err(error) = bed.testbed.ready(UP_WITHIN).await {
             bed.down().await?;
@@ -121,15 +125,19 @@ impl BenchCluster {
         Ok(bed)
     }
 
-    /// Replaces a managed cluster with an empty one. At full speed each case leaves gigabytes on
-    /// disk, which must not slow down the next.
-    pub async fn renew(&mut self, own: Option<&ManagedRuntime>) -> anyhow::Result<()> {
-        let (Some(own), Some(spec)) = (own, &self.spec) else {
+    /// Deletes `topic` from a managed cluster, and waits until the disk is at rest. At full speed
+    /// each case leaves gigabytes, which must not slow down the next. The brokers keep running, so
+    /// that a JVM stays warm.
+    pub async fn discard(&self, topic: String) -> anyhow::Result<()> {
+        if self.journal.is_none() {
             return Ok(());
-        };
-        self.testbed.down().await?;
-        self.testbed = Testbed::start(own, spec, &self.clients).await?;
-        Ok(self.testbed.ready(UP_WITHIN).await?)
+        }
+        let topics = [topic];
+        let deleted = self.testbed.brokers.delete_topics(&topics, WITHIN * 3);
+        deleted.await.context("a case's topic cannot be deleted")?;
+        tokio::time::sleep(ERASED_WITHIN).await;
+        let folder = std::fs::File::open(self.folder.path())?;
+        Ok(on_thread("sync", move || nix::unistd::syncfs(&folder)).await?)
     }
 
     pub fn replication_factor(&self) -> i16 {

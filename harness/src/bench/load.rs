@@ -68,7 +68,7 @@ pub struct Measured {
     /// CPU seconds of all brokers per acknowledged megabyte.
     pub brokers_cpu_per_mb: Option<f64>,
     pub client_cpu_per_mb: f64,
-    /// Peak resident memory of the largest broker.
+    /// Peak resident memory of the largest broker, in this case or an earlier one.
     pub broker_memory_mb: Option<f64>,
 }
 
@@ -189,6 +189,7 @@ pub async fn run(bed: &BenchCluster, case: &Case, seconds: Duration) -> anyhow::
         anyhow::Ok(latencies)
     });
     let latencies = joined.await?;
+    bed.discard(topic).await?;
     Ok(measured(case, seconds, &meter, &latencies, before, after))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! * [`plan`] lists the cases; [`load`], [`failover`], [`groups`] and [`transactions`] measure
 //!   them
+//! * [`floor`]: a plain relay, which bounds what a broker can reach on this machine
 //! * [`cluster`]: the cluster; [`usage`]: its CPU and memory; [`table`]: formats the results
 //!
 //! The reference broker and any other (`--bootstrap`) get the same client, cases and clock, so
@@ -10,6 +11,7 @@
 mod args;
 mod cluster;
 mod failover;
+mod floor;
 mod groups;
 mod load;
 mod plan;
@@ -18,12 +20,15 @@ mod table;
 mod transactions;
 mod usage;
 
+use std::time::Duration;
+
 use anyhow::Context as _;
 use checker::report::text::plural;
 
 use crate::args::{DurabilityName, Target};
 use cluster::BenchCluster;
 use harness_base::exit::Exit;
+use harness_base::threads::on_thread;
 use harness_kafka::secure::{claim, concealed};
 use harness_run::ManagedRuntime;
 use plan::{Case, Load};
@@ -115,6 +120,11 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
     let transactions = plan::of_transactions(args);
     let mut all = Vec::from_iter(loads.chain(groups.iter().map(|case| case.name())));
     all.extend(transactions.iter().map(|case| case.name()));
+    let floors = usize::from(plan::has_floor(args));
+    all.extend(std::iter::repeat_n(
+        "floor (a plain relay)".to_owned(),
+        floors,
+    ));
     let (clusters, kills) = match &args.bootstrap {
         Some(bootstrap) => (vec![format!("the cluster at {bootstrap}")], 0),
         None => {
@@ -126,11 +136,21 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
             (clusters.collect(), 2 * u64::from(args.deaths))
         }
     };
+    let warm_ups = plan::warm_ups(args);
+    let discards = match args.bootstrap {
+        Some(_) => 0,
+        None => cases.len() + warm_ups.len(),
+    };
+    let warm_ups = warm_ups.iter().map(|(_, seconds)| plan::WARM_UP + *seconds);
+    let floors =
+        (floors * args.durability.len()) as f64 * (plan::WARM_UP + args.seconds).as_secs_f64();
     let each = (cases.len() + transactions.len()) as f64
         * (plan::WARM_UP + args.seconds).as_secs_f64()
         + groups.len() as f64 * args.seconds.as_secs_f64()
+        + warm_ups.sum::<Duration>().as_secs_f64()
+        + discards as f64 * cluster::ERASED_WITHIN.as_secs_f64()
         + kills as f64 * failover::TAKES.as_secs_f64();
-    let seconds = (each * clusters.len() as f64).ceil() as u64;
+    let seconds = (each * clusters.len() as f64 + floors).ceil() as u64;
     if args.json {
         let object = serde_json::json!({
             "cases": all, "leader-kills": kills, "clusters": clusters, "seconds": seconds,
@@ -186,10 +206,10 @@ async fn on_one_cluster(
     target: Target,
     durability: Option<DurabilityName>,
 ) -> anyhow::Result<Report> {
-    let mut bed = BenchCluster::up(args, own, target, durability).await?;
+    let bed = BenchCluster::up(args, own, target, durability).await?;
     to_stderr!("{} is up; results in {}", bed.named, bed.folder.shown(""));
     bed.testbed.client_access.access.report();
-    let measured = measure(args, &mut bed, own, target, durability).await;
+    let measured = measure(args, &bed, own, target, durability).await;
     // Always stop the cluster before returning an error.
     let down = bed.down().await;
     let results = measured?;
@@ -210,21 +230,26 @@ async fn on_one_cluster(
 
 async fn measure(
     args: &BenchArgs,
-    bed: &mut BenchCluster,
+    bed: &BenchCluster,
     own: Option<&ManagedRuntime>,
     target: Target,
     durability: Option<DurabilityName>,
 ) -> anyhow::Result<Report> {
     let started = jiff::Timestamp::now().to_string();
+    for (case, seconds) in plan::warm_ups(args) {
+        to_stderr!("warming up for {seconds:?}");
+        load::run(bed, &case, seconds).await?;
+    }
+    let floor = match target == Target::Broker && plan::has_floor(args) {
+        true => Some(measure_floor(args, bed).await?),
+        false => None,
+    };
     let mut cases = Vec::new();
     let mut base_rate = None;
     for case in plan::cases(args).map_err(anyhow::Error::msg)? {
         let Some(case) = with_rate(case, base_rate) else {
             continue;
         };
-        if !cases.is_empty() {
-            bed.renew(own).await?;
-        }
         let measured = load::run(bed, &case, args.seconds).await?;
         to_stderr!("{}", table::line(&measured));
         if case.is_base() {
@@ -232,12 +257,8 @@ async fn measure(
         }
         cases.push(measured);
     }
-    let (mut used, mut groups) = (!cases.is_empty(), Vec::new());
-    for (at, case) in plan::of_groups(args).into_iter().enumerate() {
-        // Group cases write little, so they share one cluster.
-        if at == 0 && std::mem::replace(&mut used, true) {
-            bed.renew(own).await?;
-        }
+    let mut groups = Vec::new();
+    for case in plan::of_groups(args) {
         // An external cluster may not support groups, or may deny access to them.
         match groups::run(bed, case, args.seconds).await {
             Ok(timed) => {
@@ -251,10 +272,7 @@ async fn measure(
             Err(error) => return Err(error.context(case.name())),
         }
     }
-    let transactions = measure_transactions(args, bed, own, &mut used).await?;
-    if used && args.deaths > 0 {
-        bed.renew(own).await?;
-    }
+    let transactions = measure_transactions(args, bed, own).await?;
     let failovers = match bed.testbed.runtime {
         Some(_) => failover::all(bed, args.deaths).await?,
         None => Vec::new(),
@@ -275,21 +293,26 @@ async fn measure(
     Ok(Report {
         results,
         transactions,
+        floor,
     })
 }
 
-/// The cases write little, so they share one cluster. `used` says whether it has served others.
+/// Measures the plain relay on the cluster's disk, for as long as a case loads the cluster.
+async fn measure_floor(args: &BenchArgs, bed: &BenchCluster) -> anyhow::Result<floor::Floor> {
+    let (dir, seconds) = (bed.folder.file("floor"), plan::WARM_UP + args.seconds);
+    let floor = on_thread("floor", move || floor::run(&dir, seconds)).await;
+    let floor = floor.context("the plain relay failed")?;
+    to_stderr!("{}", table::floor_line(&floor));
+    Ok(floor)
+}
+
 async fn measure_transactions(
     args: &BenchArgs,
-    bed: &mut BenchCluster,
+    bed: &BenchCluster,
     own: Option<&ManagedRuntime>,
-    used: &mut bool,
 ) -> anyhow::Result<Vec<groups::Timed>> {
-    let (cases, mut all) = (plan::of_transactions(args), Vec::new());
-    if !cases.is_empty() && std::mem::replace(used, true) {
-        bed.renew(own).await?;
-    }
-    for case in cases {
+    let mut all = Vec::new();
+    for case in plan::of_transactions(args) {
         match transactions::run(bed, case, args.seconds).await {
             Ok(Some(timed)) => {
                 to_stderr!("{}", table::group_line(&timed));

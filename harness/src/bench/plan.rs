@@ -5,11 +5,19 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::args::BenchArgs;
+use crate::args::Target;
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::clients::Acks;
 
 /// Time for connections, first segments and the client's own ramp-up.
 pub const WARM_UP: Duration = Duration::from_secs(2);
+
+/// How long Kafka's JVM is given to compile its request paths. JIT compilation counts requests, not
+/// bytes, so a moderate rate does it without filling the disk.
+const JVM_WARM_UP: Duration = Duration::from_secs(60);
+const JVM_WARM_UP_RATE: f64 = 10_000.0;
+
+const FLOOR: &str = "floor";
 
 /// The offered load.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -92,6 +100,25 @@ fn is_chosen(args: &BenchArgs, name: &str) -> bool {
     args.only.is_empty() || args.only.iter().any(|word| name.contains(word))
 }
 
+/// Whether the plain relay is measured. It shares the disk only with a managed cluster.
+pub fn has_floor(args: &BenchArgs) -> bool {
+    args.bootstrap.is_none() && args.targets.contains(&Target::Broker) && is_chosen(args, FLOOR)
+}
+
+/// The unmeasured loads that precede a cluster's cases, with their durations. If Kafka is among the
+/// targets, every target gets them.
+pub fn warm_ups(args: &BenchArgs) -> Vec<(Case, Duration)> {
+    if args.bootstrap.is_some() || !args.targets.contains(&Target::Kafka) {
+        return Vec::new();
+    }
+    let steady = Case {
+        consumers: 3,
+        load: Load::Rate(JVM_WARM_UP_RATE),
+        ..base()
+    };
+    vec![(steady, JVM_WARM_UP), (base(), args.seconds)]
+}
+
 pub fn of_groups(args: &BenchArgs) -> Vec<GroupCase> {
     let chosen = |case: &GroupCase| is_chosen(args, &case.name());
     all_of_groups(args).filter(chosen).collect()
@@ -134,6 +161,7 @@ pub fn cases(args: &BenchArgs) -> Result<Vec<Case>, String> {
     let names: Vec<String> = names
         .chain(all_of_groups(args).map(GroupCase::name))
         .chain(all_of_transactions().map(TransactionCase::name))
+        .chain([FLOOR.to_owned()])
         .collect();
     if let Some(word) = args
         .only
@@ -154,8 +182,8 @@ pub fn cases(args: &BenchArgs) -> Result<Vec<Case>, String> {
     Ok(cases)
 }
 
-fn all(args: &BenchArgs) -> Vec<Case> {
-    let base = Case {
+fn base() -> Case {
+    Case {
         name: BASE.to_owned(),
         acks: Acks::All.to_string(),
         size: 1_000,
@@ -163,7 +191,11 @@ fn all(args: &BenchArgs) -> Vec<Case> {
         producers: 4,
         consumers: 0,
         load: Load::Full,
-    };
+    }
+}
+
+fn all(args: &BenchArgs) -> Vec<Case> {
+    let base = base();
     let mut cases = vec![base.clone()];
     let mut vary = |name: &str, change: &dyn Fn(&mut Case)| {
         let mut case = base.clone();
@@ -215,6 +247,14 @@ mod tests {
             ];
             assert_eq!(changed.iter().filter(|c| **c).count(), 1, "{case:?}");
         }
+    }
+
+    #[test]
+    fn both_brokers_are_warmed_up_if_one_is_kafka() {
+        assert_eq!(warm_ups(&parse("")), []);
+        let both = warm_ups(&parse("--target broker,kafka"));
+        assert_eq!(both[0].1, JVM_WARM_UP);
+        assert_eq!(both, warm_ups(&parse("--target kafka")));
     }
 
     #[test]

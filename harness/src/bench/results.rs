@@ -1,9 +1,9 @@
 //! The format of `bench.json`.
 
 use super::load::Measured;
-use super::{failover, groups};
+use super::{failover, floor, groups};
 
-/// All results for one cluster configuration. A managed cluster is recreated for each case.
+/// All results for one cluster configuration. Its cases run one after the other.
 #[derive(Debug, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Results {
@@ -30,6 +30,9 @@ pub(super) struct Report {
     pub results: Results,
     /// The percentiles are those of the commit alone.
     pub transactions: Vec<groups::Timed>,
+    /// The plain relay, measured beside the idle reference broker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub floor: Option<floor::Floor>,
 }
 
 impl std::ops::Deref for Report {

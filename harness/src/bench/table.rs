@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use super::floor::Floor;
 use super::groups::Timed;
 use super::load::Measured;
 use super::results::Report;
@@ -28,6 +29,13 @@ pub fn line(measured: &Measured) -> String {
             0 => String::new(),
             failed => format!("  {failed} FAILED"),
         },
+    )
+}
+
+pub fn floor_line(floor: &Floor) -> String {
+    format!(
+        "The floor, a plain relay with three copies: {:.1} MB/s and {:.4} CPU s/MB.",
+        floor.megabytes_per_second, floor.cpu_per_mb
     )
 }
 
@@ -92,6 +100,9 @@ pub fn markdown(results: &Report) -> String {
     for one in &results.cases {
         add(&row(one));
     }
+    if let Some(floor) = &results.floor {
+        add(&format!("\n{}", floor_line(floor)));
+    }
     if !results.failovers.is_empty() {
         add("\n| killed | broker | write outage, ms | recovered |\n|---|---:|---:|---|");
         for one in &results.failovers {
@@ -131,6 +142,9 @@ pub fn compared(all: &[Report]) -> String {
         let _ = writeln!(page, "* {}: started {}", one.cluster, one.started);
     }
     page.push_str(&side_by_side(all));
+    for floor in all.iter().filter_map(|one| one.floor.as_ref()) {
+        let _ = writeln!(page, "\n{}", floor_line(floor));
+    }
     page.push_str(&coordinators(all));
     if let Some(first) = all.first() {
         page.push_str(&machine(first));

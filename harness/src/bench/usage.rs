@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use harness_kafka::metrics;
 use harness_run::testbed::Testbed;
+use nix::sys::resource::{UsageWho, getrusage};
 
 const WITHIN: Duration = Duration::from_secs(5);
 
@@ -32,13 +33,17 @@ pub async fn now(testbed: &Testbed) -> Usage {
     Usage {
         brokers_cpu,
         memory_max,
-        client_cpu: own_cpu(),
+        client_cpu: cpu_of(UsageWho::RUSAGE_SELF),
     }
 }
 
-fn own_cpu() -> f64 {
-    use nix::sys::resource::{UsageWho, getrusage};
-    let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else {
+/// CPU seconds of the calling thread.
+pub fn thread_cpu() -> f64 {
+    cpu_of(UsageWho::RUSAGE_THREAD)
+}
+
+fn cpu_of(who: UsageWho) -> f64 {
+    let Ok(usage) = getrusage(who) else {
         return 0.0;
     };
     let cpu = usage.user_time() + usage.system_time();

@@ -92,8 +92,8 @@ fn the_dry_run_of_a_bench_names_all_its_work() {
     let words = "bench --dry-run --json --only base --seconds 8 --deaths 1";
     let output = harness(words).output().expect("it runs");
     let plan: Json = serde_json::from_slice(&output.stdout).expect("JSON");
-    // Two clusters, each with a warm-up, a case and two kills.
-    assert_eq!(plan["seconds"], 2 * (2 + 8 + 2 * 12));
+    // Two clusters, each with a warm-up, a case, the deletion of its topic and two kills.
+    assert_eq!(plan["seconds"], 2 * (2 + 8 + 2 + 2 * 12));
 }
 
 #[test]
