@@ -142,7 +142,7 @@ impl Payload {
         let bytes = bytes.freeze();
         Self {
             kind,
-            crc: broker_records::crc::crc32c(&bytes),
+            crc: crc32c::crc32c(&bytes),
             bytes,
         }
     }

@@ -248,7 +248,7 @@ pub fn check(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
             need: header.size,
         });
     }
-    let computed = crate::crc::crc32c(&bytes[CRC_START..header.size]);
+    let computed = crc32c::crc32c(&bytes[CRC_START..header.size]);
     if computed != header.crc {
         return Err(BatchError::CrcMismatch {
             computed,

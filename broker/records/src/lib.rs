@@ -5,7 +5,6 @@ pub mod admission;
 pub mod batch;
 pub mod codec;
 pub mod compaction;
-pub mod crc;
 #[doc(hidden)]
 pub mod fields;
 pub mod marker;
