@@ -31,7 +31,6 @@ pub mod wording;
 
 pub use anomalies::final_end;
 pub use cycles::read_skew;
-pub use evidence::compaction::Compaction;
 pub use evidence::full_reads::{FullRead, FullReads};
 pub use evidence::losses::ProvenLosses;
 pub use evidence::reported_watermarks::ReportedWatermarks;

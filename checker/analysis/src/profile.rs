@@ -257,7 +257,7 @@ impl AppliedProfile {
             acks,
             subscribed: subscribed(history, options),
             ww_deps: options.ww_deps,
-            idempotent: idempotent(history, acks),
+            idempotent: crate::facts::idempotent(history, acks),
             reads_uncommitted: history.reads_uncommitted(),
             strict_reads: options.strict_reads,
             before_kip_890: before_kip_890(history),
@@ -342,13 +342,6 @@ impl Judge for AppliedProfile {
             }
         }
     }
-}
-
-/// Whether producers were idempotent, by the run's settings; true if unspecified.
-/// `enable.idempotence` requires acks=all.
-pub(crate) fn idempotent(history: &History, acks: Acks) -> bool {
-    let on = history.config.get("idempotence");
-    acks == Acks::All && on.is_none_or(|on| on.as_bool() != Some(false))
 }
 
 /// Whether the run's settings show that the epoch is not bumped for each transaction (KIP-890).

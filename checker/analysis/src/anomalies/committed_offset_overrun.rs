@@ -23,11 +23,11 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::compaction::END;
 use crate::evidence::full_reads::read_is_proof;
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
 use crate::evidence::watermarks::KeyResponses;
 use crate::facts::Facts;
+use crate::facts::compaction::END;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_of};

@@ -9,7 +9,7 @@
 //! the checker's own dialect, a message that any poll returned is not a lost write (a later loss is
 //! `vanished`), nor is one that may have been deleted before the consumer reached it
 //! ([`crate::evidence::watermarks::KeyResponses::deleted_below`]) or compacted
-//! ([`crate::evidence::compaction`]). Messages beyond the bound are `lost-tail` or `unseen`.
+//! ([`crate::facts::compaction`]). Messages beyond the bound are `lost-tail` or `unseen`.
 
 use std::cmp::Ordering;
 
@@ -17,10 +17,10 @@ use checker_history::{OpId, Outcome, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::compaction::END;
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::about;
+use crate::facts::compaction::END;
 use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE, clojure};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;

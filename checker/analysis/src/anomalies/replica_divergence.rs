@@ -7,7 +7,7 @@
 //! offset, since the start may have been deleted and the end may lag. If it omits them, it covers
 //! the range from its first record to its last. An audit without a high watermark proves nothing.
 //! Replicas of a compacted log are cleaned independently, so they must agree only on the records
-//! that compaction has to keep ([`crate::evidence::compaction`]).
+//! that compaction has to keep ([`crate::facts::compaction`]).
 
 use std::collections::BTreeMap;
 

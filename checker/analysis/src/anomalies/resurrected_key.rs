@@ -16,8 +16,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::compaction::CompactedLog;
 use crate::evidence::full_reads::read_is_proof;
+use crate::facts::compaction::CompactedLog;
 use crate::facts::{Facts, KeyFacts, NONE};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;

@@ -13,10 +13,10 @@ use checker_history::{Function, KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::compaction::END;
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
 use crate::evidence::presence::blaming;
 use crate::facts::NONE;
+use crate::facts::compaction::END;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;

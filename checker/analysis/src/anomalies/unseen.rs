@@ -20,9 +20,9 @@ use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::{Map, Value as Json};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::compaction::END;
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
+use crate::facts::compaction::END;
 use crate::facts::{Dialect, Facts, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;

@@ -3,7 +3,7 @@
 //! The message was acknowledged, or returned by an ok poll, before the full read was invoked. Its
 //! offset is in the range of the full read and, if records may be deleted, at or above the log
 //! start offset at that time. No client had requested its deletion, and compaction cannot have
-//! removed it ([`crate::evidence::compaction`]). The full read did not return it.
+//! removed it ([`crate::facts::compaction`]). The full read did not return it.
 //! `lost-write` and `unseen` ignore every message that was ever read, so a loss after
 //! everything was read once (a restart, a truncation) shows only here. There is one finding per
 //! message, for the first full read that missed it.

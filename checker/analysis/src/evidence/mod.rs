@@ -1,7 +1,6 @@
 //! Evidence that several analyses need besides the facts, collected once. Nothing here reports a
 //! finding.
 
-pub mod compaction;
 pub mod full_reads;
 pub mod group_offsets;
 pub mod jumps;

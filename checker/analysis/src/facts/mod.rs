@@ -7,11 +7,13 @@
 //! of the batch, so one timed-out message cannot hide a lost batch (section 8).
 
 pub(crate) mod clojure;
+pub(crate) mod compaction;
 mod log;
 mod numbering;
 mod offsets;
 mod shards;
 
+pub use compaction::Compaction;
 pub use log::Log;
 pub use numbering::{NONE, Numbering, Span as ValueSpan};
 pub use offsets::Offsets;
@@ -203,7 +205,7 @@ pub struct Facts<'h> {
     endangered: OnceLock<rustc_hash::FxHashSet<OpId>>,
     /// By key, see [`Facts::last_read`].
     last_read: OnceLock<Vec<Option<u32>>>,
-    compaction: OnceLock<crate::Compaction>,
+    compaction: OnceLock<Compaction>,
 }
 
 impl<'h> Facts<'h> {
@@ -293,11 +295,11 @@ impl<'h> Facts<'h> {
 
     /// What compaction may have removed.
     #[must_use]
-    pub fn compaction(&self) -> &crate::Compaction {
-        self.compaction.get_or_init(|| crate::Compaction::of(self))
+    pub fn compaction(&self) -> &Compaction {
+        self.compaction.get_or_init(|| Compaction::of(self))
     }
 
-    /// Whether some offsets of a key's log, up to the last that was read, may hold no known message.
+    /// Whether an offset of a key's log, up to the last that was read, may hold no known message.
     pub(crate) fn has_gaps(&self, key: KeyId) -> bool {
         let offsets = &self.key(key).log.offsets;
         let is_sparse = |last| offsets.at(last).abs_diff(offsets.at(0)) != u64::from(last);
@@ -511,6 +513,13 @@ fn place_messages(facts: &mut KeyFacts) {
     for &(index, number) in &log.conflicts {
         seen_again(&mut messages[number as usize], index);
     }
+}
+
+/// Whether producers were idempotent, by the run's settings; true if unspecified.
+/// `enable.idempotence` requires acks=all.
+pub(crate) fn idempotent(history: &History, acks: Acks) -> bool {
+    let on = history.config.get("idempotence");
+    acks == Acks::All && on.is_none_or(|on| on.as_bool() != Some(false))
 }
 
 /// Whether the producer received an acknowledgement for this message.

@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use checker_history::{Audit, History, KeyId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
 
-use crate::evidence::compaction::END;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{about, known_since, proven_at};
 use crate::evidence::watermarks::{KeyResponses, Watermarks};
+use crate::facts::compaction::END;
 use crate::facts::{Facts, Message};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;

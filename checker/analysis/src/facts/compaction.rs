@@ -160,7 +160,7 @@ impl Clocks {
     fn of(history: &History) -> Self {
         let rates = history.config.get("clock-rates").and_then(Json::as_array);
         let rates = rates.into_iter().flatten().filter_map(Json::as_f64);
-        let is_steady = super::timeouts::has_steady_clocks(history);
+        let is_steady = crate::evidence::timeouts::has_steady_clocks(history);
         let retention = history.delete_retention().filter(|_| is_steady);
         Self {
             retention: retention.map_or(0.0, |it| it.as_nanos() as f64 * RELIABLE),
@@ -238,7 +238,7 @@ fn replacements(
 ) -> Vec<u32> {
     let history = facts.history;
     let final_read = last_complete_read(history, key.key);
-    let is_idempotent = crate::profile::idempotent(history, facts.acks);
+    let is_idempotent = super::idempotent(history, facts.acks);
     let write = |&number: &u32| {
         let message = &key.messages[number as usize];
         let (id, op) = message.writer().map(|id| (id, history.op(id)))?;
