@@ -110,3 +110,17 @@ fn consecutive_seeds_share_their_cluster() {
     );
     assert!(BTreeSet::from_iter(timers).len() > 100);
 }
+
+#[test]
+fn some_plans_have_a_compacted_topic_and_all_do_on_request() {
+    let has_timers = |plan: &Plan| plan.setting("topic-config").is_some();
+    let compacts = |plan: &Plan| plan.settings.iter().any(|it| it == "--compaction");
+    let drawn = plans(&offer());
+    assert!(drawn.iter().all(|it| compacts(it) == has_timers(it)));
+    assert!((200..400).contains(&drawn.iter().filter(|it| compacts(it)).count()));
+    let offer = Offer {
+        has_compaction: true,
+        ..offer()
+    };
+    assert!(plans(&offer).iter().all(has_timers));
+}
