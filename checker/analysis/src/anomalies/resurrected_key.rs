@@ -289,7 +289,8 @@ fn find(context: &Context, findings: &mut Findings) {
                         "served-by",
                         pass.broker.or_else(|| leader(history, pass.key, passed)),
                     )
-                    .op("writer", tombstone.writer())
+                    .op("writer", key.messages[message].writer())
+                    .ops("ops", tombstone.writer().as_slice())
                     .op("reader", Some(reader))
                     .op("op", Some(op))
                     .finish()
@@ -316,9 +317,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         })
     };
     let tombstone = (finding.details.get("tombstone")).and_then(|it| history.values().find(it));
-    let writer = raw
-        .op(finding, "writer")
-        .ok_or("somebody deleted the key")?;
+    let deleters = raw.ops(finding, "ops");
+    let writer = *deleters.first().ok_or("somebody deleted the key")?;
     claim(
         sent(writer, tombstone, true),
         "it is a tombstone of the key",
@@ -378,7 +378,7 @@ fn describe(witness: &Json) -> String {
         is("record-key"),
         is("key"),
         is("tombstone-offset"),
-        is("writer"),
+        witness["ops"][0],
         is("offset"),
         is("op")
     )

@@ -223,7 +223,7 @@ fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
         };
         // A key's return has its cause when the key is deleted, however late it shows.
         let is_cause =
-            |op: &&Op| kind != Kind::ResurrectedKey || details["writer"].as_i64() == Some(op.index);
+            |op: &&Op| kind != Kind::ResurrectedKey || details["ops"][0].as_i64() == Some(op.index);
         let named = Vec::from_iter(named.filter(is_timely).filter(is_cause));
         let mut member = member(facts, (kind, details), key.zip(message), named);
         member.number = Some(number);
