@@ -80,8 +80,8 @@ pub struct BenchArgs {
         value_parser = clap::value_parser!(u32).range(1..))]
     pub rates: Vec<u32>,
     /// Run only the cases whose name contains one of these words (`base`, `half`, `bytes`,
-    /// `partitions`, `producers`, `a second`, `rebalance`, `commits`, `transactions`, `floor`, ...),
-    /// and the base case if one of them needs it.
+    /// `partitions`, `producers`, `a second`, `rebalance`, `commits`, `transactions`, `floor`,
+    /// ...), and the base case if one of them needs it.
     #[arg(long, value_delimiter = ',', value_name = "WORD,..")]
     pub only: Vec<String>,
     /// How many leaders to kill, to measure failover. As many again are killed that are also the
