@@ -7,9 +7,9 @@ use broker_records::batch::BatchHeader;
 use broker_records::records;
 use broker_records::records::UNPACKED_MAX;
 
-use crate::cursor::Cursor;
 use crate::error::ReadError;
 use crate::extent::Extent;
+use crate::snapshot::cursor::Cursor;
 use crate::snapshot::{LogSnapshot, TimestampOffset};
 
 impl LogSnapshot {

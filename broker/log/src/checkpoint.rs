@@ -29,7 +29,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::compaction::CleanerCheckpoint;
+use crate::cleaner_checkpoint::CleanerCheckpoint;
 use crate::epoch_cache::EpochCache;
 use crate::extent::{Extent, Index};
 use crate::index_page;

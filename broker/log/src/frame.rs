@@ -20,7 +20,7 @@
 use broker_base::types::{Lsn, Offset, TopicId, TopicPartition};
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::compaction::CleanerCheckpoint;
+use crate::cleaner_checkpoint::CleanerCheckpoint;
 
 /// Bytes of a frame's header.
 pub(super) const FRAME_HEADER: usize = 40;

@@ -13,7 +13,10 @@ use broker_records::batch::{self, HEADER_LEN};
 use broker_records::compaction::envelope;
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::extent::{Extent, Subtree};
+use crate::extent::{Cached, Extent, Subtree};
+
+/// Marks a position within a splice's frame.
+pub(super) const IN_FRAME: u64 = 1 << 63;
 
 /// Encodes contiguous extents as a batch without records.
 pub(super) fn seal(extents: &[Extent]) -> Bytes {
@@ -28,6 +31,27 @@ pub(super) fn open(page: &[u8]) -> Result<Vec<Extent>, String> {
     let mut body = &page[HEADER_LEN..header.size];
     let extents = get_extents(&mut body).filter(|all| body.is_empty() && !all.is_empty());
     extents.ok_or_else(|| "an index page is malformed".to_owned())
+}
+
+/// The extents that a splice lists. `content` follows its partition, and is stored at `lsn`.
+pub(super) fn directory(
+    lsn: Lsn,
+    content: &[u8],
+    cached: Option<&Arc<Cached>>,
+) -> Result<Vec<Extent>, String> {
+    let last = batch::headers(content).last().ok_or("an empty splice")?;
+    let data = content.len() - last.map_err(|error| error.to_string())?.size;
+    let mut extents = open(&content[data..])?;
+    for extent in extents.iter_mut().filter(|it| it.lsn.get() >= IN_FRAME) {
+        let at = extent.lsn.get() - IN_FRAME;
+        if at + u64::from(extent.len) > data as u64 {
+            return Err(format!("a splice lacks offset {}", extent.base));
+        }
+        extent.lsn = Lsn(lsn.get() + at);
+        extent.cached = cached.cloned();
+        extent.cached_at = u32::try_from(at).expect("payloads are below 1 GiB");
+    }
+    Ok(extents)
 }
 
 /// Encodes `count` contiguous extents.

@@ -10,11 +10,11 @@ use broker_base::types::{LeaderEpoch, Lsn, Offset};
 use broker_records::batch;
 use bytes::Bytes;
 
-use crate::compaction::CleanerCheckpoint;
+use crate::cleaner_checkpoint::CleanerCheckpoint;
 use crate::epoch_cache::EpochCache;
 use crate::extent::{Cached, Extent, Index};
 use crate::frame::Kept;
-use crate::splice;
+use crate::index_page;
 
 /// One partition's log, without the record bytes.
 #[derive(Clone, Debug, Default)]
@@ -140,7 +140,7 @@ impl PartitionState {
         content: &[u8],
         cached: Option<&Arc<Cached>>,
     ) -> Result<(), String> {
-        let mut extents = splice::directory(lsn, content, cached)?;
+        let mut extents = index_page::directory(lsn, content, cached)?;
         let (from, to) = (extents[0].base, extents[extents.len() - 1].next);
         let places = self.index.position(from)..self.index.position(to);
         let begins = |first: &Extent| first.base == from || from <= self.log_start;

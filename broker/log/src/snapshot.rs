@@ -14,12 +14,14 @@ use broker_records::batch::{BatchHeader, HEADER_LEN};
 use broker_records::compaction::Gap;
 use bytes::{Bytes, BytesMut};
 
-use crate::cursor::Found;
+use self::cursor::Found;
 use crate::error::ReadError;
 use crate::extent::Extent;
 use crate::partition_state::PartitionState;
 use crate::relocation::Published;
 use crate::wal_files::WalFiles;
+
+pub(super) mod cursor;
 
 /// Whole batches in offset order, byte for byte as they are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

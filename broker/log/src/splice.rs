@@ -13,13 +13,10 @@ use broker_base::types::{Lsn, Offset, TopicPartition};
 use broker_records::batch;
 
 use crate::error::ReadError;
-use crate::extent::{Cached, Extent, Index, Subtree};
+use crate::extent::{Extent, Index, Subtree};
 use crate::frame::Payload;
-use crate::index_page;
+use crate::index_page::{self, IN_FRAME};
 use crate::snapshot::LogSnapshot;
-
-/// Marks a position within the frame.
-const IN_FRAME: u64 = 1 << 63;
 
 /// Batches further apart in time get extents of their own. Segments consist of whole extents, so
 /// old records would otherwise age with new ones.
@@ -83,27 +80,6 @@ impl Splice {
     fn payload(self, tp: TopicPartition) -> Payload {
         Payload::splice(tp, &self.data, &index_page::seal(&self.extents))
     }
-}
-
-/// The extents that a splice lists. `content` follows its partition, and is stored at `lsn`.
-pub(super) fn directory(
-    lsn: Lsn,
-    content: &[u8],
-    cached: Option<&Arc<Cached>>,
-) -> Result<Vec<Extent>, String> {
-    let last = batch::headers(content).last().ok_or("an empty splice")?;
-    let data = content.len() - last.map_err(|error| error.to_string())?.size;
-    let mut extents = index_page::open(&content[data..])?;
-    for extent in extents.iter_mut().filter(|it| it.lsn.get() >= IN_FRAME) {
-        let at = extent.lsn.get() - IN_FRAME;
-        if at + u64::from(extent.len) > data as u64 {
-            return Err(format!("a splice lacks offset {}", extent.base));
-        }
-        extent.lsn = Lsn(lsn.get() + at);
-        extent.cached = cached.cloned();
-        extent.cached_at = u32::try_from(at).expect("payloads are below 1 GiB");
-    }
-    Ok(extents)
 }
 
 /// Returns a splice that moves the older part of `index` into pages, and how many extents that

@@ -30,7 +30,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
 use crate::changes::Counter;
-use crate::partition::compaction::Reports;
+use crate::cleaned::Reports;
 use crate::partition::transactions::TransactionalAppend;
 use crate::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
 use crate::publication::Publication;

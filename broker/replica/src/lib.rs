@@ -6,6 +6,7 @@
 
 mod actor;
 pub mod changes;
+mod cleaned;
 mod cleaner;
 mod fetcher;
 mod incarnation;

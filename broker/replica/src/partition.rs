@@ -22,8 +22,10 @@ use crate::view::{PartitionView, Published, Seen};
 pub(crate) mod compaction;
 pub(crate) mod transactions;
 
-pub use compaction::{Cleaned, CompactionRequest};
+pub use compaction::CompactionRequest;
 pub use transactions::TransactionRequest;
+
+pub use crate::cleaned::Cleaned;
 
 /// The result of a successful produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,7 +18,7 @@ use broker_txn::aborted::{AbortedIndex, AbortedTransaction};
 use kafka_protocol::ResponseError;
 use tokio::sync::Notify;
 
-use crate::partition::compaction::{Cleaned, Reports};
+use crate::cleaned::{Cleaned, CleaningView};
 use crate::publication::{Observable, Publication};
 use crate::repeated_fetches::{RepeatedFetch, RepeatedFetches};
 use crate::transactions::Transactions;
@@ -62,14 +62,6 @@ pub struct LeadershipView {
     pub is_stalled: bool,
     /// Number of followers whose lag exceeds the alarm threshold.
     pub behind: usize,
-}
-
-/// The progress of compaction.
-pub(crate) struct CleaningView {
-    pub own: Cleaned,
-    /// What the reports show now. `own` has it once the log cleaner has had it stored.
-    pub everywhere: Offset,
-    pub reports: Arc<Reports>,
 }
 
 /// An immutable snapshot of a partition.

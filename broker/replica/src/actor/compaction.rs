@@ -9,9 +9,9 @@ use broker_log::AppendError;
 use tracing::warn;
 
 use super::Actor;
-use crate::cleaner::pass::Input;
-use crate::partition::compaction::{Cleaned, CompactionRequest, Request, Step};
-use crate::view::CleaningView;
+use crate::cleaned::{Cleaned, CleaningView};
+use crate::cleaner::pass::{Input, Step};
+use crate::partition::compaction::{CompactionRequest, Request};
 
 impl Actor {
     pub(super) fn handle_compaction(&mut self, CompactionRequest(request): CompactionRequest) {

@@ -9,7 +9,8 @@ use broker_records::records;
 use super::*;
 use crate::cleaner::pass::Pass;
 use crate::cleaner::{due, expired};
-use crate::partition::compaction::{Cleaned, CompactionRequest, Request};
+use crate::partition::Cleaned;
+use crate::partition::compaction::{CompactionRequest, Request};
 use crate::view::Isolation;
 
 /// The default `delete.retention.ms`.

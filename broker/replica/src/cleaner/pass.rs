@@ -21,8 +21,6 @@ use broker_records::records::{self, Record, UNPACKED_MAX};
 use broker_txn::aborted::{AbortedIndex, AbortedTransaction};
 use bytes::Bytes;
 
-use crate::partition::compaction::Step;
-
 /// Bytes read in one step, and written in one.
 const STEP_BYTES: usize = 128 << 10;
 /// Bytes that one write may replace. This bounds the index pages that the partition's actor reads.
@@ -40,6 +38,16 @@ pub(crate) struct Input {
     /// The base offsets of the batches and markers that the producer state consists of.
     pub retained: BTreeSet<Offset>,
     pub bugs: BugSet,
+}
+
+/// A result of a cleaning pass.
+pub(crate) enum Step {
+    /// What is left of some batches.
+    Replace(Vec<u8>),
+    Finish {
+        cleaned: Offset,
+        first_expiring: Option<Offset>,
+    },
 }
 
 /// The offset at which cleaning must stop. A record above it could be truncated or aborted.

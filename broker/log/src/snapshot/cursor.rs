@@ -2,13 +2,13 @@
 
 use broker_base::types::Offset;
 
+use super::LogSnapshot;
 use crate::error::ReadError;
 use crate::extent::{Extent, Index};
 use crate::index_page;
-use crate::snapshot::LogSnapshot;
 
 /// An index page that cannot be read.
-pub(super) struct UnreadablePage {
+pub(crate) struct UnreadablePage {
     pub page: Extent,
     pub error: ReadError,
 }
@@ -19,10 +19,10 @@ impl From<Box<UnreadablePage>> for ReadError {
     }
 }
 
-pub(super) type Found = Result<Extent, Box<UnreadablePage>>;
+pub(crate) type Found = Result<Extent, Box<UnreadablePage>>;
 
 /// The extents that end above an offset, in order. As an iterator it opens every page.
-pub(super) struct Cursor<'a> {
+pub(crate) struct Cursor<'a> {
     log: &'a LogSnapshot,
     index: Index,
     from: Offset,
@@ -77,7 +77,7 @@ impl Iterator for Cursor<'_> {
 
 impl LogSnapshot {
     /// The extents from the one that contains `from` on.
-    pub(super) fn extents(&self, from: Offset) -> Cursor<'_> {
+    pub(crate) fn extents(&self, from: Offset) -> Cursor<'_> {
         let from = from.max(self.log_start());
         let index = (self.relocated.index_for(&self.state))
             .map_or_else(|| self.state.index.clone(), |(index, _)| index);
@@ -91,12 +91,12 @@ impl LogSnapshot {
     }
 
     /// The batches that contain `offset`, or the unreadable page that lists them.
-    pub(super) fn extent_at(&self, offset: Offset) -> Option<Extent> {
+    pub(crate) fn extent_at(&self, offset: Offset) -> Option<Extent> {
         self.extents(offset).next_or_page(|_| true)
     }
 
     /// Reads the extents of an index page.
-    pub(super) fn children(&self, page: &Extent) -> Result<Vec<Extent>, ReadError> {
+    pub(crate) fn children(&self, page: &Extent) -> Result<Vec<Extent>, ReadError> {
         let (bytes, _) = self.bytes_of(page, page.len as usize)?;
         let covers = |children: Vec<Extent>| {
             let (first, last) = (&children[0], &children[children.len() - 1]);
