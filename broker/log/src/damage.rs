@@ -50,7 +50,7 @@ impl PartitionLog {
         let Some(extent) = snapshot.extent_at(offset) else {
             return false;
         };
-        let damaged = snapshot.is_damaged(&extent);
+        let damaged = extent.lsn < self.store.committer.held() && snapshot.is_damaged(&extent);
         let new = damaged && self.damaged.insert(extent.base);
         self.store.metrics().damaged.add(u64::from(new));
         new
@@ -275,7 +275,7 @@ impl LogSnapshot {
     pub fn scrub(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
         let (mut extents, mut left) = (self.extents(from), bytes);
         while let Some(extent) = extents.next_or_page(|_| true) {
-            if self.is_damaged(&extent) {
+            if !extent.is_cached() && self.is_damaged(&extent) {
                 return (extent.next, Some(extent.base.max(self.log_start())));
             }
             left = left.saturating_sub((extent.len as usize).max(READ_COST));

@@ -316,6 +316,10 @@ impl LogSnapshot {
     /// Whether an extent is known to be corrupt on disk. False if the process is out of file
     /// descriptors or the records were deleted.
     pub(super) fn is_damaged(&self, extent: &Extent) -> bool {
+        let extent = &Extent {
+            cached: None,
+            ..extent.clone()
+        };
         let error = match extent.subtree {
             Some(_) => self.children(extent).err(),
             None => self.verified(extent).err(),
