@@ -11,34 +11,14 @@ until another broker's Metadata response shows every ISR full.
 import argparse
 import os
 import signal
-import socket
 import struct
 import subprocess
 import sys
 import time
-from pathlib import Path
 
-SCRATCH = Path(os.environ.get("SCRATCH") or sys.exit("start this by broker/compat/with-cluster 3"))
-PORTS = [int(address.split(":")[1]) for address in os.environ["BROKERS"].split(",")]
+from measuring import METADATA, TIMEOUT, call, create_topic, resident_megabytes, restart, stat, stop
+
 PER_TOPIC = 100
-TIMEOUT = 120
-METADATA, CREATE_TOPICS = 3, 19
-
-
-def call(broker: int, key: int, version: int, body: bytes) -> bytes:
-    request = struct.pack(">hhih", key, version, 0, -1) + body
-    with socket.create_connection(("127.0.0.1", PORTS[broker]), TIMEOUT) as connection:
-        connection.sendall(struct.pack(">i", len(request)) + request)
-        stream = connection.makefile("rb")
-        return stream.read(int.from_bytes(stream.read(4), "big"))[4:]
-
-
-def create_topic(name: bytes) -> None:
-    topic = struct.pack(">h", len(name)) + name + struct.pack(">ihii", PER_TOPIC, 3, 0, 0)
-    body = struct.pack(">i", 1) + topic + struct.pack(">i?", TIMEOUT * 1000, False)
-    (error,) = struct.unpack_from(">h", call(0, CREATE_TOPICS, 2, body), 10 + len(name))
-    if error:
-        sys.exit(f"creating topic {name!r} failed with error code {error}")
 
 
 def in_sync(broker: int) -> int:
@@ -82,18 +62,6 @@ def wait_in_sync(broker: int, count: int) -> None:
         time.sleep(0.25)
 
 
-def pid(broker: int) -> int:
-    return int((SCRATCH / f"{broker}.pid").read_text())
-
-
-def stat(broker: int) -> list[str]:
-    """The fields of /proc/PID/stat from the state on."""
-    try:
-        return Path(f"/proc/{pid(broker)}/stat").read_text().rpartition(")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
-        return ["X"]
-
-
 def cpu_seconds(broker: int) -> float:
     return sum(map(int, stat(broker)[11:13])) / os.sysconf("SC_CLK_TCK")
 
@@ -104,20 +72,16 @@ def measure_idle(seconds: float) -> None:
     time.sleep(seconds)
     for broker in range(3):
         share = (cpu_seconds(broker) - before[broker]) / seconds
-        megabytes = int(stat(broker)[21]) * os.sysconf("SC_PAGE_SIZE") / 1e6
+        megabytes = resident_megabytes(broker)
         print(f"broker {broker} idle: {share:.1%} of a core, {megabytes:.0f} MB", flush=True)
 
 
 def measure_restart(broker: int, how: signal.Signals, partitions: int) -> None:
     witness = (broker + 1) % 3
-    os.kill(pid(broker), how)
+    stop(broker, how)
     wait_in_sync(witness, 0)
-    # The last thread to exit releases the ports and the data directory.
-    while (fields := stat(broker))[0] != "X" and (fields[0], fields[17]) != ("Z", "1"):
-        time.sleep(0.05)
-    (SCRATCH / f"{broker}.pid").unlink()
     started = time.monotonic()
-    subprocess.run([os.environ["CLUSTER"], "restart", str(broker)], check=True)
+    restart(broker)
     wait_in_sync(witness, partitions)
     seconds = time.monotonic() - started
     print(f"broker {broker} after {how.name}: in every ISR in {seconds:.1f} s", flush=True)
@@ -132,7 +96,7 @@ def main() -> None:
     partitions = arguments.topics * PER_TOPIC
     started = time.monotonic()
     for topic in range(arguments.topics):
-        create_topic(f"topic-{topic}".encode())
+        create_topic(f"topic-{topic}", PER_TOPIC, {})
     wait_in_sync(0, partitions)
     print(f"{partitions} partitions created in {time.monotonic() - started:.1f} s", flush=True)
     measure_idle(arguments.idle_seconds)
