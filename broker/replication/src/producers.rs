@@ -178,7 +178,9 @@ impl ProducerStates {
             return Verdict::Malformed;
         }
         let Some(entry) = self.producers.get(&batch.producer_id) else {
-            if batch.base_sequence == 0 || self.may_have_forgotten() {
+            // A compacted log has no batch of the producers that its cleaner had evicted.
+            let is_full = self.producers.len() >= PRODUCERS_REMEMBERED;
+            if batch.base_sequence == 0 || self.forgotten || is_full {
                 return Verdict::Accept;
             }
             return Verdict::OutOfOrderSequence { expected: 0 };
@@ -351,8 +353,7 @@ impl ProducerStates {
     /// before.
     #[must_use]
     pub fn may_have_forgotten(&self) -> bool {
-        // A compacted log has no batch of the producers that its cleaner had evicted.
-        self.forgotten || self.producers.len() >= PRODUCERS_REMEMBERED
+        self.forgotten
     }
 
     /// The offset after the last retained batch.

@@ -291,7 +291,8 @@ impl Client {
     pub fn record_offsets(&mut self, topic: &str, index: i32) -> Vec<i64> {
         let mut bytes = self.until("records", |client, id| {
             let data = client.fetch(id, topic, index, 0)?;
-            data.records.filter(|it| data.error_code == 0 && !it.is_empty())
+            data.records
+                .filter(|it| data.error_code == 0 && !it.is_empty())
         });
         let batches = RecordBatchDecoder::decode_all(&mut bytes).expect("records decode");
         let records = batches.into_iter().flat_map(|batch| batch.records);

@@ -44,7 +44,12 @@ fn transactions_and_compaction_begin_to_work_when_the_last_broker_is_upgraded() 
     let compacted = [("cleanup.policy", "compact"), ("segment.ms", "1")];
     client.create_topic_with("table", 1, 3, &compacted);
     for (key, timestamp) in [("a", 10), ("b", 20), ("a", 30), ("c", 40)] {
-        client.produce("table", 0, -1, keyed_batch(&[(Some(key), Some("value"))], timestamp));
+        client.produce(
+            "table",
+            0,
+            -1,
+            keyed_batch(&[(Some(key), Some("value"))], timestamp),
+        );
     }
 
     // Broker 2 is downgraded once, so that each broker has been new, but never all at once.
@@ -84,7 +89,9 @@ fn transactions_and_compaction_begin_to_work_when_the_last_broker_is_upgraded() 
         assert_eq!(client.committed_offset(name, "load", true), Ok(7));
     }
     assert_eq!(client.read_committed("output", 0), ["V1", "V2"]);
-    wait_until("compaction", || client.record_offsets("table", 0) == [1, 2, 3]);
+    wait_until("compaction", || {
+        client.record_offsets("table", 0) == [1, 2, 3]
+    });
     load.goes_on();
     load.stop_and_check(&mut client);
 
