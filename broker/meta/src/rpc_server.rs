@@ -25,6 +25,8 @@ use crate::raft_net::OwnedTask;
 use crate::rpc;
 use crate::rpc::{Hello, MAX_FRAME_BYTES, ProposeResponse, Request, Response};
 
+/// The pauses before each probe of a peer whose connection has ended.
+const PROBE_PAUSES: [Duration; 2] = [Duration::ZERO, Duration::from_millis(50)];
 /// Maximum concurrent connections. Each peer needs one; any others are stale or not from peers.
 const MAX_CONNECTIONS: usize = 64;
 /// Maximum proposals in flight per connection. Further ones get `Busy`.
@@ -165,8 +167,15 @@ impl Connection {
             let core = &self.core;
             let grace = core.config.broker_heartbeat_interval * 2;
             core.sessions().disconnected(core.now(), peer, grace);
-            if core.is_refused_by(peer).await && self.newest.is(peer, self.serial) {
-                core.note_refusal(peer);
+            // An exiting process may close this connection before its listener.
+            for pause in PROBE_PAUSES {
+                tokio::time::sleep(pause).await;
+                let is_refused = core.is_refused_by(peer).await;
+                if !self.newest.is(peer, self.serial) {
+                    return;
+                } else if is_refused {
+                    return core.note_refusal(peer);
+                }
             }
         }
     }

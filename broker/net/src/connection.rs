@@ -26,7 +26,7 @@ use broker_runtime::contain::Contained;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -292,7 +292,11 @@ async fn read_requests<S: Service>(
         };
         match frame {
             Ok(Some((frame, memory))) => {
-                let turn = turns.next(service.pipeline(&frame)).await;
+                let turn = tokio::select! {
+                    biased;
+                    turn = turns.next(service.pipeline(&frame)) => turn,
+                    () = abandoned(&mut reader, limits) => return End::Closed,
+                };
                 service.admit(&frame).await;
                 let memory = service.keeps(&frame).then_some(memory);
                 slot.send(InFlight {
@@ -307,6 +311,15 @@ async fn read_requests<S: Service>(
             Err(end) => return end,
         }
         idle_timeout = limits.idle;
+    }
+}
+
+/// Completes [`Limits::after_end`] after the input has ended with no further request. The peer may
+/// have retried on another connection by then, and a late start could undo that.
+async fn abandoned(reader: &mut (impl AsyncBufRead + Unpin), limits: &Limits) {
+    match reader.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
+        true => std::future::pending().await,
+        false => tokio::time::sleep(limits.after_end).await,
     }
 }
 

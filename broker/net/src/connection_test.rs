@@ -432,6 +432,22 @@ async fn a_connection_whose_peer_is_gone_abandons_its_responses() {
 }
 
 #[tokio::test]
+async fn a_request_that_waits_for_its_turn_does_not_start_after_its_peer_is_gone() {
+    let mut gone = served(Limits {
+        after_end: Duration::from_millis(20),
+        ..limits()
+    })
+    .await;
+    gone.send(b"w!").await;
+    gone.send(b"late!").await;
+    gone.echo.started(1).await;
+    drop(gone.client);
+    let end = timeout(TIMEOUT, gone.end).await.expect("an end").unwrap();
+    assert!(matches!(end, End::Closed), "{end}");
+    assert_eq!(*gone.echo.started.lock().unwrap(), ["w!"]);
+}
+
+#[tokio::test]
 async fn a_response_is_not_built_before_the_large_ones_ahead_are_written() {
     let made = Arc::new(AtomicUsize::new(0));
     let limits = limits();
