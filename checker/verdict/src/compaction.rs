@@ -2,6 +2,7 @@
 
 use checker_analysis::Evidence;
 use checker_analysis::facts::{Facts, NONE};
+use checker_history::Acks;
 
 use crate::Criterion;
 use crate::reasons::plural;
@@ -29,6 +30,9 @@ impl Removed {
             let (range, at) = (start..read.drain.to, history.op(read.drain.op).completed);
             for (number, message) in (0..).zip(&key.messages) {
                 let is_removed = key.last(message) != NONE
+                    // A failover may have lost it instead.
+                    && !key.log.has_conflict(key.last(message))
+                    && (facts.acks == Acks::All || message.read_ok())
                     && range.contains(&key.log.offsets.at(key.last(message)))
                     && evidence.passes.proven_at(key.key, number) < read.invoked
                     && !read.returned(number)

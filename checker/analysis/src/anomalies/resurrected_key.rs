@@ -183,16 +183,24 @@ fn committed_at(facts: &Facts, key: &KeyFacts, number: u32) -> Option<i64> {
     let is_read = message.read_ok() && read_is_proof(facts, key.key, number);
     let is_safe = facts.acks == checker_history::Acks::All && !facts.is_excused(message.writer()?);
     let index = key.first(message);
-    let mut conflicts = key.log.conflicts.iter();
-    let is_sole = index != NONE && index == key.last(message) && conflicts.all(|it| it.0 != index);
+    let is_sole = index != NONE && index == key.last(message) && !key.log.has_conflict(index);
     (is_sole && (is_read || is_safe && message.acknowledged())).then(|| key.log.offsets.at(index))
 }
+
+/// How long after its last response a deposed leader may still serve a consumer.
+const DEPOSED_NANOS: i64 = 1_000_000_000;
 
 /// Whether a key had one leader from one moment to another, as far as ListOffsets shows.
 fn has_one_leader(history: &History, key: KeyId, from: Moment, to: Moment) -> bool {
     let (mut before, mut after) = (None, None);
     for sample in history.samples.iter().filter(|it| it.key == key) {
         let (op, term) = (history.op(sample.op), sample.epoch.or(sample.leader));
+        let is_deposed = sample.epoch.is_some() && term < before;
+        // The consumer may have begun on a deposed leader that still responds.
+        let is_near = op.completed.time >= from.time.saturating_sub(DEPOSED_NANOS);
+        if is_deposed && is_near {
+            return false;
+        }
         if op.completed.seq < from.seq {
             before = if sample.epoch.is_some() {
                 before.max(term)
@@ -201,8 +209,7 @@ fn has_one_leader(history: &History, key: KeyId, from: Moment, to: Moment) -> bo
             };
             continue;
         }
-        let is_deposed = sample.epoch.is_some() && term < before;
-        if term.is_some() && !is_deposed {
+        if term.is_some() {
             after = term;
             if term != before || op.invoked.seq > to.seq {
                 return term == before;
@@ -263,7 +270,7 @@ fn find(context: &Context, findings: &mut Findings) {
             let deleted = context.watermarks.of(pass.key).deleted_below(passed.seq);
             if reported.contains(&(pass.key, tombstone))
                 || log.may_be_replaced(tombstone, passed)
-                || deleted.is_some_and(|start| start > deleted_at)
+                || deleted.is_some_and(|start| start > offset)
             {
                 continue;
             }
@@ -337,14 +344,14 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
             (history.op(it.op).index, Some(it.key)) == (op.index, finding.key)
                 && Some(it.broker) == integer(finding, "broker")
         });
-        let holds = |at| {
-            audits
-                .clone()
-                .flat_map(|it| &it.records)
-                .any(|it| Some(it.offset) == at)
-        };
+        let mut records = audits.flat_map(|it| &it.records);
+        let has_value = records.clone().any(|it| Some(it.offset) == offset);
+        // A replica that has diverged may have another message at the tombstone's offset.
+        let has_tombstone = records.any(|it| {
+            Some(it.offset) == deleted_at && (it.value.is_null() || Some(it.value) == tombstone)
+        });
         return claim(
-            holds(offset) && !holds(deleted_at),
+            has_value && !has_tombstone,
             "the replica has only the value",
         );
     }

@@ -243,7 +243,8 @@ fn replacements(
         let message = &key.messages[number as usize];
         let (id, op) = message.writer().map(|id| (id, history.op(id)))?;
         let is_placed = key.last(message) != NONE;
-        if message.failed() && !is_placed && !facts.is_excused(id) {
+        let may_be_aborted = !is_placed || op.transactional && history.reads_uncommitted();
+        if message.failed() && may_be_aborted && !facts.is_excused(id) {
             return None;
         }
         let offset = is_placed.then(|| key.log.offsets.at(key.last(message)));
@@ -310,9 +311,12 @@ impl<'w> Successors<'w> {
         let lasts =
             |it: &Write| it.is_lasting && (it.offset.is_none() || is_tombstone[it.number as usize]);
         let unplaced = writes.iter().filter(|it| it.is_unplaced);
+        let mut unplaced = Vec::from_iter(unplaced.map(|it| (it, lasts(it))));
+        // A search ends at the first write that was invoked earlier.
+        unplaced.sort_by_key(|(it, _)| it.invoked);
         Self {
             before: before.collect(),
-            unplaced: unplaced.map(|it| (it, lasts(it))).collect(),
+            unplaced,
             all: writes,
         }
     }

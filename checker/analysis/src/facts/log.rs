@@ -118,6 +118,13 @@ pub struct Log {
 }
 
 impl Log {
+    /// Whether several messages were seen at the offset with this index.
+    #[must_use]
+    pub fn has_conflict(&self, index: u32) -> bool {
+        let found = self.conflicts.binary_search_by_key(&index, |it| it.0);
+        found.is_ok()
+    }
+
     /// The index of an offset at which something was seen.
     #[must_use]
     #[inline]

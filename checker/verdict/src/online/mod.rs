@@ -35,6 +35,7 @@ pub struct Session {
     watch: Watch,
     /// The profile, set at the first data operation.
     applied: Option<AppliedProfile>,
+    has_sent: bool,
     keeps: bool,
     so_far: Option<SoFar>,
     lines: u64,
@@ -72,6 +73,7 @@ impl Session {
             builder: Builder::default(),
             watch: Watch::new(window),
             applied: None,
+            has_sent: false,
             keeps: window == usize::MAX,
             so_far: None,
             lines: 0,
@@ -102,7 +104,17 @@ impl Session {
             return Ok(Vec::new());
         };
         let mut alarms = Vec::new();
-        if op.function.is_data() && self.applied.is_none() {
+        // Only a send shows whether a compacted topic's history has record keys.
+        let is_first_send = !self.has_sent
+            && (self
+                .builder
+                .history
+                .runs_of(&op, checker_history::RunKind::Send)
+                .next())
+            .is_some();
+        self.has_sent |= is_first_send;
+        let may_have_keys = is_first_send && self.builder.history.compacts();
+        if op.function.is_data() && self.applied.is_none() || may_have_keys {
             let applied = AppliedProfile::new(&self.builder.history, &self.options)?;
             self.applied = Some(applied.while_it_runs());
         }
