@@ -203,9 +203,15 @@ fn named(path: &Path) -> Result<(Executable, bool), FindError> {
 /// is left for [`find`] to report.
 #[must_use]
 pub fn lacks_groups(path: &Path) -> bool {
+    lacks_flag(path, "--group-")
+}
+
+/// Whether this broker's `--help` names no flag that begins with `prefix`.
+#[must_use]
+pub fn lacks_flag(path: &Path, prefix: &str) -> bool {
     let help = Executable::open(path)
         .and_then(|broker| broker.command().arg("--help").stdin(Stdio::null()).output());
-    help.is_ok_and(|help| memmem::find(&help.stdout, b"--group-").is_none())
+    help.is_ok_and(|help| memmem::find(&help.stdout, prefix.as_bytes()).is_none())
 }
 
 /// Whether the broker supports seeded bugs; `None` if it was built from other sources.

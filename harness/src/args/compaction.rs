@@ -1,5 +1,6 @@
 //! The settings that `--compaction` stands for, and what it excludes.
 
+use harness_cluster::artifacts::lacks_flag;
 use harness_run::Config;
 use harness_workload::workloads::COMPACTION;
 
@@ -27,7 +28,9 @@ impl RunArgs {
         let is_kafka = self.target.target == Target::Kafka
             && self.runtime() != RuntimeName::External
             && self.target_path().is_none();
+        let lacks_cleaner = |path| lacks_flag(path, "--log-cleaner-");
         match () {
+            () if self.broker_binary.as_deref().is_some_and(lacks_cleaner) => &[],
             () if self.is_our_broker() => &OF_REFERENCE_BROKER,
             () if is_kafka => &OF_KAFKA,
             () => &[],

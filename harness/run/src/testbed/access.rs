@@ -1,9 +1,11 @@
 //! The settings, proxy and secrets that clients need while the cluster under test is up.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 
+use harness_cluster::artifacts::lacks_flag;
 use harness_cluster::runtime::ClusterSpec;
 use harness_cluster::target_file::TargetCluster;
 use harness_kafka::secure::private::PrivateDir;
@@ -37,6 +39,7 @@ impl ClientAccess {
         spec: &mut ClusterSpec,
         target: Option<&mut TargetCluster>,
         clients: &ClientConfig,
+        broker_binary: Option<&Path>,
     ) -> anyhow::Result<Self> {
         let mut access = clients.access.clone();
         if !clients.secure {
@@ -51,7 +54,11 @@ impl ClientAccess {
         if let Some(target) = target {
             target.secure = Some(keys.for_target(&dir).with_context(unwritable)?);
         } else {
-            let arguments = keys.for_reference(&dir).with_context(unwritable)?;
+            let mut arguments = keys.for_reference(&dir).with_context(unwritable)?;
+            let mutual_tls = "--inter-broker-tls-";
+            if broker_binary.is_some_and(|path| lacks_flag(path, mutual_tls)) {
+                arguments.retain(|flag| !flag.starts_with(mutual_tls));
+            }
             spec.broker_args.splice(..0, arguments);
         }
         access.connector = Some(Arc::new(keys.connector()));

@@ -16,6 +16,7 @@ use anyhow::{Context as _, bail};
 use nemesis::{Cluster, Journal, NodeId, NodeState};
 use tokio::time::Instant;
 
+use harness_cluster::artifacts::{Artifacts, Choice};
 use harness_cluster::runtime::driver::{self, Driven, Driver, DriverRun, ProxiedCluster};
 use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
@@ -108,7 +109,9 @@ impl Testbed {
             (Program::Kafka, None) => Some(TargetCluster::new(TargetFile::kafka()?)),
             _ => None,
         };
-        let client_access = ClientAccess::to_managed(spec, target.as_mut(), clients)?;
+        let Artifacts { broker, choice, .. } = &managed.artifacts;
+        let named = (*choice == Choice::Named).then(|| broker.path());
+        let client_access = ClientAccess::to_managed(spec, target.as_mut(), clients, named)?;
         let runtime = runtime::up_target(managed.kind, spec, target, &managed.artifacts).await?;
         let testbed = Self::around(runtime.clone(), spec.program, client_access);
         let testbed = testbed.and_then(|testbed| match spec.odd {
