@@ -39,7 +39,7 @@ fn ids() -> Vec<&'static str> {
 
 #[test]
 fn every_invariant_is_in_the_table_once() {
-    let safety = (1..=27).map(|number| format!("I{number}"));
+    let safety = (1..=28).map(|number| format!("I{number}"));
     let liveness = (1..=4).map(|number| format!("L{number}"));
     let expected: Vec<_> = safety.chain(liveness).collect();
     assert_eq!(ids(), expected);
@@ -82,8 +82,10 @@ fn every_invariant_is_seen_tripped() {
             .is_some_and(|name| somewhere(&format!("tripped().contains(&Invariant::{name:?})")));
         let in_walks = somewhere(&format!("(\"{}\", SeededBug::", entry.id));
         let in_model = entry.id == "L4" && somewhere("V2, \"hanging transaction\")");
+        // It takes two replicas to see, so no broker can assert it.
+        let in_replicas = entry.id == "I28" && somewhere("fn m75_brings_back_a_key");
         assert!(
-            by_name || in_walks || in_model,
+            by_name || in_walks || in_model || in_replicas,
             "nothing is seen to trip {}",
             entry.id
         );
