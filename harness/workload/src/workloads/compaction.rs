@@ -4,6 +4,7 @@
 //! reads a partition from its beginning again and again, as an application restores its state. It
 //! sees what each leader has left of the log.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -92,29 +93,41 @@ async fn reread_until_stopped(clients: &Clients) {
         if clients.wait(PAUSE.max(PAUSE_PER_RECORD * records)).await {
             return;
         }
-        records = reread(clients, partition).await;
+        let end = clients.acknowledged_to()[partition.unsigned_abs() as usize];
+        records = read(clients, partition, 0..end).await.0;
     }
 }
 
-/// Reads a partition as far as it was acknowledged at the start. Returns the number of records.
-async fn reread(clients: &Clients, partition: i32) -> u32 {
-    let (process, from) = (clients.new_process(), clients.first_kept(partition));
-    let end = clients.acknowledged_to()[partition.unsigned_abs() as usize];
+/// Whether compaction has left no record at these offsets, as when they held only tombstones.
+pub(super) async fn has_removed(context: &Context, partition: i32, offsets: Range<i64>) -> bool {
+    let clients = context.consumers.clone();
+    let library = clients.settings.library;
+    let work = async move { read(&clients, partition, offsets).await == (0, true) };
+    context.spec.compacts() && run_concurrently(library, "reread", work).await
+}
+
+/// Returns the number of records at these offsets, and whether the read got past them.
+async fn read(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u32, bool) {
+    let (process, from) = (
+        clients.new_process(),
+        offsets.start.max(clients.first_kept(partition)),
+    );
     let Some(mut reader) = assign(clients, process, &[(partition, from)]) else {
-        return 0;
+        return (0, false);
     };
     let (mut records, mut last_progress) = (0, Instant::now());
     while !clients.stopping() && last_progress.elapsed() < SILENCE {
         let received = poll(clients, process, &mut reader, POLL).await;
-        records += received.records.len() as u32;
+        let within = received.records.iter().filter(|it| it.offset < offsets.end);
+        records += within.count() as u32;
         let last = received.records.last().map(|it| it.offset + 1);
         let is_refused = received.problems.iter().any(|it| it.ends);
-        if is_refused || !received.ends.is_empty() || last >= Some(end) {
-            break;
+        if is_refused || !received.ends.is_empty() || last >= Some(offsets.end) {
+            return (records, !is_refused);
         }
         if last.is_some() {
             last_progress = Instant::now();
         }
     }
-    records
+    (records, false)
 }

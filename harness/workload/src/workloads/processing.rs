@@ -11,7 +11,7 @@ use harness_base::seed::{self, Use};
 use harness_kafka::secure::claim::Names;
 use tokio::time::{Instant, sleep};
 
-use super::{Activity, Context, PROCESSORS, Stage, Workers};
+use super::{Activity, Context, PROCESSORS, Stage, Workers, compaction};
 use crate::clients::{Library, expect_ready};
 use crate::workload::members::MemberChurn;
 use crate::workload::plan::{Plan, PlanSpec};
@@ -114,7 +114,7 @@ impl Processing {
     /// Waits until the group has committed all acknowledged input. Says what is missing if its
     /// offsets stop moving before that.
     async fn catch_up(&self, input: &Clients, context: &Context) -> Option<String> {
-        let (ends, limit) = (input.acknowledged_to(), patience(context));
+        let (mut ends, limit) = (input.acknowledged_to(), patience(context));
         let (mut committed, mut moved_at) = (Vec::new(), Instant::now());
         while !context.is_interrupted() && !self.is_overtaken.load(Ordering::Relaxed) {
             if let Ok(now) = committed::peek(input).await
@@ -122,12 +122,19 @@ impl Processing {
             {
                 (committed, moved_at) = (now, Instant::now());
             }
-            let has_reached = |partition: i32, end: i64| {
-                (committed.iter()).any(|&(one, offset)| one == partition && offset >= Some(end))
+            let position = |partition: i32| {
+                let found = committed.iter().find(|(one, _)| *one == partition);
+                found.and_then(|(_, offset)| *offset)
             };
-            let mut ends = (0..).zip(&ends);
-            let (partition, end) = ends.find(|(one, end)| !has_reached(*one, **end))?;
+            let mut behind = (0..).zip(&mut ends);
+            let (partition, end) = behind.find(|(one, end)| position(*one) < Some(**end))?;
             if moved_at.elapsed() >= limit {
+                if let Some(from) = position(partition)
+                    && compaction::has_removed(context, partition, from..*end).await
+                {
+                    *end = from;
+                    continue;
+                }
                 return Some(format!(
                     "the processors committed nothing for {limit:?} after the last fault, and \
                      have not reached offset {end} of {}",
