@@ -113,9 +113,9 @@ fn writes_survive_a_power_loss_of_the_leader_while_its_followers_crash() {
     let schedule = include_str!("crash-and-power-loss.toml");
     std::fs::write(dir.path().join("plan.toml"), schedule).expect("a schedule file");
     // This seeded bug switches all of KIP-966 off, and shows that the plan still hits.
-    for (flags, expected) in [("--seeds 4", 0), ("--seeded-bug last-replica-standing", 1)] {
-        let line = format!("--schedule plan.toml --seed 1 {flags} --out out");
-        let (code, _, errors) = step(dir.path(), &line);
+    for (flags, expected) in [("", 0), ("--seeded-bug last-replica-standing", 1)] {
+        let line = format!("--schedule plan.toml --seed 1 --seeds 4 --out out {flags}");
+        let (code, _, errors) = step(dir.path(), line.trim_end());
         assert_eq!(code, expected, "{flags}: {errors}");
     }
 }
