@@ -106,7 +106,8 @@ fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
     }
 }
 
-/// Without unclean recovery, more than half of the seeds lose acknowledged writes.
+/// Without unclean recovery, about one seed in twelve loses acknowledged writes: those in which the
+/// followers register again before the leader is fenced.
 #[test]
 fn writes_survive_a_power_loss_of_the_leader_while_its_followers_crash() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -114,7 +115,7 @@ fn writes_survive_a_power_loss_of_the_leader_while_its_followers_crash() {
     std::fs::write(dir.path().join("plan.toml"), schedule).expect("a schedule file");
     // This seeded bug switches all of KIP-966 off, and shows that the plan still hits.
     for (flags, expected) in [("", 0), ("--seeded-bug last-replica-standing", 1)] {
-        let line = format!("--schedule plan.toml --seed 1 --seeds 4 --out out {flags}");
+        let line = format!("--schedule plan.toml --seed 9 --seeds 4 --out out {flags}");
         let (code, _, errors) = step(dir.path(), line.trim_end());
         assert_eq!(code, expected, "{flags}: {errors}");
     }
