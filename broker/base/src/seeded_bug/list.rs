@@ -619,7 +619,7 @@ macro_rules! with_seeded_bugs {
         68 CleanPastHw "clean-past-hw" {
             rule: "Cleaning stops at the last stable offset (KAFKA-13194).",
             decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
-            anomalies: ["lost-write"], nemeses: ["partition"],
+            anomalies: ["lost-write", "G1a"], nemeses: ["partition"],
             shown: ["replica/src/actor/compaction_test.rs": "SeededBug::CleanPastHw"],
             flags: &["--compaction"],
         }
@@ -635,7 +635,7 @@ macro_rules! with_seeded_bugs {
         70 MarkerRemovedBeforeData "marker-removed-before-data" {
             rule: "A marker stays as long as its records need it (KAFKA-8351).",
             decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
-            anomalies: ["hanging-transaction"], nemeses: ["kill"],
+            anomalies: ["replica-divergence", "hanging-transaction"], nemeses: ["kill"],
             shown: ["replica/src/actor/compaction_test.rs": "SeededBug::MarkerRemovedBeforeData"],
             flags: &["--compaction", "--transactions"],
         }
@@ -651,7 +651,7 @@ macro_rules! with_seeded_bugs {
         72 MarkerKeyCollides "marker-key-collides" {
             rule: "Markers have no user key (KAFKA-14055).",
             decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
-            anomalies: ["hanging-transaction", "G1a"], nemeses: ["kill"],
+            anomalies: ["resurrected-key", "hanging-transaction"], nemeses: ["kill"],
             shown: ["replica/src/actor/compaction_test.rs": "SeededBug::MarkerKeyCollides"],
             flags: &["--compaction", "--transactions"],
         }
@@ -668,7 +668,7 @@ macro_rules! with_seeded_bugs {
         74 LastBatchRemoved "last-batch-removed" {
             rule: "The log's last batch stays, even if empty (KAFKA-17076).",
             decided: "replica/src/view.rs", breaks: ["I28"], needs: Any,
-            anomalies: ["not-recovered"], nemeses: ["none"],
+            anomalies: ["reader-stuck"], nemeses: ["none"],
             shown: ["replica/src/actor/compaction_test.rs": "SeededBug::LastBatchRemoved"],
             flags: &["--compaction"],
         }
