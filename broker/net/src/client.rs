@@ -136,7 +136,7 @@ impl Connection {
             let peer = self.peer.clone();
             return Err(CallError::Send { peer, error });
         }
-        match frame::read_frame(&mut self.reader, self.max_response_bytes).await {
+        match frame::read_response(&mut self.reader, self.max_response_bytes).await {
             Ok(Some(response)) => Ok(response),
             Ok(None) => Err(CallError::Closed(self.peer.clone())),
             Err(error) => {

@@ -93,7 +93,33 @@ pub async fn read_body<R>(reader: &mut R, length: usize) -> Result<Bytes, FrameE
 where
     R: AsyncRead + Unpin,
 {
-    let mut body = BytesMut::new();
+    read_into(reader, BytesMut::new(), length).await
+}
+
+/// Like [`read_frame`], for the response of another broker. Its announced length is trusted, so the
+/// buffer need not grow, which would copy every fetched batch once more.
+pub(crate) async fn read_response<R>(
+    reader: &mut R,
+    limit: usize,
+) -> Result<Option<Bytes>, FrameError>
+where
+    R: AsyncRead + Unpin,
+{
+    let Some(length) = read_length(reader, limit).await? else {
+        return Ok(None);
+    };
+    let body = BytesMut::with_capacity(length);
+    read_into(reader, body, length).await.map(Some)
+}
+
+async fn read_into<R>(
+    reader: &mut R,
+    mut body: BytesMut,
+    length: usize,
+) -> Result<Bytes, FrameError>
+where
+    R: AsyncRead + Unpin,
+{
     while body.len() < length {
         if body.len() == body.capacity() {
             body.reserve(next_capacity(&body, length) - body.len());

@@ -108,8 +108,21 @@ impl<'a> Cursor<'a> {
     }
 
     /// A zigzag-encoded integer of at most ten bytes.
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self) -> Result<i64, &'static str> {
+        // Nearly all of a record's seven integers have one or two bytes.
+        let (value, rest) = match self.0 {
+            [low @ 0..0x80, rest @ ..] => (i64::from(*low), rest),
+            [low, high @ 0..0x80, rest @ ..] => {
+                (i64::from(low & 0x7f) | i64::from(*high) << 7, rest)
+            }
+            _ => return self.long_varint(),
+        };
+        self.0 = rest;
+        Ok(value >> 1 ^ -(value & 1))
+    }
+
+    fn long_varint(&mut self) -> Result<i64, &'static str> {
         let (mut value, mut shift) = (0u64, 0);
         while shift < u64::BITS {
             let [byte, rest @ ..] = self.0 else {
