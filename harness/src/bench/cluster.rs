@@ -23,8 +23,10 @@ use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSetti
 const WITHIN: Duration = Duration::from_secs(10);
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(50);
-/// Time for a broker to remove the files of a deleted topic.
-pub const ERASED_WITHIN: Duration = Duration::from_secs(2);
+/// The longest wait for the brokers to remove the files of a deleted topic.
+pub const ERASED_WITHIN: Duration = Duration::from_secs(4);
+/// Brokers without topics may still hold this much, such as the newest file of each WAL.
+const RESIDUE_BYTES: u64 = 400 << 20;
 /// A message that takes longer fails; the case reports how many did.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -38,6 +40,13 @@ pub struct BenchCluster {
     journal: Option<Journal>,
     replicas: i16,
     min_isr: i32,
+    /// The free space of the disk before the first case.
+    free_bytes: u64,
+}
+
+fn free_bytes(folder: &Folder) -> anyhow::Result<u64> {
+    let disk = nix::sys::statvfs::statvfs(folder.path())?;
+    Ok(disk.blocks_free() * disk.fragment_size())
 }
 
 impl BenchCluster {
@@ -52,6 +61,7 @@ impl BenchCluster {
         let out = args.out.join("bench");
         let folder = Folder::create(&out, 0)
             .with_context(|| format!("cannot create a folder in {}", out.display()))?;
+        let free_bytes = free_bytes(&folder)?;
         let (testbed, journal, named) = match (own, &args.bootstrap) {
             (Some(own), _) => {
                 let owner = Owner {
@@ -117,6 +127,7 @@ impl BenchCluster {
             journal,
             replicas: i16::try_from(brokers.min(3)).unwrap_or(3),
             min_isr: i32::try_from(brokers.min(2)).unwrap_or(2),
+            free_bytes,
         };
         if let Err(error) = bed.testbed.ready(UP_WITHIN).await {
             bed.down().await?;
@@ -135,7 +146,13 @@ impl BenchCluster {
         let topics = [topic];
         let deleted = self.testbed.brokers.delete_topics(&topics, WITHIN * 3);
         deleted.await.context("a case's topic cannot be deleted")?;
-        tokio::time::sleep(ERASED_WITHIN).await;
+        // Other programs may use the disk too, so the space need not come back.
+        let deadline = Instant::now() + ERASED_WITHIN;
+        while free_bytes(&self.folder)? + RESIDUE_BYTES < self.free_bytes
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(AGAIN).await;
+        }
         let folder = std::fs::File::open(self.folder.path())?;
         Ok(on_thread("sync", move || nix::unistd::syncfs(&folder)).await?)
     }
