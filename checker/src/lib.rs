@@ -5,9 +5,8 @@
 //! use checker::{Options, check, history::read::read_from};
 //!
 //! let history = r#"
-//!     {"process": 0, "type": "ok", "f": "send", "value": [["send", "x", [0, 1]], ["send", "x", [1, 2]]]}
-//!     {"process": 1, "type": "ok", "f": "poll", "value": [["poll", {"x": [[1, 2]]}]]}
-//! "#;
+//!     {"process": 0, "type": "ok", "f": "send", "value": [["send", "x", [0, 1]], ["send", "x", [1,
+//! 2]]]}     {"process": 1, "type": "ok", "f": "poll", "value": [["poll", {"x": [[1, 2]]}]]} "#;
 //! let verdict = check(&read_from(history.trim().as_bytes(), "a test")?, &Options::default())?;
 //! assert!(verdict.anomalies.contains_key("lost-write"), "{}", verdict.sentence);
 //! # Ok::<(), checker::CheckError>(())
@@ -60,9 +59,10 @@ pub use checker_verdict::{Verdict, check, check_path, check_reader};
 pub mod history {
     pub use checker_history::{
         Acks, Audit, AuditRecord, Detail, Drain, FaultStage, FaultStage as Step, Function,
-        GroupOffsets, History, KeyId, Keys, Moment, NemesisStep, Op, OpId, Outcome, Phase, Process,
-        ProcessId, Record, Run, RunKind, Sample, TopicState, Totals, Value, Values, deletion, edn,
-        events, observation, read, record_keys, transactions,
+        GroupOffsets, History, KeyId, Keys, LATE_INVOCATIONS, Moment, NemesisStep, Op, OpId,
+        Outcome, Phase, Process, ProcessId, Record, Run, RunKind, Sample, TopicState, Totals,
+        Value, Values, application, deletion, edn, events, observation, read, record_keys,
+        transactions,
     };
 }
 
@@ -83,8 +83,8 @@ pub mod analysis {
 pub mod verdict {
     pub use checker_analysis::profile;
     pub use checker_verdict::{
-        Conclusion, Counts, Criterion, Evidence, FaultWindow, Incident, Lag, Step, Story, Verdict,
-        Whereabouts, fault_count, fault_label, fault_name, settings,
+        Blame, Conclusion, Counts, Criterion, Evidence, FaultWindow, Incident, Lag, Step, Story,
+        Verdict, Whereabouts, fault_count, fault_label, fault_name, settings,
     };
 }
 

@@ -83,6 +83,12 @@ macro_rules! every_anomaly {
             hanging_transaction: HangingTransaction;
             resurrected_key: ResurrectedKey;
             reader_stuck: ReaderStuck;
+            missing_output: MissingOutput;
+            duplicate_output: DuplicateOutput;
+            reordered_output: ReorderedOutput;
+            unexpected_output: UnexpectedOutput;
+            application_failed: ApplicationFailed;
+            application_stalled: ApplicationStalled;
         }
     };
 }

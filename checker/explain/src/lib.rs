@@ -188,9 +188,10 @@ fn pick<'f>(
         |found: Option<&'f checker_analysis::Found>| found.map_or(&[][..], |f| &f.listed[..]);
     let first = listed(forbidden).iter().map(|finding| (finding, false));
     let all = first.chain(listed(allowed).iter().map(|finding| (finding, true)));
-    // One finding covers all unseen messages.
+    // One finding covers all unseen messages, or a range of an application's inputs.
     let total = match name.kind {
         Kind::Unseen => findings.total(name.kind).min(1),
+        kind if kind.is_of_application() => listed(forbidden).len() as u64,
         kind => findings.total(kind),
     };
     let at = usize::try_from(name.number - 1).unwrap_or(usize::MAX);

@@ -6,6 +6,7 @@
 //!
 //! Reading order: [`Op`], [`Run`] and [`Record`], then [`events`].
 
+pub mod application;
 pub mod arena;
 pub mod batch;
 pub mod build;
@@ -71,6 +72,9 @@ pub enum Acks {
 /// The config key that marks an excerpt: see [`History::excerpt_for`].
 #[doc(hidden)]
 pub const EXCERPT: &str = "excerpt";
+
+/// The setting of [`History::has_late_invocations`].
+pub const LATE_INVOCATIONS: &str = "late-invocations";
 
 /// The contents of a history file.
 #[derive(Clone, Debug, Default)]
@@ -341,6 +345,13 @@ impl History {
         let announced = self.config.get("final-phase").and_then(Json::as_str);
         let last = announced.or(older.then_some("end"));
         last.is_some_and(|last| !entered(last))
+    }
+
+    /// Whether clients reported their operations only afterwards, so that a message may have been
+    /// sent before the invocation of its `send`.
+    #[must_use]
+    pub fn has_late_invocations(&self) -> bool {
+        self.config.get(LATE_INVOCATIONS) == Some(&Json::Bool(true))
     }
 
     /// The replication factor, if recorded.

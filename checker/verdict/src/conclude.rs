@@ -25,8 +25,8 @@ use crate::phrase::phrase;
 use crate::sentence::{self, Summary};
 use crate::unfinished::{truncated_history, unfinished};
 use crate::{
-    Conclusion, Counts, Criterion, Lag, Verdict, hints, incident, reasons, settings, story,
-    testbed, vacuity,
+    Conclusion, Counts, Criterion, Lag, Verdict, application, hints, incident, reasons, settings,
+    story, testbed, vacuity,
 };
 
 /// Operations that are not parsed, yet not reported as unknown: one is for human readers, and of
@@ -61,6 +61,7 @@ pub fn conclude(
     };
     let removed = Removed::of(facts, evidence);
     criteria.extend(removed.map(Removed::criterion));
+    criteria.extend(application::criterion(facts).filter(|_| own));
     let counts = count(facts, evidence);
     let testbed_failures = if own {
         testbed::failures(history, &faults)
@@ -167,11 +168,12 @@ pub fn conclude(
         Conclusion::Invalid | Conclusion::Stalled => incident::incidents(&sources),
         _ => Vec::new(),
     };
+    let sentence = || application::amend(sentence::sentence(&summary), verdict, facts, findings);
     Verdict {
         schema: 1,
         incidents,
         verdict,
-        sentence: excerpt(history, &summary).unwrap_or_else(|| sentence::sentence(&summary)),
+        sentence: excerpt(history, &summary).unwrap_or_else(sentence),
         anomalies: list(findings.forbidden(), usize::MAX),
         allowed: list(findings.allowed(), listed),
         totals: totals(findings),

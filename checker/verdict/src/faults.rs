@@ -5,7 +5,7 @@
 
 use checker_analysis::Watermarks;
 use checker_analysis::facts::acknowledged;
-use checker_history::{FaultStage, History, KeyId, NemesisStep, Op, RunKind};
+use checker_history::{FaultStage, History, KeyId, Moment, NemesisStep, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::FaultWindow;
@@ -52,6 +52,9 @@ const NAMES: &[(&str, &str)] = &[
     ("clock", "clock skew"),
     ("kill-followers", "follower kill"),
     ("new-disk", "disk replacement"),
+    ("application-kill", "application kill"),
+    ("application-pause", "application pause"),
+    ("application-stop", "application shutdown"),
 ];
 
 fn known_name(kind: &str) -> Option<&'static str> {
@@ -255,6 +258,27 @@ pub fn is_of(fault: &str, kinds: &[&str]) -> bool {
     kinds
         .iter()
         .any(|kind| fault == *kind || fault.starts_with(&format!("{kind}-")))
+}
+
+impl Fault {
+    /// Whether it acted on a user's application.
+    pub(crate) fn is_of_application(&self) -> bool {
+        is_of(&self.window.fault, &["application"])
+    }
+}
+
+/// The first event of the fault that interrupted an application between two of its outputs: the
+/// first fault of the application itself, or else the first of any kind.
+pub(crate) fn interrupting(faults: &[Fault], (from, to): (Moment, Moment)) -> Option<u32> {
+    let between = faults
+        .iter()
+        .filter(|it| it.asked <= to.seq && it.end() >= from.seq);
+    let between = between.filter(|it| it.effective.is_some());
+    Some(
+        between
+            .min_by_key(|it| (!it.is_of_application(), it.asked))?
+            .asked,
+    )
 }
 
 /// Counts leader epoch changes from the fault's request until the next fault's request or the

@@ -3,6 +3,7 @@
 //! [`Verdict`] is the only result type: the command line prints it, `verdict.json` stores it, and
 //! the report is rendered from it. See "The verdict" in `docs/history.md` for its JSON.
 
+mod application;
 mod check;
 mod check_file;
 mod compaction;
@@ -31,6 +32,7 @@ use checker_base::text::capitalised;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
+pub use application::Blame;
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
 pub use faults::{fault_count, fault_label, fault_name};

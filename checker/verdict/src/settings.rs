@@ -3,7 +3,8 @@
 
 use checker_analysis::profile::Profile;
 use checker_base::suggest::distance;
-use checker_history::History;
+use checker_history::application::{GUARANTEE, IN_ORDER, INPUT_TOPIC};
+use checker_history::{History, LATE_INVOCATIONS};
 use serde_json::Value as Json;
 
 /// A setting that the checker reads.
@@ -62,7 +63,15 @@ pub static SETTINGS: [Setting; 16] = [
     setting("excerpt", "an anomaly type", |_, it| it.is_string()),
 ];
 
-static LATER_SETTINGS: [Setting; 3] = [
+static LATER_SETTINGS: [Setting; 7] = [
+    setting(
+        GUARANTEE,
+        "\"at-least-once\" or \"exactly-once\"",
+        |run, _| run.guarantee().is_some(),
+    ),
+    setting(IN_ORDER, "true or false", |_, it| it.is_boolean()),
+    setting(INPUT_TOPIC, "the name of a topic", |_, it| it.is_string()),
+    setting(LATE_INVOCATIONS, "true or false", |_, it| it.is_boolean()),
     setting("transaction-timeout-ms", "a number", |_, it| it.is_u64()),
     setting("profile", "the name of a profile", |_, it| {
         it.as_str().is_some_and(|name| Profile::named(name).is_ok())

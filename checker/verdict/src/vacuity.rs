@@ -16,6 +16,7 @@
 //! have been idle.
 
 use checker_analysis::Watermarks;
+use checker_history::application::APPLICATION_FINISHED;
 use checker_history::{History, Op, RunKind};
 use serde_json::Value as Json;
 
@@ -114,7 +115,11 @@ impl Announced {
         Self {
             by_config: nemesis.is_some(),
             scheduled,
-            faults: scheduled.unwrap_or(u64::from(named)),
+            faults: match history.observed(APPLICATION_FINISHED).next() {
+                // The schedule ends with the user's command.
+                Some(_) => u64::from(named),
+                None => scheduled.unwrap_or(u64::from(named)),
+            },
         }
     }
 

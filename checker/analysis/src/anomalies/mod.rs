@@ -72,6 +72,12 @@ impl Kind {
         logs.is_some_and(|logs| logs.tags.contains(&tag))
     }
 
+    /// Whether it is an anomaly of a user's application, and not of the brokers.
+    #[must_use]
+    pub fn is_of_application(self) -> bool {
+        (Kind::MissingOutput..=Kind::ApplicationStalled).contains(&self)
+    }
+
     /// Whether this is an anomaly of logs that jepsen.tests.kafka does not check.
     #[must_use]
     pub fn is_ours(self) -> bool {

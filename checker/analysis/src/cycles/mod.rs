@@ -41,6 +41,10 @@ use search::Cycle;
 
 /// Finds cycles, or reports that the graph has no edges.
 pub(super) fn find(facts: &Facts, ww_deps: bool, findings: &mut Findings) {
+    // A message could then seem to be read before it was sent.
+    if facts.history.has_late_invocations() {
+        return;
+    }
     if !contradict(facts, ww_deps) && points::any_precedes(facts.history.ops()) {
         return;
     }

@@ -8,6 +8,7 @@ pub mod late_end_txn;
 pub mod late_requests;
 pub mod losses;
 pub mod observed;
+pub mod pipeline;
 pub mod presence;
 pub mod reach;
 pub mod rebalances;

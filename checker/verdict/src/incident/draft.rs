@@ -9,6 +9,7 @@ use checker_history::{History, KeyId, Moment};
 use super::faults::{self, Scope, Suspect};
 use super::groups::Group;
 use super::{Incident, Sources, Step};
+use crate::Blame;
 use crate::phrase::grouped;
 
 /// The verdict's word makes it 20.
@@ -48,7 +49,7 @@ impl Draft {
             time: time(at),
             says: capitalised(&says),
         };
-        let keys = sources.facts.history.keys();
+        let (keys, lead) = (sources.facts.history.keys(), group.lead().kind);
         Incident {
             headline: self.headline(suspects.first(), !sources.faults.is_empty()),
             story: steps.into_iter().map(step).collect(),
@@ -60,6 +61,7 @@ impl Draft {
             brokers: self.scope.brokers,
             faults: Vec::from_iter(suspects.iter().map(|it| it.fault.window.id.clone())),
             findings: first_findings(group),
+            blame: (lead.is_of_application()).then(|| Blame::of(lead, sources.findings)),
         }
     }
 

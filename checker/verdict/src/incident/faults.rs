@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use super::Sources;
 use super::groups::Group;
 use super::leaders::Change;
-use crate::faults::{Fault, fault_name, is_of};
+use crate::faults::{Fault, fault_name, interrupting, is_of};
 
 /// The most faults in one story.
 const FAULTS_MAX: usize = 3;
@@ -54,6 +54,8 @@ pub(super) fn around<'a>(sources: &Sources<'a>, group: &Group, scope: &Scope) ->
     let needs_effect = group.lead().kind != Kind::GoesOnAfterFailedSync;
     let began = began.filter(|it| !it.skipped && (it.effective.is_some() || !needs_effect));
     let began = began.filter(|it| it.asked <= scope.to.seq);
+    let of_application = group.lead().kind.is_of_application();
+    let began = began.filter(|it| of_application || !it.is_of_application());
     // A broker that is gone may be noticed only after faults of other brokers.
     let is_own = |it: &&Fault| brokers_of(it).iter().any(|id| scope.brokers.contains(id));
     let only_own = scope.lingers && began.clone().any(|it| is_own(&it));
@@ -82,8 +84,11 @@ pub(super) fn around<'a>(sources: &Sources<'a>, group: &Group, scope: &Scope) ->
     }
     // Earlier faults of the old leader did not depose it.
     let deposing = suspects.iter().rfind(|it| it.can_have_deposed(scope));
-    let deposing = deposing.map(|it| it.fault.asked);
-    suspects.sort_by_cached_key(|it| Reverse(it.weight(group, scope, deposing)));
+    let prime = match of_application && !scope.lingers {
+        true => interrupting(sources.faults, (group.lead().from, group.lead().to)),
+        false => deposing.map(|it| it.fault.asked),
+    };
+    suspects.sort_by_cached_key(|it| Reverse(it.weight(group, scope, prime)));
     // A slow disk only widens the window for another fault.
     if suspects.iter().any(|it| !it.is_slow_disk()) {
         suspects.retain(|it| !it.is_slow_disk());
@@ -154,12 +159,13 @@ impl Suspect<'_> {
     }
 
     /// Orders faults by how well they fit an incident. This decides only which are mentioned.
-    fn weight(&self, group: &Group, scope: &Scope, deposing: Option<u32>) -> (u8, usize, u32) {
+    /// `prime` is the one that deposed the leader, or interrupted the application.
+    fn weight(&self, group: &Group, scope: &Scope, prime: Option<u32>) -> (u8, usize, u32) {
         let (fault, targets) = (self.fault, self.brokers());
         let role = match scope.change {
             Some(it) if fault.asked > it.new.first.seq => 0,
             Some(it) if self.is_power_loss() && targets.contains(&it.new.broker) => 4,
-            _ if deposing == Some(fault.asked) => 3,
+            _ if prime == Some(fault.asked) => 3,
             Some(it) if self.cuts_replication_of(it.new.broker) => 2,
             _ => u8::from(scope.brokers.iter().any(|it| targets.contains(it))),
         };
@@ -216,6 +222,9 @@ impl Suspect<'_> {
             (_, Some(_)) => self.links().unwrap_or_else(|| format!("hit {whom}")),
             _ if self.is_power_loss() => format!("cut the power of {whom}"),
             _ if is_of(kind, &["kill"]) => format!("killed {whom}"),
+            ("application-kill", _) => "killed the application".to_owned(),
+            ("application-pause", _) => "paused the application".to_owned(),
+            ("application-stop", _) => "shut the application down gracefully".to_owned(),
             ("pause", _) => format!("paused {whom}"),
             ("stop", _) => format!("shut {whom} down gracefully"),
             _ => self.requests().unwrap_or_else(|| format!("hit {whom}")),

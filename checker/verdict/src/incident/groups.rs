@@ -3,6 +3,7 @@
 //! Findings on one partition belong together if they concern overlapping or adjacent offsets. Of
 //! the resulting groups, those that began under one leader are joined if they are of one family or
 //! overlap in time. Findings without a partition are grouped by broker, or else by type.
+//! Those of a user's application are grouped by type and fault.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,7 @@ use serde_json::Value as Json;
 
 use super::Sources;
 use super::leaders::Leaders;
+use crate::faults::{Fault, interrupting};
 
 /// Losses under one leader that are further apart than this are separate incidents.
 const APART_NS: i64 = 10_000_000_000;
@@ -90,7 +92,7 @@ impl Group {
         self.members.iter().filter(move |it| it.kind == kind)
     }
 
-    fn span(&self) -> (Moment, Moment) {
+    pub fn span(&self) -> (Moment, Moment) {
         let first = self
             .members
             .iter()
@@ -104,10 +106,14 @@ impl Group {
 /// Groups the forbidden findings, the most severe group first.
 pub(super) fn of(sources: &Sources) -> Vec<Group> {
     let mut by_key: BTreeMap<Option<KeyId>, Vec<Member>> = BTreeMap::new();
+    let mut of_application = Vec::new();
     for (key, member) in members(sources) {
-        by_key.entry(key).or_default().push(member);
+        match member.kind.is_of_application() {
+            true => of_application.push(member),
+            false => by_key.entry(key).or_default().push(member),
+        }
     }
-    let mut groups = Vec::new();
+    let mut groups = by_fault(of_application, sources.faults);
     for (key, members) in by_key {
         groups.extend(match key {
             Some(_) => joined(by_offsets(key, members), &Leaders::of(sources, key)),
@@ -127,6 +133,17 @@ pub(super) fn of(sources: &Sources) -> Vec<Group> {
         (lead.kind.is(Tag::Liveness), rank, lead.to.seq)
     });
     groups
+}
+
+fn by_fault(members: Vec<Member>, faults: &[Fault]) -> Vec<Group> {
+    let mut groups: BTreeMap<(Kind, Option<u32>), Vec<Member>> = BTreeMap::new();
+    for member in members {
+        let fault = interrupting(faults, (member.from, member.to));
+        let fault = fault.filter(|_| !member.kind.is(Tag::Liveness));
+        groups.entry((member.kind, fault)).or_default().push(member);
+    }
+    let group = |members| Group { key: None, members };
+    groups.into_values().map(group).collect()
 }
 
 fn by_offsets(key: Option<KeyId>, mut members: Vec<Member>) -> Vec<Group> {
@@ -222,8 +239,14 @@ fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
                 && !matches!(op.function, Function::Drain | Function::Audit)
         };
         // A key's return has its cause when the key is deleted, however late it shows.
-        let is_cause =
-            |op: &&Op| kind != Kind::ResurrectedKey || details["ops"][0].as_i64() == Some(op.index);
+        let is_cause = |op: &&Op| match kind {
+            Kind::ResurrectedKey => details["ops"][0] == op.index,
+            // An application may get to an input long after it was sent.
+            _ if kind.is_of_application() && key.is_some() => {
+                details["ops"][0] == op.index || details["ops"][1] == op.index
+            }
+            _ => true,
+        };
         let named = Vec::from_iter(named.filter(is_timely).filter(is_cause));
         let mut member = member(facts, (kind, details), key.zip(message), named);
         member.number = Some(number);

@@ -1,10 +1,12 @@
 //! Incidents: the findings that stem from one event on one partition, told once.
 //!
 //! [`groups`] decides which findings belong together. [`rewrite`] tells of records that were lost
-//! or replaced, and [`other`] of everything else; both draw on [`leaders`] and [`faults`]. An
+//! or replaced, [`application`] of a user's application, and [`other`] of everything else; they
+//! draw on [`leaders`] and [`faults`]. An
 //! incident adds no finding and changes no verdict. Its story says only what the history shows, and
 //! anything beyond that goes into its likely cause.
 
+mod application;
 mod draft;
 mod faults;
 mod groups;
@@ -17,8 +19,8 @@ use checker_analysis::{Evidence, Findings};
 use checker_base::text::moment;
 use serde::{Deserialize, Serialize};
 
-use crate::Story;
 use crate::faults::Fault;
+use crate::{Blame, Story};
 use groups::Family;
 
 /// The findings that stem from one event on one partition.
@@ -46,6 +48,9 @@ pub struct Incident {
     pub faults: Vec<String>,
     /// Its first finding of each type, as `checker explain` names it: `lost-write/3`.
     pub findings: Vec<String>,
+    /// Whose failure it is, if it is an incident of a user's application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blame: Option<Blame>,
 }
 
 /// One sentence of an incident's story.
@@ -104,6 +109,9 @@ pub(crate) fn incidents(sources: &Sources) -> Vec<Incident> {
     let tell = |group: &groups::Group| {
         let draft = match group.family() {
             Family::Rewrite => rewrite::tell(sources, group, &sightings),
+            Family::Only(kind) if kind.is_of_application() => {
+                Some(application::tell(sources, group))
+            }
             Family::Watermark | Family::Only(_) => None,
         };
         let draft = draft.unwrap_or_else(|| other::tell(sources, group));

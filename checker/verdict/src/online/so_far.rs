@@ -48,6 +48,9 @@ impl SoFar {
             let Some(kind) = Kind::named(name).filter(|it| can_be_known_early(*it)) else {
                 continue;
             };
+            if kind == Kind::UnwrittenRead && history.has_late_invocations() {
+                continue;
+            }
             for details in findings.as_array().into_iter().flatten() {
                 let key = details["key"].as_str().unwrap_or_default().to_owned();
                 let finding = (kind, key.clone(), details["value"].to_string());

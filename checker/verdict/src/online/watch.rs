@@ -235,7 +235,8 @@ impl Watch {
         if ok && failed && sends == 1 {
             check.alarm(Kind::G1a, key, value);
         }
-        if sends == 0 && !check.is_being_sent(key, value) {
+        let may_come = check.builder.history.has_late_invocations();
+        if sends == 0 && !may_come && !check.is_being_sent(key, value) {
             if forgotten {
                 self.unchecked += 1;
             } else {

@@ -1,0 +1,42 @@
+//! `application-failed`: the user's command exited with an error, or a service exited by itself.
+//!
+//! Only the test bed sees the process, so it records this as an observation.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::promise::{Allowed, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "application-failed",
+    title: "Failed application",
+    meaning: "The application exited with an error, or although it was to keep running.",
+    cause: "The application's own log says why; the harness keeps it as `application.log`.",
+    sketch: "fault  ·  exit 1",
+    rank: 550,
+    describe: Some(observed::describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "the application succeeds",
+        source::APPLICATION,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Keyless],
+    needs: &[],
+    counted: Counted::Once("the application failed"),
+    picture: Picture::Recovery,
+    search: Search::Alone(find),
+    recheck: observed::recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::ApplicationFailed, findings);
+}

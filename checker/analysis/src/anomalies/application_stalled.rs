@@ -1,0 +1,82 @@
+//! `application-stalled`: the application stopped making progress.
+//!
+//! The last acknowledged inputs of a partition have no output, although the test bed waited after
+//! the last fault. They may still come, so they are not called lost. The test bed also records this
+//! as an observation if the application never wrote, or if a command did not end in time.
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
+use crate::evidence::observed;
+use crate::evidence::pipeline::{self, Pipeline};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, rule, source};
+use crate::wording::has;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "application-stalled",
+    title: "Stalled application",
+    meaning: "The application never wrote, did not end, or did not catch up with its input after \
+              the faults.",
+    cause: "The application hangs, or is slower than its input, or reads or writes another topic.",
+    sketch: "in 1 2 3  ·  out 1  ·  nothing more",
+    rank: 560,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "the application makes progress once the faults are healed",
+        source::APPLICATION,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Liveness],
+    needs: &[],
+    counted: Counted::Once("the application stopped making progress"),
+    picture: Picture::Recovery,
+    search: Search::Messages(find),
+    recheck,
+};
+
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::ApplicationStalled, findings);
+    let Some(pipeline) = Pipeline::of(context.facts, losses).filter(|it| it.is_complete) else {
+        return;
+    };
+    for (key, inputs) in &pipeline.partitions {
+        let done = inputs.iter().rposition(|it| !it.outputs.is_empty());
+        let rest = &inputs[done.map_or(0, |at| at + 1)..];
+        let first = rest.iter().position(|it| it.is_due);
+        if let Some((first, last)) = first.zip(rest.iter().rposition(|it| it.is_due)) {
+            let before = done.map_or(rest[first].writer, |at| inputs[at].outputs[0].op);
+            let (waiting, ops) = (&rest[first..=last], [before, rest[first].writer]);
+            pipeline.report((Kind::ApplicationStalled, *key), waiting, ops, findings);
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    match finding.key {
+        Some(_) => claim(
+            pipeline::outputs_of(raw, finding)? == 0,
+            "no output names it",
+        ),
+        None => observed::recheck(raw, finding),
+    }
+}
+
+fn describe(witness: &Json) -> String {
+    match has(witness, "key") {
+        true => pipeline::inputs(witness, "has", "have") + " no output, and no later input has.",
+        false => observed::describe(witness),
+    }
+}

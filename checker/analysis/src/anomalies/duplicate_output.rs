@@ -1,0 +1,70 @@
+//! `duplicate-output`: an application that promises exactly-once wrote two outputs for one input.
+//!
+//! Both were read with read_committed. An input that is in its own topic twice may have two.
+
+use checker_history::application::EXACTLY_ONCE;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
+use crate::evidence::pipeline::{self, Input, Pipeline};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "duplicate-output",
+    title: "Duplicate outputs",
+    meaning: "An application that promises exactly-once wrote more than one output for an input.",
+    cause: "The application commits its offsets outside the transaction of its output, or its \
+            producer is not idempotent.",
+    sketch: "in 1 2 3  ·  out 1 2 2 3",
+    rank: 530,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "under exactly-once every input has one output",
+        source::APPLICATION,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[],
+    needs: &[],
+    counted: Counted::Each("input has several outputs", "inputs have several outputs"),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
+    let applies = context.facts.history.guarantee() == Some(EXACTLY_ONCE);
+    let Some(pipeline) = Pipeline::of(context.facts, losses).filter(|_| applies) else {
+        return;
+    };
+    let is_correct = |input: &Input| input.outputs.len() < 2 || input.is_duplicated;
+    for (key, inputs) in &pipeline.partitions {
+        for repeated in inputs.split(is_correct).filter(|it| !it.is_empty()) {
+            let ops = [0, 1].map(|copy| repeated[0].outputs[copy].op);
+            pipeline.report((Kind::DuplicateOutput, *key), repeated, ops, findings);
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    claim(
+        pipeline::outputs_of(raw, finding)? > 1,
+        "several outputs name it",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    pipeline::inputs(witness, "has", "each have") + " more than one output."
+}

@@ -1,0 +1,93 @@
+//! `reordered-output`: an application that promises order wrote an output after that of a later
+//! input.
+//!
+//! Kafka has no order across partitions, so the two inputs share a partition, and so do the two
+//! outputs. Only an input's first output counts: at-least-once lets an application replay.
+
+use checker_history::application::Output;
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
+use crate::evidence::pipeline::{self, Pipeline};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "reordered-output",
+    title: "Reordered outputs",
+    meaning: "An application that promises order wrote the first output of an input after that of \
+              a later input.",
+    cause: "The application processes a partition in several threads, or retries a send after \
+            later ones.",
+    sketch: "in 1 2 3  ·  out 1 3 2",
+    rank: 540,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "outputs keep the order of their inputs, where that is asked for",
+        source::APPLICATION,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[],
+    needs: &[],
+    counted: Counted::Each("output is out of order", "outputs are out of order"),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
+    let applies = context.facts.history.promises_order();
+    let Some(pipeline) = Pipeline::of(context.facts, losses).filter(|_| applies) else {
+        return;
+    };
+    for (key, inputs) in &pipeline.partitions {
+        // By output partition, the earliest output of any later input.
+        let mut earliest: FxHashMap<&str, Output> = FxHashMap::default();
+        let mut overtaken = vec![None; inputs.len()];
+        for (input, ops) in inputs.iter().zip(&mut overtaken).rev() {
+            let Some(&own) = input.outputs.first().filter(|_| !input.is_duplicated) else {
+                continue;
+            };
+            let later = earliest.entry(own.partition).or_insert(own);
+            match later.offset < own.offset {
+                true => *ops = Some([later.op, own.op]),
+                false => *later = own,
+            }
+        }
+        let mut at = 0;
+        for run in overtaken.chunk_by(|a, b| a.is_some() == b.is_some()) {
+            if let Some(ops) = run[0] {
+                let late = &inputs[at..at + run.len()];
+                pipeline.report((Kind::ReorderedOutput, *key), late, ops, findings);
+            }
+            at += run.len();
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    claim(
+        pipeline::outputs_of(raw, finding)? > 0,
+        "an output names it",
+    )?;
+    let is_later = |ops: &[_]| matches!(ops, [a, b] if a <= b);
+    let read = Vec::from_iter(raw.ops(finding, "ops").iter().map(|op| op.completed.seq));
+    claim(is_later(&read), "another output was read first")
+}
+
+fn describe(witness: &Json) -> String {
+    pipeline::inputs(witness, "was", "were") + " written to the output after a later input."
+}

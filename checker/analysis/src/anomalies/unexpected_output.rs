@@ -1,0 +1,78 @@
+//! `unexpected-output`: an application wrote an output that names no input.
+//!
+//! Its value has no number, or one that no client sent. All such outputs are one finding.
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
+use crate::evidence::pipeline::Pipeline;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, rule, source};
+use crate::wording::{field, has};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "unexpected-output",
+    title: "Unexpected outputs",
+    meaning: "An application wrote an output that names no input.",
+    cause: "The first integer in an output's value is not the number of its input.",
+    sketch: "in 1 2 3  ·  out 1 2 7",
+    rank: 515,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "every output names an input",
+        source::APPLICATION,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Keyless],
+    needs: &[],
+    counted: Counted::Each("output names no input", "outputs name no input"),
+    picture: Picture::Recovery,
+    search: Search::Messages(find),
+    recheck,
+};
+
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
+    let history = context.facts.history;
+    // Its input may be in another part of the history.
+    let pipeline = Pipeline::of(context.facts, losses).filter(|_| !history.partial);
+    let unexpected = pipeline.map(|it| it.unexpected).unwrap_or_default();
+    if let Some(first) = unexpected.first() {
+        findings.add_whole(Kind::UnexpectedOutput, unexpected.len() as u64, || {
+            let details = Details::new(history).json("partition", first.partition);
+            let details = details
+                .json("offset", first.offset)
+                .json("number", first.number);
+            let details = details.json("count", unexpected.len());
+            details.op("op", Some(first.op)).finish()
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let named = (integer(finding, "offset"), integer(finding, "number"));
+    let mut outputs = raw.history.outputs();
+    let is_read = outputs.any(|it| (Some(it.offset), it.number) == named);
+    claim(is_read, "that output was read")
+}
+
+fn describe(witness: &Json) -> String {
+    let [offset, partition, number] =
+        ["offset", "partition", "number"].map(|it| field(witness, it));
+    let what = match has(witness, "number") {
+        true => format!("the number {number}, which no input has"),
+        false => "no number".to_owned(),
+    };
+    format!("the output at offset {offset} of {partition} has {what}.")
+}

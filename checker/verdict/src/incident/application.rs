@@ -1,0 +1,73 @@
+//! The story of an incident of the user's application. One crash affects every input partition, so
+//! such an incident spans partitions.
+
+use checker_analysis::Kind;
+use checker_analysis::anomalies::sentence;
+
+use super::Sources;
+use super::draft::{Draft, plural};
+use super::faults::Scope;
+use super::groups::{Group, Member};
+use crate::Blame;
+
+/// The most findings that get a step of their own.
+const STEPS_MAX: usize = 6;
+
+pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
+    let (lead, (from, to)) = (group.lead(), group.span());
+    let count: i64 = group
+        .members
+        .iter()
+        .filter_map(|it| it.field("count"))
+        .sum();
+    let records = plural(count.unsigned_abs(), "record", "records");
+    let observed = lead.details["message"].as_str();
+    let what = match lead.kind {
+        Kind::MissingOutput => format!("the application lost {records}"),
+        Kind::DuplicateOutput => format!("the application duplicated {records}"),
+        Kind::ReorderedOutput => format!("the application reordered {records}"),
+        Kind::UnexpectedOutput => format!("the application wrote {records} for no input"),
+        _ => observed.map_or(
+            format!("the application left {records} unprocessed"),
+            str::to_owned,
+        ),
+    };
+    let told = group.members.iter().take(STEPS_MAX);
+    let mut steps = Vec::from_iter(told.map(|it| (it.to, says(it))));
+    if let more @ 1.. = group.members.len().saturating_sub(STEPS_MAX) {
+        let ranges = plural(more as u64, "more range", "more ranges");
+        steps.push((to, format!("The same happened to {ranges} of inputs.")));
+    }
+    let blame = Blame::of(lead.kind, sources.findings);
+    let cause = match blame {
+        Blame::Application => lead.kind.definition().cause,
+        Blame::Broker => "A failure of the brokers in this run, which the verdict lists too.",
+    };
+    Draft {
+        what: vec![what, lead.kind.definition().title.to_lowercase()],
+        steps,
+        scope: Scope {
+            from,
+            to,
+            change: None,
+            brokers: Vec::new(),
+            lingers: matches!(
+                lead.kind,
+                Kind::ApplicationFailed | Kind::ApplicationStalled
+            ),
+            follows_restart: false,
+        },
+        offsets: None,
+        cause: Box::new(move |_| cause.to_owned()),
+    }
+}
+
+/// A finding in words, with `partition 2` for the generated name of an input partition.
+fn says(member: &Member) -> String {
+    let text = sentence(member.kind.name(), &member.details);
+    let key = member.details["key"].as_str();
+    match key.and_then(|it| Some((it, it.rsplit_once('-')?.1))) {
+        Some((key, number)) => text.replace(key, &format!("partition {number}")),
+        None => text,
+    }
+}
