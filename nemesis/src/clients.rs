@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::ProcessCommand;
 use crate::node::NodeState;
 
 /// A workload client. Numbers start at 0 and wrap around: of four producers, number 5 is the
@@ -153,6 +154,24 @@ pub trait ClientControl: Send + Sync {
 
     /// Returns the client that was killed or frozen under this tag.
     async fn struck(&self, tag: &str) -> Option<FaultedClient>;
+
+    /// The user's application, if the run has one.
+    fn application(&self) -> Option<&dyn ApplicationControl> {
+        None
+    }
+}
+
+/// Signals and restarts the user's application, with all its processes.
+#[async_trait]
+pub trait ApplicationControl: Send + Sync {
+    /// Returns when the command has taken effect. It must be idempotent.
+    ///
+    /// # Errors
+    /// If the kernel refuses.
+    async fn apply(&self, command: ProcessCommand) -> Result<(), String>;
+
+    /// The state of its processes; `None` once it has ended by itself.
+    fn state(&self) -> Option<NodeState>;
 }
 
 #[doc(hidden)]

@@ -163,6 +163,18 @@ impl FaultKind {
         self.definition().category == Category::Client
     }
 
+    /// Whether it acts on the user's application.
+    #[must_use]
+    pub fn is_of_application(self) -> bool {
+        self.definition().category == Category::Application
+    }
+
+    /// Whether it needs control of the brokers, and not only of the programs on the harness's side.
+    #[must_use]
+    pub fn needs_brokers(self) -> bool {
+        !self.is_of_clients() && !self.is_of_the_wire() && !self.is_of_application()
+    }
+
     /// Whether it does nothing but make one broker unavailable for a while.
     #[must_use]
     pub fn is_of_one_process(self) -> bool {

@@ -41,7 +41,7 @@ pub mod shape;
 pub mod wire;
 
 pub use chain::{Chain, Timing, Trigger};
-pub use clients::{Client, ClientControl, ClientFault, FaultedClient};
+pub use clients::{ApplicationControl, Client, ClientControl, ClientFault, FaultedClient};
 pub use clock::{ClockReading, Skew};
 pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, Firewall, NodeState};
 pub use executor::{Execution, Executor, NemesisError, Observer, Step, StepKind};

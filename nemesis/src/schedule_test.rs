@@ -158,7 +158,8 @@ fn every_supported_kind_is_drawn_in_the_first_round() {
 
 #[test]
 fn there_are_periods_without_any_fault_and_with_several() {
-    let kinds: Vec<FaultKind> = FaultKind::offered(Platform::Docker).collect();
+    let kinds =
+        Vec::from_iter(FaultKind::offered(Platform::Docker).filter(|it| !it.is_of_application()));
     let spec = ScheduleSpec {
         main_ms: 100_000,
         random: true,

@@ -43,6 +43,8 @@ pub(crate) enum Category {
     Wire,
     /// A workload client. It needs clients that run as processes and have distinct ids.
     Client,
+    /// The user's application. It needs a run that has one.
+    Application,
     /// A wall clock. It needs a broker whose clock can be set.
     Clock,
     /// One broker process, which is unavailable for the duration of the fault.

@@ -174,4 +174,10 @@ register! {
     KillFollowers = kill::KILL_FOLLOWERS => KillFollowers { partition: u32 };
     /// Kills a broker, and restarts it with an empty disk.
     NewDisk in new_disk = NEW_DISK => NewDisk { target: Target };
+    /// Sends SIGKILL to the user's application, and starts it again some seconds later.
+    ApplicationKill in application = KILL => ApplicationKill {};
+    /// Freezes the user's application.
+    ApplicationPause = application::PAUSE => ApplicationPause {};
+    /// Sends SIGTERM to the user's application, and starts it again some seconds later.
+    ApplicationStop = application::STOP => ApplicationStop {};
 }

@@ -10,7 +10,7 @@ macro_rules! register {
     ($(
         $(#[$doc:meta])*
         $kind:ident $(in $file:ident)? = $($definition:ident)::+
-        $(=> $action:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),+ $(,)? })?;
+        $(=> $action:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)? })?;
     )+) => {
         $($(mod $file;)?)+
 
@@ -39,30 +39,30 @@ macro_rules! register {
             $($(
                 #[doc = concat!("The parameters of [`FaultKind::", stringify!($kind), "`],")]
                 #[doc = "and of any kinds that are variations of it."]
-                $action { $($(#[$attribute])* $field: $type),+ },
+                $action { $($(#[$attribute])* $field: $type),* },
             )?)+
         }
 
-        $($(struct $action { $($field: $type),+ })?)+
+        $($(struct $action { $($field: $type),* })?)+
 
         impl Action {
             /// Returns the role that the action targets, if any.
             pub fn target(&self) -> Option<&Target> {
                 match self {
-                    $($(Self::$action { $($field),+ } => None$(.or($field.target()))+,)?)+
+                    $($(Self::$action { $($field),* } => None$(.or($field.target()))*,)?)+
                 }
             }
 
             /// Like [`Action::target`], for changing the target.
             pub fn target_mut(&mut self) -> Option<&mut Target> {
                 match self {
-                    $($(Self::$action { $($field),+ } => None$(.or($field.target_mut()))+,)?)+
+                    $($(Self::$action { $($field),* } => None$(.or($field.target_mut()))*,)?)+
                 }
             }
 
             pub(crate) fn behavior(&self) -> Box<dyn Behavior> {
                 match self.clone() {
-                    $($(Self::$action { $($field),+ } => Box::new($action { $($field),+ }),)?)+
+                    $($(Self::$action { $($field),* } => Box::new($action { $($field),* }),)?)+
                 }
             }
         }
