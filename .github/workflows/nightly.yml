@@ -166,7 +166,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [models, checker, simulation, gross, upgrade, installed]
+        part: [models, checker, simulation, gross, java, upgrade, installed]
     steps:
       - uses: actions/checkout@v6
         with:

@@ -1,18 +1,26 @@
 //! The `harness` binary.
 //!
 //! On a node it also serves as the broker or the agent: `harness broker ..`, `harness agent ..`.
-//! These have their own command lines, so they are dispatched before anything else starts.
+//! `harness supervise ..` is the parent of a user's program. These have their own command lines, so
+//! they are dispatched before anything else starts.
 
 use std::panic::catch_unwind;
 use std::process::ExitCode;
 
 use harness::artifacts::Role;
 use harness::exit::Exit;
+use harness_base::supervisor;
 
 fn main() -> ExitCode {
     let role = std::env::args_os().nth(1).and_then(|word| Role::of(&word));
     let arguments = std::env::args_os().skip(1);
     match role {
+        None if std::env::args_os()
+            .nth(1)
+            .is_some_and(|it| it == supervisor::ROLE) =>
+        {
+            return supervisor::main(arguments.skip(1));
+        }
         Some(Role::Broker) => return broker::process::main(arguments),
         Some(Role::Agent) => {
             nemesis::agent::intercept::provide(harness_kafka::wire::peers::start_in_agent);

@@ -5,6 +5,7 @@
 //! * [`output`], [`mod@notice`], [`exit`], [`invocation`], [`source`]: printing, progress, exit
 //!   codes, the program's name, and errors in TOML files
 //! * [`process`], [`signals`], [`threads`]: child processes and blocking work
+//! * [`program`], [`supervisor`]: a user's programs
 
 #[macro_use]
 pub mod output;
@@ -19,7 +20,9 @@ pub mod invocation;
 pub mod keys;
 pub mod payload;
 pub mod process;
+pub mod program;
 pub mod seed;
 pub mod signals;
 pub mod source;
+pub mod supervisor;
 pub mod threads;

@@ -5,6 +5,9 @@
 //! (4), length (4), filler. The filler is derived from the value, so checking it takes no memory,
 //! and it is incompressible. A record never decodes if it was truncated, bit-flipped, mixed with
 //! another, or delivered for another partition or run.
+//!
+//! Topics that a user's programs read or write hold text instead: see [`NUMBERED`] and
+//! [`VERIFIABLE`].
 
 use std::fmt;
 
@@ -12,6 +15,28 @@ const MAGIC: [u8; 4] = *b"KVH1";
 /// The size of the header, and so of the smallest message.
 pub const MIN_BYTES: usize = 32;
 const CHECKED_FROM: usize = 8;
+
+/// In place of a run's identity: a payload is its value as a decimal number. When it is read, other
+/// text may surround that.
+pub const NUMBERED: u64 = u64::from_be_bytes(*b"NUMBERED");
+/// In place of a run's identity: a payload is `PREFIX.NUMBER`, as VerifiableProducer writes it.
+pub const VERIFIABLE: u64 = u64::from_be_bytes(*b"PREFIXED");
+/// The value of such a payload is its prefix times this, plus its number.
+pub const PER_PREFIX: i64 = 1_000_000_000;
+
+fn first_number(text: &[u8]) -> Option<i64> {
+    let mut runs = text.split(|byte| !byte.is_ascii_digit());
+    str::from_utf8(runs.find(|it| !it.is_empty())?)
+        .ok()?
+        .parse()
+        .ok()
+}
+
+fn prefixed(text: &[u8]) -> Option<i64> {
+    let (prefix, number) = str::from_utf8(text).ok()?.split_once('.')?;
+    let [prefix, number] = [prefix, number].map(|it| it.parse::<u32>().ok().map(i64::from));
+    Some(prefix? * PER_PREFIX + number.filter(|it| *it < PER_PREFIX)?)
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
@@ -67,6 +92,12 @@ impl fmt::Display for Corrupt {
 pub fn encode(into: &mut Vec<u8>, identity: Identity, bytes: usize) {
     let bytes = bytes.max(MIN_BYTES);
     into.clear();
+    let (prefix, number) = (identity.value / PER_PREFIX, identity.value % PER_PREFIX);
+    match identity.run {
+        NUMBERED => return into.extend(identity.value.to_string().bytes()),
+        VERIFIABLE => return into.extend(format!("{prefix}.{number}").bytes()),
+        _ => {}
+    }
     into.reserve(bytes);
     into.extend_from_slice(&MAGIC);
     into.extend_from_slice(&[0; 4]);
@@ -96,6 +127,11 @@ pub fn is_of_run(payload: &[u8], run: u64) -> bool {
 
 /// Returns the value of a payload, if it is exactly what was sent to `partition` in `run`.
 pub fn decode(payload: &[u8], run: u64, partition: i32) -> Result<i64, Corrupt> {
+    match run {
+        NUMBERED => return first_number(payload).ok_or(Corrupt::Magic),
+        VERIFIABLE => return prefixed(payload).ok_or(Corrupt::Magic),
+        _ => {}
+    }
     if payload.len() < MIN_BYTES {
         return Err(Corrupt::Length {
             stated: None,
@@ -181,6 +217,28 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(payload in proptest::collection::vec(any::<u8>(), 0..300)) {
             prop_assert!(decode(&payload, 7, 3).is_err());
+        }
+    }
+
+    #[test]
+    fn text_payloads_are_read_as_other_programs_write_them() {
+        let text = |run, value| {
+            message(
+                Identity {
+                    run,
+                    partition: 0,
+                    value,
+                },
+                100,
+            )
+        };
+        assert_eq!(text(NUMBERED, 17), b"17");
+        assert_eq!(decode(br#"{"id": 17, "sum": 3}"#, NUMBERED, 5), Ok(17));
+        assert!(decode(b"none", NUMBERED, 0).is_err());
+        assert_eq!(text(VERIFIABLE, 3 * PER_PREFIX + 17), b"3.17");
+        assert_eq!(decode(b"3.17", VERIFIABLE, 0), Ok(3 * PER_PREFIX + 17));
+        for wrong in ["17", "3.x", "3.1000000000", ""] {
+            assert!(decode(wrong.as_bytes(), VERIFIABLE, 0).is_err(), "{wrong}");
         }
     }
 

@@ -21,9 +21,19 @@ pub struct Process {
     pid: u32,
     /// The exit code once it has exited: 128 + n for signal n, and an inner `None` if unknown.
     ended: watch::Receiver<Option<Option<i32>>>,
+    /// It stands for its descendants ([`crate::supervisor`]).
+    pub(crate) is_supervisor: bool,
 }
 
 impl Process {
+    pub(crate) fn supervising(self) -> Self {
+        let is_supervisor = true;
+        Self {
+            is_supervisor,
+            ..self
+        }
+    }
+
     pub fn pid(&self) -> u32 {
         self.pid
     }
@@ -46,7 +56,11 @@ impl Process {
             let code = child.wait().ok().and_then(code);
             let _ = sender.send(Some(code));
         });
-        Self { pid, ended }
+        Self {
+            pid,
+            ended,
+            is_supervisor: false,
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Signals to a child process, and its state as the kernel reports it.
 
+use std::io;
 use std::time::Duration;
-use std::{fs, io};
 
 use nemesis::NodeState;
 use nix::sys::signal::{Signal, kill};
@@ -9,16 +9,18 @@ use nix::unistd::Pid;
 use tokio::time::{Instant, sleep};
 
 use crate::process::Process;
+use crate::supervisor;
 
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(2);
 
 /// Sends SIGSTOP, and waits until the process has stopped.
 pub async fn freeze(process: &Process) -> io::Result<()> {
-    send(process, Signal::SIGSTOP)?;
-    // A process has stopped only once each of its threads has been scheduled.
+    // A process has stopped only once each of its threads has been scheduled, and it may have
+    // started another meanwhile.
     let deadline = Instant::now() + STOP_WITHIN;
     while state_of(process) == NodeState::Running && Instant::now() < deadline {
+        send(process, Signal::SIGSTOP)?;
         sleep(POLL).await;
     }
     Ok(())
@@ -29,7 +31,14 @@ pub fn state_of(process: &Process) -> NodeState {
     if let Some(code) = process.ended() {
         return NodeState::Stopped { code };
     }
-    match state_letter(process.pid()) {
+    if process.is_supervisor {
+        let all = supervisor::descendants(process.pid());
+        return match !all.is_empty() && all.iter().all(|(_, state)| matches!(state, 'T' | 't')) {
+            true => NodeState::Paused,
+            false => NodeState::Running,
+        };
+    }
+    match supervisor::status(process.pid()).map(|(state, _)| state) {
         Some('T' | 't') => NodeState::Paused,
         Some('Z' | 'X') | None => NodeState::Stopped { code: None },
         Some(_) => NodeState::Running,
@@ -38,15 +47,10 @@ pub fn state_of(process: &Process) -> NodeState {
 
 /// Sends a signal, unless the process has exited.
 pub fn send(process: &Process, signal: Signal) -> io::Result<()> {
-    if process.ended().is_none() {
-        kill(Pid::from_raw(process.pid() as i32), signal)?;
+    match process.ended() {
+        None if process.is_supervisor => _ = supervisor::signal_descendants(process.pid(), signal),
+        None => kill(Pid::from_raw(process.pid() as i32), signal)?,
+        Some(_) => {}
     }
     Ok(())
-}
-
-fn state_letter(pid: u32) -> Option<char> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name may hold spaces and brackets; the state comes after the last bracket.
-    let (_, fields) = stat.rsplit_once(") ")?;
-    fields.chars().next()
 }

@@ -1,6 +1,7 @@
 //! What the run loop needs from a cluster beyond the Kafka protocol. This trait is the list of the
 //! differences between a real run and a simulated one.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -27,6 +28,11 @@ pub(crate) trait Backend {
 
     /// Where faults are written down, so that they can be healed if the harness is killed.
     fn journal(&self) -> Option<Arc<Journal>> {
+        None
+    }
+
+    /// The run's folder, if it has one while it runs.
+    fn folder(&self) -> Option<&Path> {
         None
     }
 

@@ -28,6 +28,10 @@ pub enum Event<'a> {
         /// The program of the reference broker, if that is under test.
         broker: Option<&'a Artifacts>,
     },
+    /// The cluster is up, and these are its `bootstrap.servers`.
+    Ready(&'a str),
+    /// The history is complete, and the cluster stays up at these addresses until a signal.
+    StaysUp(&'a str),
     /// A phase begins.
     Phase(&'a str),
     /// These clients are now at work. Their counters, and the sampled high watermarks, stay live.

@@ -67,6 +67,12 @@ pub fn describe(config: &Config) -> String {
             .iter()
             .map(|group| format!("join group {group}, and commit its offsets")),
     );
+    steps.extend(
+        config
+            .workload
+            .command()
+            .map(|it| format!("run `{it}`, and leave whatever that creates")),
+    );
     if config.workload.transactions {
         steps.push(format!(
             "use the transactional ids {first}-txn-N, which cannot be removed, and expire"

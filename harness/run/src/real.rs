@@ -4,6 +4,7 @@
 //! Invariant: once the cluster is up, it is always taken down again (unless it is to be kept), and
 //! the history is always finished and checked.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
@@ -11,6 +12,7 @@ use async_trait::async_trait;
 use checker::history::observation::TESTBED_FAILURE;
 use harness_base::folder::Folder;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
+use harness_base::payload;
 use harness_base::seed::{self, Use};
 use harness_base::threads::on_thread;
 use harness_cluster::artifacts::Artifacts;
@@ -34,7 +36,7 @@ use crate::event::{Event, Observer};
 use crate::outcome::{self, Outcome, Summary};
 use crate::phases::Session;
 use crate::settings::{self, ConfigEvent};
-use crate::shutdown::ShutdownSignal;
+use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::source::{ClusterSource, journal_dir};
 use crate::testbed::{self, Testbed, Topic};
 use crate::{footprint, setup};
@@ -125,6 +127,15 @@ pub async fn record(
         written = history::append_failure(&path, &summary.settings, &error.to_string());
         summary.testbed_failures.push(error.to_string());
     }
+    summary.interrupted = session.shutdown.is_requested();
+    let stays_up = config.workload.stays_up() && summary.testbed_failures.is_empty();
+    if let Some(cluster) = cluster
+        .as_ref()
+        .filter(|_| stays_up && !summary.interrupted)
+    {
+        (session.observer)(Event::StaysUp(&cluster.testbed.bootstrap));
+        session.shutdown.reached(Shutdown::Graceful).await;
+    }
     (session.observer)(Event::Checking(&summary.testbed_failures));
     let leave = futures_util::future::OptionFuture::from(cluster.map(|it| it.leave(config.keep)));
     let (verdict, left) = tokio::join!(on_thread("check", move || outcome::check(&path)), leave);
@@ -139,7 +150,7 @@ pub async fn record(
     setup["settings"] = setup::compared(config, schedule, &summary.settings);
     summary.setup = Some(setup);
     summary.broker = source.broker().map(Artifacts::describe);
-    summary.interrupted = session.shutdown.is_requested();
+    summary.interrupted |= session.shutdown.is_requested() && !stays_up;
     summary.elapsed = began.elapsed();
     Ok(Outcome::in_folder(verdict?, folder, summary))
 }
@@ -340,8 +351,15 @@ impl Backend for RealRun<'_> {
         self.journal.clone()
     }
 
+    fn folder(&self) -> Option<&Path> {
+        Some(self.folder.path())
+    }
+
     fn identity(&self) -> u64 {
-        self.identity
+        match self.config.workload.has_verifiable_clients() {
+            true => payload::VERIFIABLE,
+            false => self.identity,
+        }
     }
 
     fn claim_topics(&self) -> anyhow::Result<Vec<String>> {
@@ -385,6 +403,6 @@ impl Backend for RealRun<'_> {
     async fn read_log(&self, node: NodeId, topics: &Topics) -> anyhow::Result<String> {
         let runtime = self.testbed.runtime.as_deref().context("no runtime")?;
         let scratch = self.folder.path();
-        audit::read_disk(runtime, node, scratch, topics.clone(), self.identity).await
+        audit::read_disk(runtime, node, scratch, topics.clone(), self.identity()).await
     }
 }

@@ -6,13 +6,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use checker::analysis::retention::UNKNOWN;
+use checker::history::LATE_INVOCATIONS;
 use checker::history::transactions::TIMEOUT_MS;
 use serde_json::{Value as Json, json};
 
 use harness_base::history::{FINAL_PHASE, OnlineChecker, Recorder};
 use harness_cluster::target::Setting;
 use harness_kafka::secure::concealed;
-use harness_workload::workloads::{SLOW_CONSUMERS, TRANSACTION_VERSION, Workload};
+use harness_workload::workloads::{
+    SLOW_CONSUMERS, TRANSACTION_VERSION, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, Workload,
+};
 
 use crate::config::{Config, MIN_ISR};
 use crate::phases::NO_RESTART;
@@ -64,8 +67,8 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "topic-config": masked(&topic.settings),
         "simulation": config.simulation,
         "seeded-bug": cluster.seeded_bug.map(|bug| bug.name()),
-        // Only recorded operations commit offsets.
-        "auto-commit": false,
+        // Every commit is a recorded operation, except those of a verifiable consumer.
+        "auto-commit": spec.flags.text(&VERIFIABLE_CONSUMER).is_some(),
         "recovery-limit-seconds": spec.recovery_limit.as_secs_f64(),
     });
     if let Some(file) = source.and_then(ClusterSource::target_file) {
@@ -94,6 +97,11 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     let optional = [
         ("pipeline", pipeline > 1 && !simulated, json!(pipeline)),
         ("members", spec.members > 0, json!(spec.members)),
+        (
+            LATE_INVOCATIONS,
+            spec.flags.text(&VERIFIABLE_PRODUCER).is_some(),
+            json!(true),
+        ),
         ("secure", config.clients.secure, json!(true)),
         ("client-config-file", file.is_some(), json!(file)),
         (

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use harness_cluster::artifacts::Executable;
-use harness_results::stored::DRAWN;
+use harness_results::stored::is_drawn;
 use nemesis::Schedule;
 use serde_json::{Value as Json, json};
 
@@ -37,7 +37,7 @@ pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Opti
 /// The history's settings, and those that the history does not record.
 pub(crate) fn compared(config: &Config, schedule: &Schedule, settings: &Json) -> Json {
     let mut all = settings.as_object().cloned().unwrap_or_default();
-    all.retain(|name, _| !DRAWN.contains(&name.as_str()));
+    all.retain(|name, _| !is_drawn(name));
     let (cluster, access) = (&config.cluster, &config.clients.access);
     let content = |path: &PathBuf| std::fs::read(path).ok().map(|bytes| checksum(&bytes));
     let unrecorded = json!({

@@ -111,7 +111,17 @@ impl ManagedRuntime {
             (_, Some(kind)) => RuntimeChoice::Only(kind),
         };
         heal_killed_runs(&config.out)?;
-        let selected = block_on(runtime::select_for(choice, faults))??;
+        let mut selected = block_on(runtime::select_for(choice, faults))??;
+        if config.workload.stays_up() && selected.kind == RuntimeKind::Namespaces {
+            if choice != RuntimeChoice::Auto {
+                bail!(
+                    "no other program can reach a cluster in namespaces; name a command after --, \
+                     or use --runtime docker or local"
+                );
+            }
+            let local = RuntimeChoice::Only(RuntimeKind::Local);
+            selected = block_on(runtime::select_for(local, faults))??;
+        }
         let (kind, name, why) = (selected.kind, selected.kind.name(), &selected.why);
         if config.keep && !kind.can_keep() {
             bail!("--keep needs Docker: a cluster in {name} stops when the harness exits ({why})");

@@ -25,6 +25,13 @@ const FLAGS: &[Flag] = &[
     harness_run::NO_RESTART,
     workloads::CHANGE_TOPICS,
     workloads::SLOW_CONSUMERS,
+    workloads::EXEC,
+    workloads::GUARANTEE,
+    workloads::IN_ORDER,
+    workloads::INPUT_RATE,
+    workloads::EXIT_WITHIN,
+    workloads::VERIFIABLE_PRODUCER,
+    workloads::VERIFIABLE_CONSUMER,
 ];
 
 pub(super) fn arguments() -> impl Iterator<Item = Arg> {

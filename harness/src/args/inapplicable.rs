@@ -15,6 +15,9 @@ impl RunArgs {
         let chosen = ![RuntimeName::Auto, RuntimeName::External].contains(&self.runtime);
         let values = super::flags::values(&self.given);
         let comparison = values.text(&harness_run::COMPARE_REPLICAS);
+        let has_pipeline = values
+            .text(&harness_workload::workloads::GUARANTEE)
+            .is_some();
         Some(match flag {
             "durability" if external => {
                 "the brokers of an external cluster are configured by whoever runs them"
@@ -55,6 +58,16 @@ impl RunArgs {
             }
             "group-protocol" if !self.has_group() && self.protocols().processors() == 0 => {
                 "it needs a consumer group (--members, --sub-via subscribe or --processors)"
+            }
+            "guarantee" | "exit-within" if self.protocols().command().is_none() => {
+                "it needs an application: harness exec ... -- COMMAND"
+            }
+            "exit-within" if has_pipeline => {
+                "the application of a pipeline runs until it is stopped"
+            }
+            "in-order" | "input-rate" if !has_pipeline => "it needs --guarantee",
+            "size" if self.protocols().has_verifiable_clients() => {
+                "verifiable clients have payloads of a few bytes"
             }
             _ => return None,
         })

@@ -128,7 +128,7 @@ impl RunArgs {
             );
         }
         let wanted = self.nemesis();
-        let needs_driver = |kind: &&FaultKind| !kind.is_of_clients() && !kind.is_of_the_wire();
+        let needs_driver = |kind: &&FaultKind| kind.needs_brokers();
         if let (Some(kind), false) = (wanted.0.iter().find(needs_driver), self.is_driven()) {
             return Err(format!(
                 "--nemesis {kind} needs control of the brokers (--driver FILE, --compose FILE, \
@@ -199,6 +199,7 @@ impl RunArgs {
         self.validate_compaction()?;
         self.validate_protocols()?;
         self.validate_clients()?;
+        self.validate_programs()?;
         if self.keep && self.runtime().kind().is_some_and(|kind| !kind.can_keep()) {
             return Err(
                 "--keep needs Docker: in the other runtimes, the cluster stops when the harness \

@@ -25,6 +25,7 @@ use harness_results::power::PowerArgs;
     // `Command` is released and exhaustive, so it has no variants for these.
     subcommands = crate::search::commands(),
     subcommands = super::failure::commands(),
+    subcommands = [super::exec::command()],
     mut_subcommands = help::order,
     mut_args = help::arrange,
     help_template = help::TEMPLATE,

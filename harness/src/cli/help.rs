@@ -36,8 +36,8 @@ const EXAMPLES: [(&str, &str); 6] = [
 ];
 
 /// The commands that are listed first.
-const FIRST: [&str; 7] = [
-    "run", "hunt", "explain", "shrink", "cause", "bundle", "replay",
+const FIRST: [&str; 8] = [
+    "run", "hunt", "exec", "explain", "shrink", "cause", "bundle", "replay",
 ];
 
 /// The flags of `run` under one heading.
@@ -49,7 +49,7 @@ struct Section {
 }
 
 #[rustfmt::skip]
-const SECTIONS: [Section; 6] = [
+const SECTIONS: [Section; 7] = [
     Section {
         heading: "Faults",
         common: &[
@@ -75,6 +75,14 @@ const SECTIONS: [Section; 6] = [
             "group-protocol", "client-library", "compaction",
             "sub-via", "members", "hot", "no-idempotence", "repeat", "delivery-timeout", "pipeline",
             "new-producer-every", "delete-records", "change-topics", "slow-consumers",
+        ],
+    },
+    Section {
+        heading: "Your application or client",
+        common: &[],
+        others: &[
+            "exec", "guarantee", "in-order", "input-rate", "exit-within", "verifiable-producer",
+            "verifiable-consumer",
         ],
     },
     Section {

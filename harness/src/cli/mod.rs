@@ -6,6 +6,7 @@
 mod check;
 mod command;
 mod diff;
+mod exec;
 mod failure;
 mod help;
 mod list;
@@ -29,6 +30,7 @@ pub use harness_results::index::IndexArgs;
 pub use harness_results::power::PowerArgs;
 pub use list::Listing;
 
+use crate::args::defaults_of_programs;
 use crate::run::availability::{examine, given_cluster_flags};
 use crate::run::doctor_with;
 use harness_base::exit::Exit;
@@ -68,6 +70,7 @@ const WITHOUT_SETTINGS: [&str; 11] = [
 /// Parses the command and applies all settings. `Err` holds the exit code if nothing is left to do.
 fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Result<Command, Exit> {
     let clap = Cli::command();
+    let arguments = exec::as_run(&clap, arguments).map_err(|error| print_usage(&error))?;
     let (arguments, off) = settings::without_switches(&clap, arguments);
     let matches = clap.clone().try_get_matches_from(&arguments);
     let matches = matches.map_err(|error| print_usage(&error))?;
@@ -110,6 +113,7 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
     if name == "config" {
         let run = settings::resolve(&clap, settings::RUN, Some(own), &off, &layers);
         layers.extend(settings::workload_of(&run));
+        layers.push(defaults_of_programs(&run));
         settings::show(&clap, own, &off, &layers);
         return Err(Exit::Valid);
     }
@@ -126,9 +130,10 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
             !["nemesis", "overlap"].contains(&flag.as_str()) || strong(&setting.origin)
         });
     }
-    if let Some(layer) = settings::workload_of(&all).filter(|_| name == settings::RUN) {
-        layers.push(layer);
-        let more = settings::resolve(&clap, name, Some(own), &off, &layers);
+    if name == settings::RUN {
+        let defaults = settings::workload_of(&all).into_iter();
+        let defaults = Vec::from_iter(defaults.chain([defaults_of_programs(&all)]));
+        let more = settings::resolve(&clap, name, Some(own), &off, &defaults);
         more.into_iter().for_each(|(flag, setting)| {
             all.entry(flag).or_insert(setting);
         });

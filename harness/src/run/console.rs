@@ -51,6 +51,7 @@ pub struct Console {
 #[derive(Default)]
 struct State {
     folder: Option<Folder>,
+    stays_up: bool,
     drawing: Option<(watch::Sender<bool>, JoinHandle<()>)>,
 }
 
@@ -90,6 +91,18 @@ impl Console {
                     }
                 });
             }
+            Event::Ready(bootstrap) => self.board.say(&format!("brokers at {bootstrap}")),
+            Event::StaysUp(bootstrap) => {
+                self.finish();
+                self.state().stays_up = true;
+                to_stderr!("the cluster stays up until Ctrl-C");
+                let line = format!("KAFKA_BOOTSTRAP_SERVERS={bootstrap}");
+                match self.args.json {
+                    true => to_stderr!("{line}"),
+                    false => to_stdout!("{line}"),
+                }
+            }
+            Event::Interrupted(_) if self.state().stays_up => {}
             Event::Phase(name) => {
                 if self.board.phase(name) {
                     self.board.say(&self.phase_line(name));

@@ -90,10 +90,7 @@ fn keep_log(folder: &Folder, container: &str, log: &[u8]) -> String {
 /// Why a driver's cluster cannot have a fault, and what would enable it.
 pub fn why_not(open: &OpenDriver, kind: FaultKind) -> Option<String> {
     // The harness runs the clients and the Kafka proxy, so their faults need no driver support.
-    match kind.is_of_clients() || kind.is_of_the_wire() {
-        true => None,
-        false => open.driver.why_not(kind),
-    }
+    open.driver.why_not(kind).filter(|_| kind.needs_brokers())
 }
 
 /// Prints the driver's part of `--dry-run`.

@@ -74,7 +74,9 @@ pub fn fault_line(step: &Step) -> Option<String> {
 
 fn effect(step: &Step) -> String {
     let action = &step.fault.action;
-    let Some(nodes) = targets(step) else {
+    let Some(nodes) =
+        targets(step).or_else(|| action.kind().is_of_application().then(|| action.describe()))
+    else {
         return format!("took effect: {}", action.describe());
     };
     let who = match action.target() {
@@ -91,9 +93,11 @@ fn effect(step: &Step) -> String {
             Shape::Ring { .. } => format!("put {who} in a majorities ring"),
             Shape::Clients { .. } | Shape::AllClients => format!("cut clients off from {who}"),
         },
-        (_, FaultKind::Kill | FaultKind::KillFollowers) => format!("killed {who}"),
-        (_, FaultKind::Pause) => format!("paused {who}"),
-        (_, FaultKind::Stop) => format!("shut down {who} gracefully"),
+        (_, FaultKind::Kill | FaultKind::KillFollowers | FaultKind::ApplicationKill) => {
+            format!("killed {who}")
+        }
+        (_, FaultKind::Pause | FaultKind::ApplicationPause) => format!("paused {who}"),
+        (_, FaultKind::Stop | FaultKind::ApplicationStop) => format!("shut down {who} gracefully"),
         _ => format!("took effect on {who}"),
     }
 }

@@ -13,6 +13,7 @@ mod kernel;
 mod kubernetes;
 mod librdkafka;
 mod managed;
+mod programs;
 #[path = "../project/mod.rs"]
 mod project;
 #[path = "../skipped/mod.rs"]

@@ -7,7 +7,7 @@ pub mod series;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-pub use run::{DRAWN, Run, Setup, Setups, night};
+pub use run::{DRAWN, Run, Setup, Setups, is_drawn, night};
 pub use run_file::RunFile;
 
 #[derive(Default)]

@@ -17,6 +17,12 @@ use super::RunFile;
 /// definition, and the broker's program, which its checksum identifies better.
 pub const DRAWN: [&str; 5] = ["seed", "faults", "clock-rates", "links", "broker-program"];
 
+/// Whether a setting differs between runs of one setup: one of [`DRAWN`], or a topic's name.
+#[must_use]
+pub fn is_drawn(name: &str) -> bool {
+    DRAWN.contains(&name) || name == checker::history::application::INPUT_TOPIC
+}
+
 #[derive(Clone, Debug)]
 pub struct Run {
     pub digest: Digest,
@@ -94,7 +100,7 @@ impl Run {
             sample: sort.is_some(),
             sort: setups.shared(sort.unwrap_or_else(|| {
                 let mut settings = file.config.as_object().cloned().unwrap_or_default();
-                settings.retain(|name, _| !DRAWN.contains(&name.as_str()));
+                settings.retain(|name, _| !is_drawn(name));
                 json!({"settings": settings})
             })),
             slight: false,

@@ -28,6 +28,8 @@ pub(super) struct FailoverWatch {
     limit: Option<Duration>,
     has_one_partition: bool,
     active: BTreeSet<u32>,
+    /// The faults that have begun, and are neither verified as healed nor skipped.
+    unfinished: BTreeSet<u32>,
     /// The only active fault, if the cluster must ride it out, and the start of the silence.
     outage: Option<(String, Instant)>,
     acknowledged: u64,
@@ -55,6 +57,7 @@ impl FailoverWatch {
         match step.kind {
             StepKind::Asked => {
                 self.active.insert(fault.id);
+                self.unfinished.insert(fault.id);
                 self.outage = None;
             }
             StepKind::Effective if self.active.len() == 1 && self.is_tolerable(step) => {
@@ -66,8 +69,13 @@ impl FailoverWatch {
                 self.active.remove(&fault.id);
                 self.outage = None;
             }
-            _ => {}
+            StepKind::Verified | StepKind::Skipped => _ = self.unfinished.remove(&fault.id),
+            StepKind::Effective => {}
         }
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.unfinished.is_empty()
     }
 
     fn is_tolerable(&self, step: &Step) -> bool {

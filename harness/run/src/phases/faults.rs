@@ -46,6 +46,12 @@ impl Nemesis {
         self.executor.is_finished()
     }
 
+    /// Whether no fault is between its start and the verification of its healing.
+    pub fn is_idle(&self) -> bool {
+        let watch = self.failover.lock().unwrap_or_else(PoisonError::into_inner);
+        self.is_over() || watch.is_idle()
+    }
+
     /// Heals the active faults, and starts no more.
     pub fn stop(&self) {
         self.stop.send_replace(true);
@@ -73,14 +79,17 @@ impl Run<'_> {
         let failover = Arc::new(Mutex::new(failover));
         let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
         let steps = StepRecorder(recorder, observer, failover.clone());
+        let mut slots = clients.places.clone();
+        if let Some(application) = self.activities.iter().find_map(|it| it.application()) {
+            slots
+                .get_or_insert_with(Self::new_slots)
+                .add_application(application);
+        }
         let executor = Executor {
             cluster: (backend.cluster().or(testbed.proxied.clone()))
                 .unwrap_or_else(|| Arc::new(NoCluster)),
             roles: Arc::new(roles.driven(testbed.driven.clone())),
-            clients: clients
-                .places
-                .clone()
-                .map(|it| it as Arc<dyn ClientControl>),
+            clients: slots.map(|it| it as Arc<dyn ClientControl>),
             observer: Arc::new(steps),
             // Faults of clients and simulations end with this process.
             journal: (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),

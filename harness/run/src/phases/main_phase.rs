@@ -82,7 +82,11 @@ impl Run<'_> {
     /// Clients that the nemesis is to kill or pause run in child processes of this program.
     pub(super) fn client_slots(&self) -> Option<Arc<ClientSlots>> {
         let needed = self.session.schedule.needs_clients();
-        needed.then(|| Arc::new(ClientSlots::new("/proc/self/exe")))
+        needed.then(Self::new_slots)
+    }
+
+    pub(super) fn new_slots() -> Arc<ClientSlots> {
+        Arc::new(ClientSlots::new("/proc/self/exe"))
     }
 
     /// Whether no message was acknowledged, so that faults and final reads could prove nothing.
@@ -163,6 +167,8 @@ impl Run<'_> {
             let latest = spec.time + OVERTIME + if healed { Duration::ZERO } else { healing };
             if is_due && healed && acknowledged >= spec.messages
                 || start.elapsed() >= latest
+                // A fault that is cut short may not have had its effect.
+                || self.activities.iter().any(|it| it.ends_main_phase()) && nemesis.is_idle()
                 || self.is_interrupted()
                 || self.session.recorder.failure().is_some()
             {

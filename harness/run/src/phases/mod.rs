@@ -15,6 +15,7 @@ mod replicas;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use checker::history::application::INPUT_TOPIC;
 use checker::history::observation::NOTE;
 use harness_base::history::Recorder;
 use harness_workload::clients::ProtocolViolations;
@@ -146,6 +147,9 @@ impl Run<'_> {
         access.take_refusals();
         let seconds = began.elapsed().as_secs_f64();
         self.summary.note("ready-seconds", json!(seconds));
+        if !self.config.is_simulated() {
+            self.emit(Event::Ready(&self.testbed.bootstrap));
+        }
         let workload = self.create_topics().await?;
 
         let (stop, stopped) = watch::channel(false);
@@ -208,6 +212,14 @@ impl Run<'_> {
             if let Some(version) = spec.transaction_version() {
                 settings[workloads::TRANSACTION_VERSION.name] = json!(version.level());
             }
+            if let Some(names) = spec.pipeline_topics(&topic.name) {
+                for name in &names {
+                    self.testbed
+                        .provide_topic(name, config, &session.shutdown)
+                        .await?;
+                }
+                settings[INPUT_TOPIC] = json!(names[0]);
+            }
             let notes = self.backend.query_settings(&mut settings, &topic).await;
             session.config_event.record(settings);
             for note in notes {
@@ -226,7 +238,9 @@ impl Run<'_> {
         let interrupted = move || shutdown.is_requested();
         let output = self.topics.get(OUTPUT).filter(|_| spec.processors() > 0);
         let context = Context::new(&spec, config.seed, clients, brokers, interrupted);
-        Ok(context.with_output(output.cloned()))
+        Ok(context
+            .with_output(output.cloned())
+            .in_folder(self.backend.folder()))
     }
 
     /// Calls every activity.

@@ -180,16 +180,20 @@ pub fn schedule_layer(clap: &Command, path: &str) -> Result<Layer, SettingError>
 /// Returns a workload's own defaults, the layer with the lowest precedence.
 #[must_use]
 pub fn workload_layer(workload: Workload) -> Layer {
-    let defaults = workload.defaults().iter();
+    defaults_layer(workload.defaults(), workload.name())
+}
+
+/// Of two defaults for one flag, the later applies.
+pub(crate) fn defaults_layer(defaults: &[(&str, &str)], name: &'static str) -> Layer {
     let setting = |(flag, value): &(&str, &str)| {
         let setting = Setting {
             values: vec![(*value).to_owned()],
             switch: *value == "true",
-            origin: Origin::Workload(workload.name()),
+            origin: Origin::Workload(name),
         };
         ((RUN.to_owned(), (*flag).to_owned()), setting)
     };
-    defaults.map(setting).collect()
+    defaults.iter().map(setting).collect()
 }
 
 /// The layer of the workload that these settings name, if they name one.

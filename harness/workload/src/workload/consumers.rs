@@ -112,7 +112,7 @@ pub(super) fn record_start<T>(
 }
 
 /// Counts the corrupt records of a poll, and returns the event that completes it.
-pub(super) fn polled(clients: &Clients, process: Process, received: &Received) -> Event {
+pub(crate) fn polled(clients: &Clients, process: Process, received: &Received) -> Event {
     let records = clients.without_foreign(received.clone()).records;
     let corrupt = records.iter().filter(|r| r.value.is_err()).count();
     let counter = &clients.stats.corrupt;

@@ -185,7 +185,7 @@ impl Clients {
         }
     }
 
-    pub(super) fn group_name(&self) -> String {
+    pub(crate) fn group_name(&self) -> String {
         let main = || group_of(self.stem());
         self.other_group.clone().unwrap_or_else(main)
     }

@@ -147,7 +147,7 @@ pub(super) fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
 }
 
 /// Adds the group to an event, and the member id and generation if they are known.
-pub(super) fn in_group(
+pub(crate) fn in_group(
     clients: &Clients,
     membership: Option<&Membership>,
     mut event: Event,
@@ -191,7 +191,7 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
 }
 
 /// Adds the changes of assignment to the event that completes a poll.
-pub(super) fn with_rebalances(
+pub(crate) fn with_rebalances(
     clients: &Clients,
     moved: &[AssignmentChange],
     mut event: Event,

@@ -1,8 +1,11 @@
 //! What a workload does beside producing and consuming. The run loop calls every activity at each
 //! stage, on real and simulated clusters alike.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use harness_kafka::secure::claim::Names;
+use nemesis::ApplicationControl;
 
 use super::Context;
 
@@ -43,5 +46,15 @@ pub trait Activity: Send {
     /// The topics that it tried to create, for `run.json`.
     fn created(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Whether further faults would be pointless.
+    fn ends_main_phase(&self) -> bool {
+        false
+    }
+
+    /// The user's application, for the faults that act on it.
+    fn application(&self) -> Option<Arc<dyn ApplicationControl>> {
+        None
     }
 }

@@ -6,6 +6,7 @@ use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::application::Exec;
 use super::compaction::Rereads;
 use super::deletions::{DELETE_RECORDS, Deletions};
 use super::processing::Processing;
@@ -39,6 +40,9 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     }
     if spec.processors() > 0 {
         all.push(Box::<Processing>::default());
+    }
+    if spec.command().is_some() {
+        all.push(Box::new(Exec::new(spec)));
     }
     all.extend(spec.workload.definition().activity.map(|new| new()));
     all

@@ -1,6 +1,7 @@
 //! A workload on a running cluster: its clients, and how they are started.
 
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use harness_base::seed::{self, Use};
@@ -8,7 +9,10 @@ use harness_base::threads::on_thread;
 use harness_kafka::kafka::{Brokers, TransactionVersion};
 use tokio::time::Instant;
 
-use super::{NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, WorkloadSpec};
+use super::{
+    NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
+    WorkloadSpec,
+};
 use crate::clients::Library;
 use crate::workload::{Clients, consumers, members, producers, transactions};
 
@@ -27,6 +31,7 @@ pub struct Context {
     pub brokers: Arc<Brokers>,
     /// The clients of the topic to which processors write.
     pub(super) output: Option<Clients>,
+    folder: Option<PathBuf>,
     interrupted: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
@@ -70,6 +75,7 @@ impl Context {
             clients,
             brokers,
             output: None,
+            folder: None,
             interrupted: Box::new(interrupted),
         }
     }
@@ -78,6 +84,19 @@ impl Context {
     #[must_use]
     pub fn with_output(self, output: Option<Clients>) -> Self {
         Self { output, ..self }
+    }
+
+    /// Sets the run's folder, where a user's programs get their logs.
+    #[must_use]
+    pub fn in_folder(self, folder: Option<&Path>) -> Self {
+        let folder = folder.map(Path::to_owned);
+        Self { folder, ..self }
+    }
+
+    pub(super) fn file(&self, name: &str) -> io::Result<PathBuf> {
+        let folder = self.folder.as_ref();
+        let missing = || io::Error::other("a simulation cannot run other programs");
+        Ok(folder.ok_or_else(missing)?.join(name))
     }
 
     pub(super) fn transaction_version(&self) -> TransactionVersion {
@@ -111,6 +130,11 @@ impl Context {
         let (mut started, start) = (Workers::default(), Instant::now());
         let plans = self.spec.producer_plans(self.seed, self.clients.partitions);
         for (number, (plan, pace)) in (0..).zip(plans) {
+            let program = self.spec.flags.text(&VERIFIABLE_PRODUCER);
+            if let Some(line) = program.filter(|_| number < self.spec.producers) {
+                self.start_verifiable_producer(line, number, &mut started)?;
+                continue;
+            }
             let lifetime = self.spec.flags.number(&NEW_PRODUCER_EVERY);
             let clients = self.producers.with_producer_lifetime(lifetime);
             let Workers { threads, tasks } = &mut started;
@@ -136,9 +160,13 @@ impl Context {
     /// Starts the consumers. They poll until [`Context::consumers`] is stopped.
     pub fn start_consumers(&self) -> io::Result<Workers> {
         let (mut started, spec) = (Workers::default(), &self.spec);
-        let Workers { threads, tasks } = &mut started;
         for number in 0..spec.consumers + spec.members {
             let is_member = spec.sub_via == SubVia::Subscribe || number >= spec.consumers;
+            if let Some(line) = spec.flags.text(&VERIFIABLE_CONSUMER).filter(|_| is_member) {
+                self.start_verifiable_consumer(line, number, &mut started)?;
+                continue;
+            }
+            let Workers { threads, tasks } = &mut started;
             let clients = match is_member {
                 true => self.member(&self.consumers),
                 false => self.consumers.clone(),

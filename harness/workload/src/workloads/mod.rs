@@ -4,6 +4,7 @@
 //! their defaults, and may add an [`Activity`]. See `docs/dev/add-a-workload.md`.
 
 mod activity;
+mod application;
 mod builtin;
 mod compaction;
 mod context;
@@ -12,12 +13,14 @@ mod existing_topic;
 mod processing;
 mod spec;
 mod transactional;
+mod verifiable;
 
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
 use serde::{Deserialize, Serialize};
 
 pub use activity::{Activity, Stage};
+pub use application::{EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER, INPUT_RATE};
 pub use builtin::{CHANGE_TOPICS, activities};
 pub use compaction::COMPACTION;
 pub use context::{Context, Workers};
@@ -28,6 +31,7 @@ pub use transactional::{
     CLIENT_LIBRARY, GROUP_PROTOCOL, PROCESSORS, TRANSACTION_KINDS, TRANSACTION_TIMEOUT,
     TRANSACTION_VERSION,
 };
+pub use verifiable::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};
 
 /// Everything that the harness knows about a workload.
 #[non_exhaustive]

@@ -78,7 +78,7 @@ const KINDS: [(&str, Variant); 4] = [
 /// Short enough for several transactions to time out in a run.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
 
-fn one_of(text: &str, names: &[&str]) -> Result<(), String> {
+pub(super) fn one_of(text: &str, names: &[&str]) -> Result<(), String> {
     match names.contains(&text) {
         true => Ok(()),
         false => Err(format!("`{text}` is not one of {}", names.join(", "))),

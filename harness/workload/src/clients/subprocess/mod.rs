@@ -16,6 +16,7 @@ mod work;
 pub use child::{serve, serve as obey_orders};
 pub use parent::SubprocessClient;
 pub use slot::{ClientSlot, ClientSlots, SlotOccupant};
+pub(crate) use work::Work;
 
 #[doc(hidden)]
 #[deprecated = "renamed to the name that it stands for"]

@@ -8,16 +8,16 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{ChildStdin, ChildStdout, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis::{Blow, Client, Clientele, Struck};
+use nemesis::{ApplicationControl, Blow, Client, Clientele, Struck};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 
 use super::work::Work;
-use harness_base::process::Spawner;
+use harness_base::process::{Process, Spawner};
 use harness_base::signals;
 
 /// Every client begins an operation within this time.
@@ -141,13 +141,18 @@ impl ClientSlot {
         let mut command = Command::new(&self.host.program);
         command.arg("client");
         let (process, commands, responses) = self.host.spawner.spawn_piped(command)?;
+        Ok((self.adopt(process), commands, responses))
+    }
+
+    /// Makes a process the occupant's.
+    pub(crate) fn adopt(&self, process: Process) -> Arc<Work> {
         let work = Arc::new(Work::of(process));
         self.state().work = Some(work.clone());
-        Ok((work, commands, responses))
+        work
     }
 
     /// Counts a successful operation, if it is the current occupant's.
-    pub(super) fn succeeded(&self, work: &Arc<Work>) {
+    pub(crate) fn succeeded(&self, work: &Arc<Work>) {
         let mut state = self.state();
         let current = state.work.as_ref().is_some_and(|it| Arc::ptr_eq(it, work));
         state.successes += u64::from(current);
@@ -177,6 +182,7 @@ pub struct ClientSlots {
     host: Arc<Host>,
     slots: Mutex<BTreeMap<Client, Arc<ClientSlot>>>,
     hits: Mutex<BTreeMap<String, Hit>>,
+    application: OnceLock<Arc<dyn ApplicationControl>>,
 }
 
 impl ClientSlots {
@@ -191,7 +197,13 @@ impl ClientSlots {
             host: Arc::new(host),
             slots: Mutex::default(),
             hits: Mutex::default(),
+            application: OnceLock::new(),
         }
+    }
+
+    /// Lets the nemesis reach the user's application too.
+    pub fn add_application(&self, application: Arc<dyn ApplicationControl>) {
+        self.application.get_or_init(|| application);
     }
 
     pub fn open(&self, client: Client) -> Arc<ClientSlot> {
@@ -244,6 +256,10 @@ async fn pause_in_flight(slot: &ClientSlot, after_ms: u32) -> io::Result<Option<
 
 #[async_trait]
 impl Clientele for ClientSlots {
+    fn application(&self) -> Option<&dyn ApplicationControl> {
+        self.application.get().map(Arc::as_ref)
+    }
+
     async fn strike(
         &self,
         tag: &str,

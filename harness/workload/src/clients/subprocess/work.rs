@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use harness_base::process::Process;
 
 /// A client subprocess and its operation in flight, so that the nemesis can time a fault.
-pub(super) struct Work {
+pub(crate) struct Work {
     pub process: Process,
     progress: Mutex<Progress>,
 }

@@ -1,0 +1,288 @@
+//! A user's programs under faults: the examples of `docs/applications.md`, commands that misbehave,
+//! and Kafka's verifiable clients.
+//!
+//! The examples need a Python with `confluent-kafka` (`CLIENTS_PYTHON`), or a JDK and the jars of
+//! `broker/compat/get-kafka` (`KAFKA_LIBS`).
+
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::json;
+use tempfile::tempdir;
+
+use crate::skipped;
+use crate::support::{assert_exit, harness, healed_faults, schedule, stored, stored_text, until};
+
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples");
+const QUICK: &str = "--nemesis none --time 1 --messages 100 --no-restart";
+
+fn exec(flags: &str, out: &Path, words: &[&str]) -> Command {
+    let mut command = harness(&format!("exec --runtime local {flags}"));
+    command.arg("--out").arg(out).arg("--").args(words);
+    command
+}
+
+fn run(flags: &str, out: &Path, words: &[&str]) -> Output {
+    exec(flags, out, words).output().expect("the binary runs")
+}
+
+/// The flag for faults of (kind, start, duration) in milliseconds; a kill hits a leader.
+fn faults(dir: &Path, faults: &[(&str, u64, u64)]) -> String {
+    let (mut text, mut end) = (String::new(), 0);
+    for (kind, at_ms, for_ms) in faults {
+        text += &format!("[[fault]]\nat-ms = {at_ms}\nfor-ms = {for_ms}\nkind = '{kind}'\n");
+        if *kind == "kill" {
+            text += "target = { role = 'leader', partition = 0 }\n";
+        }
+        end = at_ms + for_ms;
+    }
+    text += &format!("[run]\ntime = {}\n", end / 1_000 + 2);
+    let path = dir.join("faults.toml");
+    std::fs::write(&path, text).expect("written");
+    format!("--schedule {}", path.display())
+}
+
+fn python() -> Option<String> {
+    let python = std::env::var("CLIENTS_PYTHON").unwrap_or("python3".to_owned());
+    let import = Command::new(&python)
+        .args(["-c", "import confluent_kafka"])
+        .output();
+    let works = import.is_ok_and(|it| it.status.success());
+    if !works {
+        skipped::unless_required("clients", "there is no Python with confluent-kafka");
+    }
+    works.then_some(python)
+}
+
+fn java() -> Option<String> {
+    let Ok(libs) = std::env::var("KAFKA_LIBS") else {
+        skipped::unless_required("clients", "KAFKA_LIBS does not name Kafka's jars");
+        return None;
+    };
+    Some(format!(
+        "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp {libs}/*"
+    ))
+}
+
+/// The second kill comes while the service works off the backlog of the first.
+const TWO_KILLS: [(&str, u64, u64); 2] = [
+    ("application-kill", 500, 3_000),
+    ("application-kill", 6_500, 500),
+];
+
+#[test]
+fn a_service_that_commits_first_is_blamed_for_lost_records() {
+    let (Some(python), dir) = (python(), tempdir().unwrap()) else {
+        return;
+    };
+    let faults = faults(dir.path(), &TWO_KILLS);
+    let flags = format!("{faults} --guarantee at-least-once --input-rate 300 --recovery-limit 8");
+    let service = format!("{EXAMPLES}/commits_first.py");
+    let output = run(&flags, dir.path(), &[&python, &service]);
+    assert_exit(&output, 1, "Invalid: the application lost ");
+    let verdict = stored(dir.path(), "verdict.json");
+    let anomalies = Vec::from_iter(verdict["anomalies"].as_object().unwrap().keys());
+    assert_eq!(anomalies, ["missing-output"]);
+    let incident = &verdict["incidents"][0];
+    assert_eq!(incident["blame"], "application");
+    assert!(
+        incident["headline"]
+            .as_str()
+            .unwrap()
+            .ends_with("(application kill).")
+    );
+}
+
+#[test]
+fn the_corrected_service_delivers_at_least_once() {
+    let (Some(python), dir) = (python(), tempdir().unwrap()) else {
+        return;
+    };
+    let more = [
+        ("application-pause", 8_500, 500),
+        ("application-stop", 9_500, 500),
+    ];
+    let faults = faults(dir.path(), &[TWO_KILLS, more].concat());
+    let flags = format!("{faults} --guarantee at-least-once --in-order");
+    let service = format!("{EXAMPLES}/commits_last.py");
+    let output = run(&flags, dir.path(), &[&python, &service]);
+    assert_exit(&output, 0, "inputs at least once, in order");
+    assert_eq!(healed_faults(dir.path()).len(), 4);
+}
+
+#[test]
+fn kafka_streams_delivers_exactly_once_while_it_and_a_broker_are_killed() {
+    let (Some(java), dir) = (java(), tempdir().unwrap()) else {
+        return;
+    };
+    let faults = faults(
+        dir.path(),
+        &[("kill", 500, 4_000), ("application-kill", 6_500, 500)],
+    );
+    let flags = format!("{faults} --guarantee exactly-once --in-order --recovery-limit 90");
+    let line = format!(
+        "{java} -Djava.io.tmpdir={} {EXAMPLES}/Orders.java",
+        dir.path().display()
+    );
+    let output = run(&flags, dir.path(), &Vec::from_iter(line.split(' ')));
+    assert_exit(&output, 0, "inputs exactly once, in order");
+    assert_eq!(
+        healed_faults(dir.path()),
+        [json!("kill"), json!("application-kill")]
+    );
+}
+
+#[test]
+fn javas_clients_find_nothing_in_the_broker_and_catch_a_seeded_bug() {
+    let (Some(java), dir) = (java(), tempdir().unwrap()) else {
+        return;
+    };
+    let faults = schedule(dir.path(), &[("partition", "leader", 4_000)]);
+    let run = |more: &str| {
+        let flags = "--runtime local --producers 1 --consumers 1 --partitions 3 --messages 2000";
+        let mut command = harness(&format!("{flags} {more}"));
+        command
+            .arg("--schedule")
+            .arg(&faults)
+            .arg("--out")
+            .arg(dir.path());
+        for (flag, class) in [("producer", "Producer"), ("consumer", "Consumer")] {
+            let class = format!("org.apache.kafka.tools.Verifiable{class}");
+            command.arg(format!("--verifiable-{flag}={java} {class}"));
+        }
+        command.output().expect("the binary runs")
+    };
+    assert_exit(&run(""), 0, "acknowledged messages were read back, twice");
+    let history = stored_text(dir.path(), "history.jsonl");
+    assert!(history.contains(r#""assigned":true"#), "no consumer joined");
+    assert_exit(&run("--seeded-bug acks-all-as-1"), 1, "lost");
+}
+
+#[test]
+fn a_verifiable_client_that_does_not_start_is_a_failure_of_the_test_bed() {
+    let dir = tempdir().unwrap();
+    let mut command = harness("--runtime local --nemesis none");
+    command.arg("--verifiable-producer=sh -c 'echo unknown option >&2; exit 3'");
+    let output = command.arg("--out").arg(dir.path()).output().unwrap();
+    assert_exit(&output, 5, "exited with code 3 before its first report");
+    assert_eq!(
+        stored_text(dir.path(), "producer-0.log"),
+        "unknown option\n"
+    );
+}
+
+#[test]
+fn a_command_that_cannot_work_gets_a_verdict_that_says_why() {
+    let dir = tempdir().unwrap();
+    let pipeline = format!("{QUICK} --guarantee at-least-once --recovery-limit 3");
+    let limited = format!("{QUICK} --exit-within 1");
+    for (flags, words, code, says) in [
+        (
+            QUICK,
+            &["no-such-program"][..],
+            64,
+            "no program `no-such-program`",
+        ),
+        (
+            QUICK,
+            &["sh", "-c", "exit 7"],
+            1,
+            "the command exited with code 7",
+        ),
+        ("--nemesis kill", &["true"], 3, "0 of 3 scheduled faults"),
+        (
+            &pipeline,
+            &["true"],
+            1,
+            "exited with code 0 before it was stopped",
+        ),
+        (
+            &pipeline,
+            &["sleep", "600"],
+            4,
+            "wrote nothing to $OUTPUT_TOPIC",
+        ),
+        (
+            &limited,
+            &["sleep", "600"],
+            4,
+            "still ran 1s after the faults",
+        ),
+    ] {
+        let output = run(&format!("{flags} --seed 1"), dir.path(), words);
+        assert_exit(&output, code, says);
+    }
+}
+
+/// Starts a daemon and a child, and writes their ids and the cluster's address to the file `$0`.
+const SPAWNS: &str = r#"(setsid sleep 600 & echo $! >"$0.new"); sleep 600 &
+echo $! $KAFKA_BOOTSTRAP_SERVERS >>"$0.new"; mv "$0.new" "$0""#;
+
+fn survivors(file: &Path) -> usize {
+    let text = std::fs::read_to_string(file).expect("the command has run");
+    assert!(text.contains(":9092,"), "{text}");
+    let is_alive = |pid: &&str| Path::new("/proc").join(pid).join("exe").exists();
+    text.split_whitespace().take(2).filter(is_alive).count()
+}
+
+#[test]
+fn a_command_that_floods_and_leaves_children_has_a_bounded_log_and_no_survivor() {
+    let dir = tempdir().unwrap();
+    let (file, script) = (
+        dir.path().join("pids"),
+        format!("{SPAWNS}; yes | head -c 50000000"),
+    );
+    let output = run(
+        QUICK,
+        dir.path(),
+        &["sh", "-c", &script, file.to_str().unwrap()],
+    );
+    assert_exit(&output, 0, "Valid: the command exited with code 0");
+    assert_eq!(survivors(&file), 0);
+    let log = stored_text(dir.path(), "application.log");
+    assert!(log.len() < 5 << 20 && log.contains("bytes of output are left out"));
+}
+
+#[test]
+fn a_killed_harness_leaves_no_process_of_the_command() {
+    let dir = tempdir().unwrap();
+    let (file, script) = (dir.path().join("pids"), format!("{SPAWNS}; wait"));
+    let mut command = exec(
+        QUICK,
+        dir.path(),
+        &["sh", "-c", &script, file.to_str().unwrap()],
+    );
+    let mut harness = command.stderr(Stdio::null()).spawn().unwrap();
+    until("the command's start", || file.exists());
+    assert_eq!(survivors(&file), 2);
+    harness.kill().and_then(|()| harness.wait()).unwrap();
+    until("the end of its processes", || survivors(&file) == 0);
+}
+
+#[test]
+fn without_a_command_the_cluster_stays_up_until_it_is_interrupted() {
+    let dir = tempdir().unwrap();
+    let mut command = exec("", dir.path(), &[]);
+    let mut harness = command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(harness.stdout.take().unwrap()).lines();
+    let line = lines.next().unwrap().unwrap();
+    let addresses = line.strip_prefix("KAFKA_BOOTSTRAP_SERVERS=").expect(&line);
+    let reachable = || {
+        addresses
+            .split(',')
+            .filter(|it| TcpStream::connect(it).is_ok())
+            .count()
+    };
+    assert_eq!(reachable(), 3);
+    kill(Pid::from_raw(harness.id().cast_signed()), Signal::SIGINT).unwrap();
+    assert_eq!(harness.wait().unwrap().code(), Some(0));
+    assert_eq!(reachable(), 0);
+}

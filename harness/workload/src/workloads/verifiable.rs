@@ -1,0 +1,107 @@
+//! Programs that speak the JSON lines of Kafka's VerifiableProducer and VerifiableConsumer, in
+//! place of the main phase's clients. The recovery probes and the final reads stay the harness's
+//! own.
+//!
+//! Such a program is not told what to do, and reports afterwards. So an operation of the history is
+//! a span of its reports, and its invocation may be later than what it did.
+
+mod client;
+mod consumer;
+mod producer;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use harness_base::flag::Flag;
+use harness_base::program::{self, Program};
+use nemesis::Client;
+
+use super::{Context, Workers, WorkloadSpec};
+use crate::clients::expect_ready;
+use crate::workload::{Clients, threads};
+use client::{Launcher, Reports};
+
+/// `--verifiable-producer`.
+pub const VERIFIABLE_PRODUCER: Flag = Flag::text(
+    "verifiable-producer",
+    "COMMAND",
+    |line| program::words(line).map(drop),
+    "Run each of the --producers as this program, which must have the arguments and the output of \
+     kafka-verifiable-producer.sh",
+);
+
+/// `--verifiable-consumer`.
+pub const VERIFIABLE_CONSUMER: Flag = Flag::text(
+    "verifiable-consumer",
+    "COMMAND",
+    |line| program::words(line).map(drop),
+    "Run each member of the consumer group as this program, which must have the arguments and the \
+     output of kafka-verifiable-consumer.sh",
+);
+
+/// Before a program that ended is started again.
+const BACKOFF: Duration = Duration::from_millis(500);
+
+impl WorkloadSpec {
+    /// Whether other programs produce or consume, so that payloads must be in their format.
+    #[must_use]
+    pub fn has_verifiable_clients(&self) -> bool {
+        let mut flags = [VERIFIABLE_PRODUCER, VERIFIABLE_CONSUMER].into_iter();
+        flags.any(|flag| self.flags.text(&flag).is_some())
+    }
+}
+
+impl Context {
+    /// Starts producer `number` as the program `line`.
+    pub(super) fn start_verifiable_producer(
+        &self,
+        line: &str,
+        number: u32,
+        started: &mut Workers,
+    ) -> io::Result<()> {
+        let rate = (self.spec.rate / f64::from(self.spec.producers)).ceil() as u64;
+        let producer = producer::Producer::new(rate.max(1));
+        let work = move |clients: &Clients, launcher: &Launcher| producer.run(clients, launcher);
+        self.start_program(
+            &self.producers,
+            Client::Producer { number },
+            line,
+            work,
+            started,
+        )
+    }
+
+    /// Starts member `number` as the program `line`.
+    pub(super) fn start_verifiable_consumer(
+        &self,
+        line: &str,
+        number: u32,
+        started: &mut Workers,
+    ) -> io::Result<()> {
+        let (clients, client) = (self.member(&self.consumers), Client::Consumer { number });
+        self.start_program(&clients, client, line, consumer::run, started)
+    }
+
+    fn start_program(
+        &self,
+        clients: &Clients,
+        client: Client,
+        line: &str,
+        work: impl Fn(&Clients, &Launcher) -> io::Result<Reports> + Send + Sync + 'static,
+        started: &mut Workers,
+    ) -> io::Result<()> {
+        let program = Program::new(line, &self.file(&format!("{client}.log"))?)?;
+        let settings = self.file(&format!("{client}.properties"))?;
+        let launcher = Arc::new(Launcher::new(client, program, settings));
+        let thread = threads::spawn(clients, client, move |clients| {
+            while launcher.may_restart(clients, work(clients, &launcher)) {
+                if expect_ready(clients.wait(BACKOFF)) {
+                    return;
+                }
+            }
+        });
+        started.threads.push(thread?);
+        Ok(())
+    }
+}

@@ -1,0 +1,244 @@
+//! Starts a verifiable client, and reads its reports: one JSON object with a `name` per line.
+
+use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::path::PathBuf;
+use std::process::ChildStdout;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use checker::history::observation::{NOTE, TESTBED_FAILURE};
+use harness_base::program::{Instance, Log, Program};
+use harness_base::signals;
+use nemesis::{Client, NodeState};
+use nix::sys::signal::Signal;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use crate::clients::subprocess::{ClientSlot, Work};
+use crate::workload::Clients;
+
+const LINE_BYTES_MAX: u64 = 1 << 20;
+/// A program whose reports pile up beyond this is blocked.
+const REPORTS_QUEUED: usize = 100_000;
+const POLL: Duration = Duration::from_millis(100);
+/// A program must report `startup_complete`, or anything else, within this time.
+const STARTS_WITHIN: Duration = Duration::from_secs(45);
+/// After SIGTERM a program has this long, beyond the delivery timeout of its last messages.
+const GRACE: Duration = Duration::from_secs(10);
+const LINES_SHOWN: usize = 5;
+/// The exit code after SIGKILL.
+const KILLED: i32 = 137;
+
+/// Settings that Java's clients and librdkafka share. As for our own clients, they make a client
+/// notice a fault while it lasts.
+const COMMON: [(&str, &str); 4] = [
+    ("metadata.max.age.ms", "3000"),
+    ("reconnect.backoff.max.ms", "500"),
+    ("request.timeout.ms", "3000"),
+    ("socket.connection.setup.timeout.ms", "2000"),
+];
+
+/// The fields of all kinds of reports.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    pub name: String,
+    pub value: Option<String>,
+    pub partition: Option<i32>,
+    pub offset: Option<i64>,
+    pub partitions: Vec<Json>,
+    pub exception: Option<String>,
+    pub message: Option<String>,
+    pub count: u64,
+    pub sent: Option<i64>,
+}
+
+/// Starts the program of one client, again and again.
+pub(super) struct Launcher {
+    client: Client,
+    program: Program,
+    settings: PathBuf,
+    /// One of its starts has reported something.
+    works: AtomicBool,
+}
+
+/// One start of it.
+pub(super) struct Reports {
+    instance: Instance,
+    received: Receiver<Report>,
+    /// Its place and its operations, if the nemesis may kill or pause it.
+    slot: Option<(Arc<ClientSlot>, Arc<Work>)>,
+    began: Instant,
+    kill_at: Option<Instant>,
+    has_reported: bool,
+    /// How it breaks the protocol.
+    pub defect: Option<&'static str>,
+}
+
+impl Launcher {
+    pub fn new(client: Client, program: Program, settings: PathBuf) -> Self {
+        let works = AtomicBool::new(false);
+        Self {
+            client,
+            program,
+            settings,
+            works,
+        }
+    }
+
+    /// `flag` names the file of the `settings`, which the user's `--client-config` overrides.
+    pub fn start(
+        &self,
+        clients: &Clients,
+        arguments: &[&str],
+        (flag, settings): (&str, &[(&str, String)]),
+    ) -> io::Result<Reports> {
+        let mut text = format!("client.id={}\n", self.client);
+        let own = settings.iter().map(|(name, value)| (*name, value.as_str()));
+        let tuned = clients
+            .settings
+            .tuning
+            .iter()
+            .map(|(name, value)| (&**name, &**value));
+        text.extend(
+            (COMMON.into_iter().chain(own).chain(tuned)).map(|(k, v)| format!("{k}={v}\n")),
+        );
+        std::fs::write(&self.settings, text)?;
+        let (file, bootstrap) = (self.settings.to_string_lossy(), &clients.settings.bootstrap);
+        let common = [
+            "--bootstrap-server",
+            bootstrap,
+            "--topic",
+            &clients.topic,
+            flag,
+            &file,
+        ];
+        let arguments = Vec::from_iter(common.iter().chain(arguments).map(|it| (*it).to_owned()));
+        let began = Instant::now();
+        let (instance, output) = self.program.start_piped(&arguments, &[])?;
+        let slot = clients.settings.who.place.clone();
+        Ok(Reports {
+            received: read(output, self.program.log().clone()),
+            slot: slot.map(|slot| (slot.clone(), slot.adopt(instance.process.clone()))),
+            instance,
+            began,
+            kill_at: None,
+            has_reported: false,
+            defect: None,
+        })
+    }
+
+    /// Records why a program ended, unless the harness ended it. One that never worked, or breaks
+    /// the protocol, is a failure of the test bed, and is not started again.
+    pub fn may_restart(&self, clients: &Clients, ended: io::Result<Reports>) -> bool {
+        let client = self.client;
+        let why = match ended {
+            Err(error) => format!("cannot be started: {error}"),
+            Ok(reports) => {
+                let (process, defect) = (reports.instance.process.clone(), reports.defect);
+                let works = self.works.fetch_or(reports.has_reported, Ordering::AcqRel);
+                let works = works || reports.has_reported;
+                // Its output has ended, so it is about to exit.
+                reports.instance.stop(GRACE);
+                match (defect, process.ended().flatten().unwrap_or(KILLED)) {
+                    (Some(defect), _) => defect.to_owned(),
+                    _ if clients.stopping() => return false,
+                    (None, KILLED) if works => return true,
+                    (None, code) if works => {
+                        let what = format!("{client} exited with code {code}, and was restarted.");
+                        clients.recorder.observe(NOTE, what);
+                        return true;
+                    }
+                    (None, code) => format!("exited with code {code} before its first report"),
+                }
+            }
+        };
+        notice!("{client} {why}; {}", self.program.log().quote(LINES_SHOWN));
+        let what = format!("the program of {client} {why}; see {client}.log");
+        clients.recorder.observe(TESTBED_FAILURE, what);
+        // The run then waits no longer for a first acknowledgement.
+        clients
+            .failed_sends
+            .fetch_add(u16::MAX.into(), Ordering::Relaxed);
+        false
+    }
+}
+
+/// Parses the reports on a thread of its own. Other lines go to the log.
+fn read(output: ChildStdout, log: Log) -> Receiver<Report> {
+    let (reports, received) = mpsc::sync_channel(REPORTS_QUEUED);
+    std::thread::spawn(move || {
+        let (mut output, mut line) = (BufReader::new(output), Vec::new());
+        while let Ok(1..) = output
+            .by_ref()
+            .take(LINE_BYTES_MAX)
+            .read_until(b'\n', &mut line)
+        {
+            match serde_json::from_slice::<Report>(&line) {
+                Ok(report) if !report.name.is_empty() => _ = reports.send(report),
+                _ => log.write(&line),
+            }
+            line.clear();
+        }
+    });
+    received
+}
+
+impl Reports {
+    /// The next report; `None` once the program has ended. Shuts it down when the clients stop.
+    pub fn next(&mut self, clients: &Clients) -> Option<Report> {
+        let process = &self.instance.process;
+        loop {
+            // A paused client that has been replaced is to go on for a moment, as a zombie.
+            if clients.stopping()
+                && self.kill_at.is_none()
+                && signals::state_of(process) != NodeState::Paused
+            {
+                self.kill_at = Some(Instant::now() + clients.settings.delivery_timeout + GRACE);
+                let _ = signals::send(process, Signal::SIGTERM);
+            }
+            if !self.has_reported && self.began.elapsed() >= STARTS_WITHIN {
+                self.defect = Some("printed no JSON report within 45 s");
+            }
+            let is_late = self.kill_at.is_some_and(|at| Instant::now() >= at);
+            if is_late || clients.abandoned() || self.defect.is_some() {
+                let _ = signals::send(process, Signal::SIGKILL);
+            }
+            match self.received.recv_timeout(POLL) {
+                Ok(report) => {
+                    self.has_reported = true;
+                    return Some(report);
+                }
+                Err(RecvTimeoutError::Timeout) if process.ended().is_none() => {}
+                // The reader may still have lines of a program that has exited.
+                Err(RecvTimeoutError::Timeout) if !is_late => {}
+                Err(_) => return None,
+            }
+        }
+    }
+
+    /// The time since it was started.
+    pub fn age(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    /// Tells the nemesis that an operation is in flight.
+    pub fn begin_operation(&self) {
+        // A fault would prove nothing while the program is starting.
+        if let Some((_, work)) = self.slot.as_ref().filter(|_| self.has_reported) {
+            work.begin();
+        }
+    }
+
+    /// Tells the nemesis that it has completed.
+    pub fn end_operation(&self, is_success: bool) {
+        if let Some((slot, work)) = &self.slot {
+            work.end();
+            if is_success {
+                slot.succeeded(work);
+            }
+        }
+    }
+}
