@@ -5,8 +5,9 @@
 //! use checker::{Options, check, history::read::read_from};
 //!
 //! let history = r#"
-//!     {"process": 0, "type": "ok", "f": "send", "value": [["send", "x", [0, 1]], ["send", "x", [1,
-//! 2]]]}     {"process": 1, "type": "ok", "f": "poll", "value": [["poll", {"x": [[1, 2]]}]]} "#;
+//!     {"process": 0, "type": "ok", "f": "send", "value": [["send", "x", [0, 1]], ["send", "x", [1, 2]]]}
+//!     {"process": 1, "type": "ok", "f": "poll", "value": [["poll", {"x": [[1, 2]]}]]}
+//! "#;
 //! let verdict = check(&read_from(history.trim().as_bytes(), "a test")?, &Options::default())?;
 //! assert!(verdict.anomalies.contains_key("lost-write"), "{}", verdict.sentence);
 //! # Ok::<(), checker::CheckError>(())

@@ -27,9 +27,10 @@ use checker_analysis::facts::{Dialect, Facts};
 use checker_analysis::list_append::Demand;
 use checker_analysis::profile::AppliedProfile;
 use checker_analysis::{Details, Finding, Findings, Kind, anomalies};
+use checker_base::text::moment;
 use checker_base::{CheckError, Model, Options, suggest};
 use checker_draw::Scene;
-use checker_history::History;
+use checker_history::{History, Moment};
 use checker_verdict::hints::hint;
 use checker_verdict::{Evidence, Story};
 use serde::Serialize;
@@ -250,6 +251,13 @@ impl Inputs<'_, '_> {
             true => steps::of_cycle(&operations, &detail, &witness),
             false => steps::of_operations(&operations, &detail, &witness),
         };
+        if let Some(of_input) = observed::of_input(self.history, &detail) {
+            let step = |(at, what): (Moment, String)| Step {
+                says: format!("At {}, {what}.", moment(at.time)),
+                operations: Vec::new(),
+            };
+            steps = of_input.into_iter().map(step).collect();
+        }
         let picture = match is_cycle {
             true => cycle::picture(name.kind, &operations, &detail, &steps),
             false => self.picture(name.kind, &detail, &named),

@@ -1,4 +1,5 @@
-//! Draws a test bed observation, after the phases and faults that preceded it.
+//! Draws a test bed observation, or what became of an application's input, among the phases and
+//! faults that preceded it.
 
 use checker_analysis::Kind;
 use checker_base::text::{clip, moment};
@@ -19,10 +20,51 @@ pub fn did(history: &History, op: &Op) -> Option<String> {
     Some(format!("observed that {}", clip(observed.message(), 300)))
 }
 
-/// Draws the observation that a finding names, if it names one.
+/// The steps of a finding's first input: its send, and its outputs or those around the gap.
+pub fn of_input(history: &History, detail: &Json) -> Option<Vec<(Moment, String)>> {
+    let number = detail.get("outputs").and(detail["value"].as_i64())?;
+    let writer = history
+        .ops()
+        .iter()
+        .find(|op| detail["writer"] == op.index)?;
+    let (key, offset) = (detail["key"].as_str()?, &detail["offset"]);
+    let sent = format!("input {number} was stored at offset {offset} of {key}");
+    let mut steps = vec![(writer.completed, sent)];
+    let own = history.outputs().filter(|it| it.number == Some(number));
+    steps.extend(own.take(BEFORE).map(|it| {
+        let what = format!(
+            "its output was read at offset {} of {}",
+            it.offset, it.partition
+        );
+        (history.op(it.op).completed, what)
+    }));
+    // That of a later input follows a missing output, and precedes a reordered one.
+    if steps.len() < 3 {
+        let kept = |op: &&Op| detail["ops"][usize::from(steps.len() == 1)] == op.index;
+        let other = history
+            .ops()
+            .iter()
+            .filter(|op| op.index != writer.index)
+            .find(kept);
+        steps.extend(other.map(|op| {
+            (
+                op.completed,
+                "the output of a later input was read".to_owned(),
+            )
+        }));
+    }
+    steps.sort_by_key(|(at, _)| at.seq);
+    Some(steps)
+}
+
+/// Draws the observation or the input that a finding names, if it names one.
 pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
-    let mut all = history.observations();
-    let observed = all.find(|one| Some(one.op.index) == detail["op"].as_i64())?;
+    let named = of_input(history, detail).or_else(|| {
+        let mut all = history.observations();
+        let observed = all.find(|one| Some(one.op.index) == detail["op"].as_i64())?;
+        Some(vec![(observed.op.completed, observed.message().to_owned())])
+    })?;
+    let end = named.last()?.0;
     let phases = history.phases.iter();
     let phases = phases.map(|phase| (phase.at, format!("phase {}", phase.name)));
     let faults = history.nemesis.iter().filter_map(|step| {
@@ -37,7 +79,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
         ))
     });
     let mut before: Vec<(Moment, String)> = phases.chain(faults).collect();
-    before.retain(|(at, _)| at.seq < observed.op.completed.seq);
+    before.retain(|(at, _)| at.seq < end.seq);
     before.sort_by_key(|(at, _)| at.seq);
     let row = |at: Moment, head: &str, named: bool| {
         let text = moment(at.time);
@@ -51,8 +93,17 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
         }
     };
     let recent = before[before.len().saturating_sub(BEFORE)..].iter();
-    let mut rows: Vec<Row> = recent.map(|(at, what)| row(*at, what, false)).collect();
-    rows.push(row(observed.op.completed, observed.message(), true));
+    let mut steps = Vec::from_iter(
+        recent
+            .map(|it| (it, false))
+            .chain(named.iter().map(|it| (it, true))),
+    );
+    steps.sort_by_key(|((at, _), _)| at.seq);
+    let rows = Vec::from_iter(
+        steps
+            .iter()
+            .map(|((at, what), named)| row(*at, what, *named)),
+    );
     let title = kind.definition().title.to_owned();
     let table = Table {
         summary: title.clone(),

@@ -21,7 +21,7 @@ pub enum Blame {
 }
 
 impl Blame {
-    /// An outage of the brokers explains an exit or a stall, but no wrong output.
+    /// A cluster that does not recover explains an exit or a stall, but no wrong output.
     pub(crate) fn of(kind: Kind, findings: &Findings) -> Self {
         let of_progress = matches!(kind, Kind::ApplicationFailed | Kind::ApplicationStalled);
         let explains = |it: Kind| !it.is_of_application() && (of_progress || !it.is(Tag::Liveness));
@@ -91,13 +91,16 @@ pub(super) fn amend(
     let mut failures = findings
         .forbidden()
         .filter(|(it, _)| it.is_of_application());
-    if let Some((kind, _)) = failures.next() {
+    if let Some((kind, _)) = failures
+        .next()
+        .filter(|_| verdict != Conclusion::Infrastructure)
+    {
         return format!("{sentence} {}", Blame::of(kind, findings).sentence());
     }
     let finished = history.observed(APPLICATION_FINISHED).next();
     let result = match (history.guarantee(), finished) {
         (Some(guarantee), _) if history.observed(END_OF_OUTPUT).next().is_some() => format!(
-            "the application wrote each of its {} inputs {} once{}",
+            "the application processed each of its {} inputs {} once{}",
             grouped(inputs(facts)),
             if guarantee == EXACTLY_ONCE {
                 "exactly"
@@ -110,14 +113,84 @@ pub(super) fn amend(
                 ""
             }
         ),
+        (Some(_), _) if verdict == Conclusion::Unknown => {
+            return sentence + " Whether the application's output is complete was not checked.";
+        }
         (None, Some(finished)) => finished.message().to_owned(),
         _ => return sentence,
     };
     match verdict {
         Conclusion::Valid => sentence.replacen(": ", &format!(": {result}. The brokers: "), 1),
         Conclusion::Invalid | Conclusion::Stalled => {
-            format!("{sentence} The broker is to blame; {result}.")
+            format!(
+                "{sentence} The broker is to blame; nothing wrong was found in the application."
+            )
         }
         _ => format!("{sentence} {}.", checker_base::text::capitalised(&result)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use checker_base::Options;
+    use checker_history::script::script;
+
+    use super::*;
+    use crate::{Verdict, check};
+
+    fn observed(kind: &str, more: &str) -> String {
+        let event = r#""process":"sampler","type":"ok","f":"observation""#;
+        format!(r#"{{{event},"value":{{"kind":"{kind}"{more}}}}}"#)
+    }
+
+    /// Inputs 1 to 3 are acknowledged and have these outputs, after `more` has happened.
+    fn judged(records: &str, more: &str) -> Verdict {
+        let event = r#""process":"sampler","type":"ok","f":"config""#;
+        let config = r#"{"guarantee":"at-least-once","in-order":true,"input-topic":"in"}"#;
+        let history = script(&format!(
+            "{{{event},\"value\":{config}}}\n0 ok send in-0=1@0 in-0=2@1 in-0=3@2\n{more}\n{}\n{}",
+            observed("output", &format!(r#","records":{{{records}}}"#)),
+            observed("end-of-output", "")
+        ));
+        check(&history, &Options::default()).expect("a verdict")
+    }
+
+    const POLLED: &str = "1 ok poll in-0:1@0,2@1,3@2";
+    const GAP: &str = r#""out-0":[[0,1],[1,3]]"#;
+
+    fn blame(verdict: &Verdict) -> Option<Blame> {
+        verdict.incidents.iter().find_map(|it| it.blame)
+    }
+
+    #[test]
+    fn a_missing_output_is_the_applications_fault_unless_the_brokers_lose_messages() {
+        assert_eq!(blame(&judged(GAP, POLLED)), Some(Blame::Application));
+        let lost = format!("{POLLED}\n2 ok send x=1@0 x=2@1\n3 ok poll x:2@1");
+        assert_eq!(blame(&judged(GAP, &lost)), Some(Blame::Broker));
+        let exited = format!("{POLLED}\n{}", observed("broker-exit", ""));
+        assert_eq!(blame(&judged(GAP, &exited)), Some(Blame::Application));
+    }
+
+    #[test]
+    fn an_input_that_the_brokers_lost_is_not_due() {
+        let verdict = judged(GAP, "1 ok poll in-0:1@0,3@2");
+        assert!(verdict.anomalies.contains_key("lost-write"));
+        assert_eq!(blame(&verdict), None);
+        assert!(verdict.sentence.contains("The broker is to blame"));
+    }
+
+    #[test]
+    fn a_replay_into_another_partition_is_not_out_of_order() {
+        let records = r#""out-0":[[0,3],[1,1],[2,2]],"out-1":[[0,1],[1,2]]"#;
+        assert_eq!(judged(records, POLLED).verdict, Conclusion::Valid);
+    }
+
+    #[test]
+    fn an_application_is_not_blamed_for_a_failed_test_bed() {
+        let failures = ["testbed-failure", "application-failed"].map(|it| observed(it, ""));
+        let records = r#""out-0":[[0,1],[1,2],[2,3]]"#;
+        let verdict = judged(records, &format!("{POLLED}\n{}", failures.join("\n")));
+        assert_eq!(verdict.verdict, Conclusion::Infrastructure);
+        assert!(!verdict.sentence.contains("blame"), "{}", verdict.sentence);
     }
 }

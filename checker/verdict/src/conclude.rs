@@ -240,7 +240,9 @@ fn rank(
 ) -> Conclusion {
     let found = |kinds: &dyn Fn(Kind) -> bool| findings.forbidden().any(|(kind, _)| kinds(kind));
     let proves_nothing = |kind: Kind| kind == Kind::NonUniqueWrite;
-    if found(&|kind| !kind.is(Tag::Liveness) && !proves_nothing(kind)) {
+    // A command may fail because its cluster is gone.
+    let is_excused = |kind| kind == Kind::ApplicationFailed && !testbed_failures.is_empty();
+    if found(&|kind| !kind.is(Tag::Liveness) && !proves_nothing(kind) && !is_excused(kind)) {
         Conclusion::Invalid
     } else if !testbed_failures.is_empty() {
         Conclusion::Infrastructure

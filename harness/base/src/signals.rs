@@ -48,7 +48,9 @@ pub fn state_of(process: &Process) -> NodeState {
 /// Sends a signal, unless the process has exited.
 pub fn send(process: &Process, signal: Signal) -> io::Result<()> {
     match process.ended() {
-        None if process.is_supervisor => _ = supervisor::signal_descendants(process.pid(), signal),
+        None if process.is_supervisor => {
+            _ = supervisor::signal_descendants(process.pid(), Some(signal))
+        }
         None => kill(Pid::from_raw(process.pid() as i32), signal)?,
         Some(_) => {}
     }

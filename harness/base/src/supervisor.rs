@@ -18,8 +18,9 @@ use nix::unistd::Pid;
 
 /// The first argument of the harness in this role.
 pub const ROLE: &str = "supervise";
-/// The time between SIGTERM and SIGKILL for processes that the program left behind.
-const GRACE: Duration = Duration::from_secs(5);
+/// The time between SIGTERM and SIGKILL for processes that the program left behind. It is longer
+/// than that of a graceful shutdown, in which a shell exits before the service that it started.
+const GRACE: Duration = Duration::from_secs(11);
 const POLL: Duration = Duration::from_millis(10);
 /// A shell's code for a command that cannot be run.
 const NOT_STARTED: u8 = 127;
@@ -54,7 +55,7 @@ pub(crate) fn status(pid: u32) -> Option<(char, u32)> {
 }
 
 /// Sends a signal to the descendants of a process, and returns how many there were.
-pub(crate) fn signal_descendants(root: u32, signal: impl Into<Option<Signal>> + Copy) -> usize {
+pub(crate) fn signal_descendants(root: u32, signal: Option<Signal>) -> usize {
     let all = descendants(root);
     for (pid, _) in &all {
         // It may have exited since.
@@ -100,7 +101,9 @@ fn supervise(command: &mut Command) -> io::Result<u8> {
         }
     };
     thread::spawn(|| while wait().is_ok() {});
-    if signal_descendants(std::process::id(), Signal::SIGTERM) > 0 {
+    // After a shutdown they all have had the signal, and may take a second one as an abort.
+    let signal = (code != 128 + Signal::SIGTERM as i32).then_some(Signal::SIGTERM);
+    if signal_descendants(std::process::id(), signal) > 0 {
         signal_until_gone(None);
         signal_until_gone(Some(Signal::SIGKILL));
     }

@@ -14,7 +14,7 @@ const OF_KAFKA: [(&str, &str); 2] = [
     ("log.cleaner.dedupe.buffer.size", "8388608"),
 ];
 
-fn add_missing(settings: &mut Vec<(String, String)>, defaults: &[(&str, &str)]) {
+pub(super) fn add_missing(settings: &mut Vec<(String, String)>, defaults: &[(&str, &str)]) {
     for (name, value) in defaults {
         if settings.iter().all(|(given, _)| given != name) {
             settings.push(((*name).to_owned(), (*value).to_owned()));

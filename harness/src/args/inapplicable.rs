@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use harness_workload::workloads::GUARANTEE;
+
 use super::RuntimeName;
 use super::Workload;
 use super::run_args::RunArgs;
@@ -15,9 +17,8 @@ impl RunArgs {
         let chosen = ![RuntimeName::Auto, RuntimeName::External].contains(&self.runtime);
         let values = super::flags::values(&self.given);
         let comparison = values.text(&harness_run::COMPARE_REPLICAS);
-        let has_pipeline = values
-            .text(&harness_workload::workloads::GUARANTEE)
-            .is_some();
+        let has_command = self.protocols().command().is_some();
+        let has_pipeline = has_command && values.text(&GUARANTEE).is_some();
         Some(match flag {
             "durability" if external => {
                 "the brokers of an external cluster are configured by whoever runs them"
@@ -59,7 +60,7 @@ impl RunArgs {
             "group-protocol" if !self.has_group() && self.protocols().processors() == 0 => {
                 "it needs a consumer group (--members, --sub-via subscribe or --processors)"
             }
-            "guarantee" | "exit-within" if self.protocols().command().is_none() => {
+            "guarantee" | "exit-within" if !has_command => {
                 "it needs an application: harness exec ... -- COMMAND"
             }
             "exit-within" if has_pipeline => {

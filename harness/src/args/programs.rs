@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 
 use checker::history::application::EXACTLY_ONCE;
 use harness_base::program;
+use harness_run::Config;
+use harness_security::secrets;
 use harness_workload::workloads::{
     DELETE_RECORDS, EXEC, GUARANTEE, INPUT_RATE, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
 };
 
+use super::compaction::add_missing;
 use super::settings::{Layer, Setting, defaults_layer};
 use super::{RunArgs, RuntimeName, Workload};
 
@@ -37,10 +40,11 @@ pub(crate) fn defaults_of_programs(settings: &BTreeMap<String, Setting>) -> Laye
         }
     }
     // To tell who is to blame, they must use the features on which the application relies.
-    if is_set(GUARANTEE.name) && !is_set("sub-via") {
+    let guarantee = value(GUARANTEE.name).filter(|_| value(EXEC.name) > Some(""));
+    if guarantee.is_some() && !is_set("sub-via") {
         defaults.push(("members", "2"));
     }
-    if value(GUARANTEE.name) == Some(EXACTLY_ONCE) {
+    if guarantee == Some(EXACTLY_ONCE) {
         defaults.extend([("transactions", "true"), ("processors", "1")]);
     }
     if is_set(VERIFIABLE_PRODUCER.name) {
@@ -53,6 +57,16 @@ pub(crate) fn defaults_of_programs(settings: &BTreeMap<String, Setting>) -> Laye
 }
 
 impl RunArgs {
+    /// Applications expect topics on demand, as with Kafka's defaults.
+    pub(super) fn resolve_programs(&self, config: &mut Config) {
+        if self.is_our_broker() && config.workload.flags.text(&EXEC).is_some() {
+            add_missing(
+                &mut config.cluster.broker_config,
+                &[("auto-create-topics", "true")],
+            );
+        }
+    }
+
     pub(super) fn validate_programs(&self) -> Result<(), String> {
         let spec = self.protocols();
         let mut kinds = self.nemesis().0.into_iter();
@@ -74,6 +88,7 @@ impl RunArgs {
             if is_client || !line.is_empty() {
                 program::check_exists(line).map_err(|why| format!("{name}: {why}"))?;
             }
+            secrets::remember_in(line);
             let has_numbers = is_client || spec.flags.text(&GUARANTEE).is_some();
             let other = match () {
                 () if self.runtime() == RuntimeName::Sim => "--runtime sim, which has no sockets",

@@ -87,6 +87,7 @@ impl RunArgs {
         spec.flags.set(&CHANGE_TOPICS, self.change_topics.into());
         spec.flags.set(&SLOW_CONSUMERS, self.slow_consumers);
         self.resolve_compaction(&mut config);
+        self.resolve_programs(&mut config);
         self.leave_to_existing_topic(&mut config);
         config
     }

@@ -17,6 +17,7 @@ use serde_json::Value as Json;
 /// How much of a log is kept before an incident's first step and after its last.
 const MARGIN_NS: i64 = 5_000_000_000;
 /// The most lines of one log. Later ones are preferred, since they are closer to the failure.
+pub(super) const APPLICATION_LOG: &str = "application.log";
 const LINES_MAX: usize = 3_000;
 const LINE_CHARS_MAX: usize = 1_000;
 
@@ -33,6 +34,7 @@ pub(super) fn of_logs(
     let mut logs = Vec::from_iter(logs.flatten().map(|it| it.path()));
     logs.retain(|path| path.is_file() && path.extension().is_some_and(|it| it == "log"));
     logs.sort();
+    logs.extend(Some(dir.join(APPLICATION_LOG)).filter(|path| path.is_file()));
     let excerpt = |path: &Path| {
         let (mut around, mut end, mut time) = (VecDeque::new(), VecDeque::new(), None);
         let mut redactor = Redactor::default();

@@ -14,6 +14,7 @@ use clap::{Args, Parser};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use harness_base::exit::Exit;
+use harness_security::secrets;
 use serde_json::{Value as Json, json};
 
 use crate::search::{SHRUNK, ShrinkFile};
@@ -122,14 +123,19 @@ fn collect(dir: &Path, verdict: &Verdict, shrunk: Option<&ShrinkFile>) -> anyhow
     let run = read(dir.join("run.json")).and_then(|it| serde_json::from_slice(&it).ok());
     let (run, mut files): (Json, Files) = (run.unwrap_or_default(), Vec::new());
     let of_schedule = shrunk.map_or(dir.to_owned(), |_| dir.join(SHRUNK));
-    // The run has already hidden its secrets there.
     let schedule = read(of_schedule.join("schedule.toml"));
-    files.extend(schedule.map(|bytes| ("schedule.toml".to_owned(), bytes)));
+    let schedule = schedule.map(|it| with_masked_commands(&String::from_utf8_lossy(&it)));
+    files.extend(schedule.map(|text| ("schedule.toml".to_owned(), text.into_bytes())));
     let settings = json!({"settings": run["config"], "environment": run["environment"]});
     let settings = format!("{:#}\n", excerpts::without_secrets(settings));
     let start = broker_log::started(&run);
     for (name, excerpt) in excerpts::of_logs(dir, &verdict.incidents[0], start)? {
-        files.push((format!("brokers/{name}"), excerpt.into_bytes()));
+        let folder = if name == excerpts::APPLICATION_LOG {
+            ""
+        } else {
+            "brokers/"
+        };
+        files.push((format!("{folder}{name}"), excerpt.into_bytes()));
     }
     files.push(("settings.json".to_owned(), settings.into_bytes()));
     files.extend(explained(dir, verdict)?);
@@ -137,6 +143,19 @@ fn collect(dir: &Path, verdict: &Verdict, shrunk: Option<&ShrinkFile>) -> anyhow
     let text = redacted(&text::report(verdict, &run, shrunk, &names));
     files.insert(0, ("README.md".to_owned(), text.into_bytes()));
     Ok(files)
+}
+
+/// The run has already hidden the secrets of a schedule's settings, but not those in its commands.
+fn with_masked_commands(schedule: &str) -> String {
+    let has_command = |line: &str| line.starts_with("exec ") || line.starts_with("verifiable-");
+    let mask = |line: &str| match has_command(line) {
+        true => secrets::remember_in(line).then(|| secrets::hidden(line)),
+        false => None,
+    };
+    let lines = schedule.lines();
+    lines
+        .map(|line| mask(line).unwrap_or_else(|| line.to_owned()) + "\n")
+        .collect()
 }
 
 /// The pictures, and the explanation of the first finding with its witness.

@@ -8,7 +8,11 @@ use serde_json::Value as Json;
 use crate::search::ShrinkFile;
 
 /// The settings that decide what a cluster has promised.
-const SETTINGS: [&str; 12] = [
+const SETTINGS: [&str; 16] = [
+    "exec",
+    "guarantee",
+    "verifiable-producer",
+    "verifiable-consumer",
     "target",
     "runtime",
     "brokers",
@@ -23,7 +27,7 @@ const SETTINGS: [&str; 12] = [
     "seeded-bug",
 ];
 
-const CONTENTS: [(&str, &str); 7] = [
+const CONTENTS: [(&str, &str); 8] = [
     ("incident.png", "the steps above, on a time axis"),
     ("finding.txt", "the first finding, operation by operation"),
     ("finding.png", "the same as a picture"),
@@ -34,6 +38,7 @@ const CONTENTS: [(&str, &str); 7] = [
     ("schedule.toml", "the faults and the workload"),
     ("settings.json", "all settings, and the client's version"),
     ("brokers/", "the brokers' logs around the incident"),
+    ("application.log", "the same of the application"),
 ];
 
 /// The report. `files` are the other files of the bundle.
@@ -83,6 +88,15 @@ pub(super) fn report(
     if files.contains(&"schedule.toml") {
         parts.push("## To reproduce it".to_owned());
         parts.push(block("sh", "harness --schedule schedule.toml"));
+        let programs = ["exec", "verifiable-producer", "verifiable-consumer"];
+        if programs
+            .iter()
+            .any(|name| run["config"][name].as_str() > Some(""))
+        {
+            let hint = "That runs the commands under Setup, which are not in this archive. Start \
+                        it in the folder from which they work, and give the schedule's path.";
+            parts.push(hint.to_owned());
+        }
         parts.push(match shrunk {
             Some(it) => {
                 let faults = block("text", &it.faults.join("\n"));

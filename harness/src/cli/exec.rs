@@ -17,7 +17,8 @@ const COMMAND: &str = "command";
 const COMMON: [&str; 3] = ["guarantee", "in-order", "exit-within"];
 
 const EXAMPLES: &str = "\
-The command gets the brokers' addresses in $KAFKA_BOOTSTRAP_SERVERS.
+The command gets the brokers' addresses in $KAFKA_BOOTSTRAP_SERVERS. The harness's own clients watch
+the brokers with a lighter workload than the defaults below; `harness config --exec true` shows it.
 
 Examples:
   harness exec --nemesis kill --time 120 -- pytest    # your tests, while brokers are killed

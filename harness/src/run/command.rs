@@ -113,7 +113,9 @@ fn run_one(
         object["power"] = json!(stored.confidence.map(|it| it.to_json()));
         to_stdout!("{object}");
     } else {
-        print_not_checked(verdict);
+        if !config.workload.stays_up() {
+            print_not_checked(verdict);
+        }
         print_verdict(verdict, "");
         if let Some(confidence) = stored.confidence.filter(|it| it.has_bound()) {
             to_stdout!("confidence: {}", confidence.sentence());

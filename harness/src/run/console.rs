@@ -11,6 +11,7 @@ use harness_base::folder::Folder;
 use harness_base::invocation::called;
 use harness_base::threads::block_on;
 use harness_run::{Event, Observer, Shutdown};
+use harness_security::secrets;
 use nemesis::Schedule;
 use tokio::sync::watch;
 
@@ -91,15 +92,19 @@ impl Console {
                     }
                 });
             }
-            Event::Ready(bootstrap) => self.board.say(&format!("brokers at {bootstrap}")),
+            Event::Ready(bootstrap) => {
+                self.board.say(&format!("brokers at {bootstrap}"));
+                // A script that waits for the addresses is to meet the faults.
+                if self.args.protocols().stays_up() && !self.schedule.faults.is_empty() {
+                    self.print_addresses(bootstrap);
+                }
+            }
             Event::StaysUp(bootstrap) => {
                 self.finish();
                 self.state().stays_up = true;
                 to_stderr!("the cluster stays up until Ctrl-C");
-                let line = format!("KAFKA_BOOTSTRAP_SERVERS={bootstrap}");
-                match self.args.json {
-                    true => to_stderr!("{line}"),
-                    false => to_stdout!("{line}"),
+                if self.schedule.faults.is_empty() {
+                    self.print_addresses(bootstrap);
                 }
             }
             Event::Interrupted(_) if self.state().stays_up => {}
@@ -135,7 +140,15 @@ impl Console {
                 }
                 self.board.say("checking the history and cleaning up");
             }
-            other => _ = brief_line(other).inspect(|line| self.board.say(line)),
+            other => _ = brief_line(other).inspect(|line| self.board.say(&secrets::hidden(line))),
+        }
+    }
+
+    fn print_addresses(&self, bootstrap: &str) {
+        let line = format!("KAFKA_BOOTSTRAP_SERVERS={bootstrap}");
+        match self.args.json {
+            true => to_stderr!("{line}"),
+            false => to_stdout!("{line}"),
         }
     }
 

@@ -3,6 +3,7 @@
 //! A run's folder holds its flags (`run.json`: `flags`), its schedule as generated and as executed
 //! (`schedule.json`), and the same schedule as editable TOML (`schedule.toml`).
 
+use harness_workload::workloads::EXEC;
 use nemesis::Schedule;
 
 use crate::args::services::{DRAWN_SERVICES, DRIVER_SERVICES};
@@ -32,6 +33,8 @@ fn lasting(args: &RunArgs) -> impl Iterator<Item = &Given> {
     let given = args.given.iter();
     let flags =
         given.filter(|(key, _)| ![DRIVER_SERVICES, DRAWN_SERVICES, CHAINS].contains(&&**key));
+    // A repetition does not keep its cluster up.
+    let flags = flags.filter(|(flag, values)| flag != EXEC.name || values != &[""]);
     flags.filter(|(flag, _)| !PASSING.contains(&flag.as_str()))
 }
 

@@ -97,7 +97,8 @@ fn effect(step: &Step) -> String {
             format!("killed {who}")
         }
         (_, FaultKind::Pause | FaultKind::ApplicationPause) => format!("paused {who}"),
-        (_, FaultKind::Stop | FaultKind::ApplicationStop) => format!("shut down {who} gracefully"),
+        (_, FaultKind::ApplicationStop) => format!("shut down {who}"),
+        (_, FaultKind::Stop) => format!("shut down {who} gracefully"),
         _ => format!("took effect on {who}"),
     }
 }

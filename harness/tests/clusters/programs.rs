@@ -168,11 +168,23 @@ fn a_verifiable_client_that_does_not_start_is_a_failure_of_the_test_bed() {
     let mut command = harness("--runtime local --nemesis none");
     command.arg("--verifiable-producer=sh -c 'echo unknown option >&2; exit 3'");
     let output = command.arg("--out").arg(dir.path()).output().unwrap();
-    assert_exit(&output, 5, "exited with code 3 before its first report");
+    assert_exit(&output, 5, "exited with code 3 before its first send");
     assert_eq!(
         stored_text(dir.path(), "producer-0.log"),
         "unknown option\n"
     );
+}
+
+#[test]
+fn a_verifiable_consumer_that_joins_and_reads_nothing_stalls_the_run() {
+    let dir = tempdir().unwrap();
+    let script = r#"echo {\"name\": \"partitions_assigned\"}; sleep 600"#;
+    let mut command = harness(&format!(
+        "--runtime local {QUICK} --batch 10 --recovery-limit 3"
+    ));
+    command.arg(format!("--verifiable-consumer=sh -c '{script}'"));
+    let output = command.arg("--out").arg(dir.path()).output().unwrap();
+    assert_exit(&output, 4, "the verifiable consumers stayed at offset 0");
 }
 
 #[test]
@@ -210,7 +222,7 @@ fn a_command_that_cannot_work_gets_a_verdict_that_says_why() {
             &limited,
             &["sleep", "600"],
             4,
-            "still ran 1s after the faults",
+            "the command did not end in time",
         ),
     ] {
         let output = run(&format!("{flags} --seed 1"), dir.path(), words);

@@ -76,7 +76,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 
 fn describe(witness: &Json) -> String {
     match has(witness, "key") {
-        true => pipeline::inputs(witness, "has", "have") + " no output, and no later input has.",
+        true => pipeline::inputs(witness, "has", "have") + " no output, nor does any later input.",
         false => observed::describe(witness),
     }
 }

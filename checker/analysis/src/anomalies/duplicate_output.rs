@@ -39,7 +39,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[],
     counted: Counted::Each("input has several outputs", "inputs have several outputs"),
-    picture: Picture::Offsets,
+    picture: Picture::Recovery,
     search: Search::Messages(find),
     recheck,
 };

@@ -41,7 +41,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[],
     counted: Counted::Each("input has no output", "inputs have no output"),
-    picture: Picture::Offsets,
+    picture: Picture::Recovery,
     search: Search::Messages(find),
     recheck,
 };

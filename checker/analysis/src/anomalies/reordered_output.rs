@@ -43,7 +43,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[],
     needs: &[],
     counted: Counted::Each("output is out of order", "outputs are out of order"),
-    picture: Picture::Offsets,
+    picture: Picture::Recovery,
     search: Search::Messages(find),
     recheck,
 };
@@ -58,7 +58,11 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         let mut earliest: FxHashMap<&str, Output> = FxHashMap::default();
         let mut overtaken = vec![None; inputs.len()];
         for (input, ops) in inputs.iter().zip(&mut overtaken).rev() {
-            let Some(&own) = input.outputs.first().filter(|_| !input.is_duplicated) else {
+            // Of copies in several partitions, the one that was read first may be the replay.
+            let is_first = |own: &&Output| {
+                !input.is_duplicated && input.outputs.iter().all(|it| it.partition == own.partition)
+            };
+            let Some(&own) = input.outputs.first().filter(is_first) else {
                 continue;
             };
             let later = earliest.entry(own.partition).or_insert(own);

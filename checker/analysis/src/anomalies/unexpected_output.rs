@@ -1,4 +1,4 @@
-//! `unexpected-output`: an application wrote an output that names no input.
+//! `unexpected-output`: an application wrote an output that matches no input.
 //!
 //! Its value has no number, or one that no client sent. All such outputs are one finding.
 
@@ -17,7 +17,7 @@ use crate::wording::{field, has};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "unexpected-output",
     title: "Unexpected outputs",
-    meaning: "An application wrote an output that names no input.",
+    meaning: "An application wrote an output that matches no input.",
     cause: "The first integer in an output's value is not the number of its input.",
     sketch: "in 1 2 3  ·  out 1 2 7",
     rank: 515,
@@ -30,14 +30,14 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "every output names an input",
+        "every output matches an input",
         source::APPLICATION,
     ),
     exceptions: &[],
     guarantee: None,
     tags: &[Tag::Keyless],
     needs: &[],
-    counted: Counted::Each("output names no input", "outputs name no input"),
+    counted: Counted::Each("output matches no input", "outputs match no input"),
     picture: Picture::Recovery,
     search: Search::Messages(find),
     recheck,

@@ -6,7 +6,7 @@
 use checker_history::application::{END_OF_OUTPUT, Output};
 use checker_history::{History, KeyId, OpId, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use crate::evidence::losses::ProvenLosses;
 use crate::facts::{Facts, NONE};
@@ -14,6 +14,9 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Lookup, integer};
 use crate::wording::field;
+
+/// A finding says where this many outputs of its first input are.
+const OUTPUTS_LISTED: usize = 4;
 
 /// One message of the input topic.
 pub struct Input<'h> {
@@ -96,7 +99,12 @@ impl<'h> Pipeline<'h> {
             let details = details.json("offset", first.offset);
             let details = details.json("last-offset", last.offset);
             let details = details.json("count", inputs.len()).ops("ops", &ops);
-            details.op("writer", Some(first.writer)).finish()
+            let places = first.outputs.iter().take(OUTPUTS_LISTED);
+            let places = Vec::from_iter(places.map(|it| json!([it.partition, it.offset])));
+            details
+                .json("outputs", places)
+                .op("writer", Some(first.writer))
+                .finish()
         });
     }
 }

@@ -1,5 +1,6 @@
 //! The "needs attention" section: one card per forbidden anomaly type, and the run's weaknesses.
 
+use checker_analysis::Kind;
 use checker_base::text::{count, escape, plural};
 use serde_json::Value as Json;
 
@@ -179,7 +180,15 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
     let types = verdict.map_or(1, |verdict| verdict.anomalies.len());
     let further = further(name, &all[rows.len()..], FURTHER / types);
     let listed = rows.len() + further.len();
-    let unlisted = match total.saturating_sub(listed as u64) {
+    // A finding of an application stands for a range of inputs, which all count in the total.
+    let ranges = all
+        .iter()
+        .filter(|_| Kind::named(name).is_some_and(Kind::is_of_application));
+    let folded: u64 = ranges
+        .filter_map(|it| it["count"].as_u64()?.checked_sub(1))
+        .sum();
+    let findings = total.saturating_sub(folded);
+    let unlisted = match findings.saturating_sub(listed as u64) {
         more if more == 0 || single => String::new(),
         more => format!(
             "{} more are not listed here. verdict.json lists {}; `checker check FOLDER --json \
@@ -196,7 +205,7 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
         title: glossary::title(name),
         total: count(total),
         shown: count(rows.len() as u64),
-        cut: !single && (rows.len() as u64) < total,
+        cut: !single && (rows.len() as u64) < findings,
         what: term.map_or_else(String::new, |term| term.what.to_owned()),
         cause: term.map_or_else(String::new, |term| term.cause.to_owned()),
         clause: clause.cloned().unwrap_or_default(),

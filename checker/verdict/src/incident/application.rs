@@ -9,6 +9,7 @@ use super::draft::{Draft, plural};
 use super::faults::Scope;
 use super::groups::{Group, Member};
 use crate::Blame;
+use crate::phrase::phrase;
 
 /// The most findings that get a step of their own.
 const STEPS_MAX: usize = 6;
@@ -22,7 +23,9 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
         .sum();
     let records = plural(count.unsigned_abs(), "record", "records");
     let observed = lead.details["message"].as_str();
+    let blame = Blame::of(lead.kind, sources.findings);
     let what = match lead.kind {
+        _ if blame == Blame::Broker => phrase(lead.kind, count.unsigned_abs()),
         Kind::MissingOutput => format!("the application lost {records}"),
         Kind::DuplicateOutput => format!("the application duplicated {records}"),
         Kind::ReorderedOutput => format!("the application reordered {records}"),
@@ -38,7 +41,6 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
         let ranges = plural(more as u64, "more range", "more ranges");
         steps.push((to, format!("The same happened to {ranges} of inputs.")));
     }
-    let blame = Blame::of(lead.kind, sources.findings);
     let cause = match blame {
         Blame::Application => lead.kind.definition().cause,
         Blame::Broker => "A failure of the brokers in this run, which the verdict lists too.",

@@ -224,7 +224,7 @@ impl Suspect<'_> {
             _ if is_of(kind, &["kill"]) => format!("killed {whom}"),
             ("application-kill", _) => "killed the application".to_owned(),
             ("application-pause", _) => "paused the application".to_owned(),
-            ("application-stop", _) => "shut the application down gracefully".to_owned(),
+            ("application-stop", _) => "shut the application down".to_owned(),
             ("pause", _) => format!("paused {whom}"),
             ("stop", _) => format!("shut {whom} down gracefully"),
             _ => self.requests().unwrap_or_else(|| format!("hit {whom}")),

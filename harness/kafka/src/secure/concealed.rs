@@ -93,7 +93,8 @@ fn overwrite_arguments() -> io::Result<()> {
     }
 }
 
-/// Overwrites secrets in what brokers and driver commands logged in a run's folder.
+/// Overwrites secrets in what brokers, driver commands and a user's programs logged in a run's
+/// folder.
 pub fn wipe_logs(run: &Path) {
     let wipe = |path: &Path| {
         let mut bytes = fs::read(path)?;
@@ -106,11 +107,18 @@ pub fn wipe_logs(run: &Path) {
             false => Ok(()),
         }
     };
-    let logs = fs::read_dir(run.join("brokers"))
-        .into_iter()
-        .flatten()
-        .flatten();
-    for path in logs.map(|log| log.path()).filter(|path| path.is_file()) {
+    let files = |dir| {
+        fs::read_dir(dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|it| it.path())
+    };
+    let of_programs = files(run.to_owned()).filter(|it| it.extension() == Some("log".as_ref()));
+    for path in files(run.join("brokers"))
+        .chain(of_programs)
+        .filter(|it| it.is_file())
+    {
         if let Err(error) = wipe(&path) {
             notice!("warning: {} may hold secrets: {error}", path.display());
         }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::transactional::one_of;
 use super::{Activity, Context, Stage, WorkloadSpec};
-use pipeline::Pipeline;
+use pipeline::{CLIENT_TIMEOUTS, Pipeline};
 use process::Application;
 
 /// `--exec`. An empty command keeps the cluster up.
@@ -63,8 +63,7 @@ pub const EXIT_WITHIN: Flag = Flag::number(
      and is then stopped",
 );
 
-/// A killed consumer keeps its partitions for 45 s by default, and a transaction stays open for 60.
-const CLIENT_TIMEOUTS: Duration = Duration::from_secs(60);
+const NOTICE_EVERY: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 
 impl WorkloadSpec {
@@ -151,10 +150,12 @@ impl Exec {
         )
         .await
         {
-            let what = format!(
-                "the application wrote nothing to $OUTPUT_TOPIC within {limit:?} (--recovery-limit)"
+            let what = format!("the application wrote nothing to $OUTPUT_TOPIC within {limit:?}");
+            application.give_up(
+                history::APPLICATION_STALLED,
+                &what,
+                "--recovery-limit gives it longer",
             );
-            application.give_up(history::APPLICATION_STALLED, &what);
         }
         Ok(())
     }
@@ -169,19 +170,25 @@ impl Exec {
                 let extra = CLIENT_TIMEOUTS * u32::from(!pipeline.has_reached_the_end());
                 pipeline.silence().min(began.elapsed()) >= spec.recovery_limit + extra
             };
-            if !pipeline.has_caught_up() && !application.has_ended() {
-                notice!("waiting for the application's last outputs");
+            while !is_late() {
+                let due = Instant::now() + NOTICE_EVERY;
+                let is_due = || is_late() || Instant::now() >= due;
+                if wait(context, application, || pipeline.has_caught_up(), is_due).await {
+                    break;
+                }
+                notice!("waiting for the application: {}", pipeline.describe());
             }
-            wait(context, application, || pipeline.has_caught_up(), is_late).await;
             return;
         }
         let limit = Duration::from_secs(spec.flags.number(&EXIT_WITHIN).into());
         if !limit.is_zero() && !application.has_ended() {
             notice!("the faults are over; waiting up to {limit:?} for the command (--exit-within)");
             if !wait(context, application, || false, || began.elapsed() >= limit).await {
-                let what =
-                    format!("the command still ran {limit:?} after the faults (--exit-within)");
-                application.give_up(history::APPLICATION_STALLED, &what);
+                let (what, hint) = (
+                    "the command did not end in time",
+                    "for a service, use --exit-within 0",
+                );
+                application.give_up(history::APPLICATION_STALLED, what, hint);
             }
         }
     }
@@ -217,8 +224,10 @@ impl Activity for Exec {
             (Stage::Finish, pipeline) => {
                 let had_its_time = application.finish().await;
                 if let Some(pipeline) = pipeline {
-                    let limit = had_its_time.then_some(context.spec.recovery_limit);
-                    pipeline.finish(limit).await;
+                    let is_stable = had_its_time && pipeline.await_transactions(context).await;
+                    pipeline
+                        .finish(is_stable.then_some(context.spec.recovery_limit))
+                        .await;
                 }
             }
             (Stage::ReadBack, Some(pipeline)) => pipeline.read_input_back(context).await,

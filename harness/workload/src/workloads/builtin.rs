@@ -10,6 +10,7 @@ use super::application::Exec;
 use super::compaction::Rereads;
 use super::deletions::{DELETE_RECORDS, Deletions};
 use super::processing::Processing;
+use super::verifiable::{CatchUp, VERIFIABLE_CONSUMER};
 use super::{Activity, Context, Stage, WorkloadSpec};
 use crate::workload::{committed, topics};
 
@@ -40,6 +41,9 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     }
     if spec.processors() > 0 {
         all.push(Box::<Processing>::default());
+    }
+    if spec.flags.text(&VERIFIABLE_CONSUMER).is_some() {
+        all.push(Box::new(CatchUp));
     }
     if spec.command().is_some() {
         all.push(Box::new(Exec::new(spec)));

@@ -13,12 +13,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use harness_base::flag::Flag;
 use harness_base::program::{self, Program};
 use nemesis::Client;
+use tokio::time::{Instant, sleep};
 
-use super::{Context, Workers, WorkloadSpec};
-use crate::clients::expect_ready;
+use super::{Activity, Context, Stage, Workers, WorkloadSpec};
+use crate::clients::{Acks, expect_ready};
 use crate::workload::{Clients, threads};
 use client::{Launcher, Reports};
 
@@ -49,6 +51,41 @@ impl WorkloadSpec {
     pub fn has_verifiable_clients(&self) -> bool {
         let mut flags = [VERIFIABLE_PRODUCER, VERIFIABLE_CONSUMER].into_iter();
         flags.any(|flag| self.flags.text(&flag).is_some())
+    }
+}
+
+/// The final reads are the harness's own, so only this shows that the programs can consume.
+pub(super) struct CatchUp;
+
+#[async_trait]
+impl Activity for CatchUp {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        let (clients, limit) = (&context.consumers, context.spec.recovery_limit);
+        if stage != Stage::Recovered {
+            return Ok(None);
+        }
+        // Without acks=all, an acknowledged offset may be gone.
+        let most = if context.spec.acks == Acks::All {
+            i64::MAX
+        } else {
+            1
+        };
+        let ends = clients.acknowledged_to();
+        let (mut seen, mut moved_at) = (clients.seen_to(), Instant::now());
+        while let Some(behind) = (seen.iter().zip(&ends)).position(|(at, end)| *at < most.min(*end))
+        {
+            if moved_at.elapsed() >= limit || context.is_interrupted() {
+                let (key, at) = (clients.key(behind as i32), seen[behind]);
+                return Ok(Some(format!(
+                    "the verifiable consumers stayed at offset {at} of {key} for {limit:?}"
+                )));
+            }
+            sleep(BACKOFF / 5).await;
+            if seen != clients.seen_to() {
+                (seen, moved_at) = (clients.seen_to(), Instant::now());
+            }
+        }
+        Ok(None)
     }
 }
 

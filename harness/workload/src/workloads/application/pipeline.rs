@@ -13,7 +13,7 @@ use harness_base::history::{Kind, Polled};
 use harness_base::payload::NUMBERED;
 use serde_json::{Value as Json, json};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::process::Application;
 use crate::clients::{Outgoing, Reader, run_concurrently};
@@ -26,6 +26,9 @@ use crate::workloads::Context;
 /// Small batches give the application work in progress whenever a fault strikes.
 const BATCHES_PER_SECOND: u32 = 20;
 const BACKOFF: Duration = Duration::from_millis(250);
+/// A killed consumer keeps its partitions for 45 s by default, and a transaction stays open for 60.
+pub(super) const CLIENT_TIMEOUTS: Duration = Duration::from_secs(60);
+const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
 const READ_WITHIN: Duration = Duration::from_secs(15);
 /// Replays explain this many outputs per input at most. More would fill the disks.
 const OUTPUTS_PER_INPUT: usize = 20;
@@ -103,6 +106,16 @@ impl Pipeline {
         self.progress.get().pending.is_empty()
     }
 
+    /// `12 of 7200 inputs have no output yet`.
+    pub fn describe(&self) -> String {
+        let progress = self.progress.get();
+        format!(
+            "{} of {} inputs have no output yet",
+            progress.pending.len(),
+            progress.sent
+        )
+    }
+
     /// Whether the last input of each partition has an output.
     pub fn has_reached_the_end(&self) -> bool {
         let progress = self.progress.get();
@@ -122,6 +135,39 @@ impl Pipeline {
         if let Some(feeder) = self.feeder.take() {
             let _ = feeder.await;
         }
+    }
+
+    /// An open transaction hides the committed outputs behind it. So if any seem to be missing,
+    /// this waits until there is none, and returns whether that came about.
+    pub async fn await_transactions(&self, context: &Context) -> bool {
+        let deadline = Instant::now() + context.spec.recovery_limit + CLIENT_TIMEOUTS;
+        let (
+            brokers,
+            Clients {
+                topic, partitions, ..
+            },
+        ) = (&context.brokers, &self.output);
+        let mut open = BTreeSet::from_iter(0..*partitions);
+        while !self.has_caught_up() {
+            for id in brokers.ids() {
+                let offsets = brokers
+                    .offsets(id, topic, *partitions, RESPONSE_WITHIN)
+                    .await;
+                for (partition, it) in offsets.unwrap_or_default() {
+                    if it
+                        .high_watermark
+                        .is_some_and(|end| it.lso.unwrap_or(end) >= end)
+                    {
+                        open.remove(&partition);
+                    }
+                }
+            }
+            if open.is_empty() || Instant::now() >= deadline || context.is_interrupted() {
+                return open.is_empty();
+            }
+            sleep(BACKOFF).await;
+        }
+        true
     }
 
     /// Stops all clients. With a `limit`, the output is first read to its end.
@@ -164,14 +210,16 @@ impl Drop for Pipeline {
 
 /// Sends the numbers from 1 on, to one partition after the other.
 async fn feed(input: Clients, rate: u32, progress: Shared) {
-    let size = (rate / BATCHES_PER_SECOND).max(1);
-    let period = Duration::from_secs(size.into()) / rate.max(1);
+    let period = Duration::from_secs(1) / rate.clamp(1, BATCHES_PER_SECOND);
     let (mut process, mut producer, mut numbers) = (input.new_process(), None, 1..);
+    let began = Instant::now();
     loop {
-        let (due, numbers) = (
-            Instant::now() + period,
-            numbers.by_ref().take(size as usize),
-        );
+        // A batch that took long is made up for, so that a slow cluster gets the same input.
+        let owed = (began.elapsed() + period).as_secs_f64() * f64::from(rate);
+        let size = (owed as usize)
+            .saturating_sub(progress.get().sent)
+            .clamp(1, rate as usize);
+        let (due, numbers) = (Instant::now() + period, numbers.by_ref().take(size));
         let batch = Vec::from_iter(numbers.map(|value: i64| Outgoing {
             partition: (value % i64::from(input.partitions)) as i32,
             value,
@@ -212,7 +260,7 @@ async fn follow(output: Clients, progress: Shared, application: Arc<Application>
         follower.read(|_| output.stopping()).await;
         if follower.is_flooded() {
             let what = format!("the application wrote over {OUTPUTS_PER_INPUT} outputs per input");
-            return application.give_up(APPLICATION_FAILED, &what);
+            return application.give_up(APPLICATION_FAILED, &what, "does it read its own output?");
         }
         output.wait(BACKOFF).await;
     }

@@ -117,10 +117,10 @@ impl Application {
     }
 
     /// Records this observation as its result, unless it has one.
-    pub fn give_up(&self, kind: &str, what: &str) {
+    pub fn give_up(&self, kind: &str, what: &str, hint: &str) {
         if !self.has_ended.swap(true, Ordering::AcqRel) {
             self.recorder.observe(kind, what);
-            notice!("{what}; {}", self.program.log().quote(LINES_SHOWN));
+            notice!("{what} ({hint}); {}", self.program.log().quote(LINES_SHOWN));
         }
     }
 
@@ -139,6 +139,7 @@ impl Application {
         if !on_thread("application", move || instance.stop(grace)).await && !grace.is_zero() {
             let what =
                 format!("The application still ran {grace:?} after SIGTERM, and was killed.");
+            notice!("{what}");
             self.recorder.observe(NOTE, what);
         }
     }

@@ -23,7 +23,7 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 /// A program whose reports pile up beyond this is blocked.
 const REPORTS_QUEUED: usize = 100_000;
 const POLL: Duration = Duration::from_millis(100);
-/// A program must report `startup_complete`, or anything else, within this time.
+/// A program must report a send or an assignment within this time.
 const STARTS_WITHIN: Duration = Duration::from_secs(45);
 /// After SIGTERM a program has this long, beyond the delivery timeout of its last messages.
 const GRACE: Duration = Duration::from_secs(10);
@@ -60,8 +60,8 @@ pub(super) struct Launcher {
     client: Client,
     program: Program,
     settings: PathBuf,
-    /// One of its starts has reported something.
-    works: AtomicBool,
+    /// One of its starts has reported a send or an assignment.
+    works: Arc<AtomicBool>,
 }
 
 /// One start of it.
@@ -72,6 +72,7 @@ pub(super) struct Reports {
     slot: Option<(Arc<ClientSlot>, Arc<Work>)>,
     began: Instant,
     kill_at: Option<Instant>,
+    works: Arc<AtomicBool>,
     has_reported: bool,
     /// How it breaks the protocol.
     pub defect: Option<&'static str>,
@@ -79,7 +80,7 @@ pub(super) struct Reports {
 
 impl Launcher {
     pub fn new(client: Client, program: Program, settings: PathBuf) -> Self {
-        let works = AtomicBool::new(false);
+        let works = Arc::default();
         Self {
             client,
             program,
@@ -125,6 +126,7 @@ impl Launcher {
             instance,
             began,
             kill_at: None,
+            works: self.works.clone(),
             has_reported: false,
             defect: None,
         })
@@ -138,20 +140,22 @@ impl Launcher {
             Err(error) => format!("cannot be started: {error}"),
             Ok(reports) => {
                 let (process, defect) = (reports.instance.process.clone(), reports.defect);
-                let works = self.works.fetch_or(reports.has_reported, Ordering::AcqRel);
-                let works = works || reports.has_reported;
+                let works = self.works.load(Ordering::Acquire);
                 // Its output has ended, so it is about to exit.
                 reports.instance.stop(GRACE);
                 match (defect, process.ended().flatten().unwrap_or(KILLED)) {
                     (Some(defect), _) => defect.to_owned(),
-                    _ if clients.stopping() => return false,
+                    _ if clients.abandoned() || clients.stopping() && works => return false,
+                    _ if clients.stopping() => "reported no send or assignment".to_owned(),
                     (None, KILLED) if works => return true,
                     (None, code) if works => {
                         let what = format!("{client} exited with code {code}, and was restarted.");
                         clients.recorder.observe(NOTE, what);
                         return true;
                     }
-                    (None, code) => format!("exited with code {code} before its first report"),
+                    (None, code) => {
+                        format!("exited with code {code} before its first send or assignment")
+                    }
                 }
             }
         };
@@ -199,8 +203,9 @@ impl Reports {
                 self.kill_at = Some(Instant::now() + clients.settings.delivery_timeout + GRACE);
                 let _ = signals::send(process, Signal::SIGTERM);
             }
-            if !self.has_reported && self.began.elapsed() >= STARTS_WITHIN {
-                self.defect = Some("printed no JSON report within 45 s");
+            // A later start may have to wait for a fault to end.
+            if !self.works.load(Ordering::Acquire) && self.began.elapsed() >= STARTS_WITHIN {
+                self.defect = Some("reported no send or assignment within 45 s");
             }
             let is_late = self.kill_at.is_some_and(|at| Instant::now() >= at);
             if is_late || clients.abandoned() || self.defect.is_some() {
@@ -208,7 +213,10 @@ impl Reports {
             }
             match self.received.recv_timeout(POLL) {
                 Ok(report) => {
-                    self.has_reported = true;
+                    let name = &report.name;
+                    self.has_reported |=
+                        name.starts_with("producer_send_") || name == "partitions_assigned";
+                    self.works.fetch_or(self.has_reported, Ordering::AcqRel);
                     return Some(report);
                 }
                 Err(RecvTimeoutError::Timeout) if process.ended().is_none() => {}
