@@ -139,7 +139,7 @@ impl Drawing {
             return;
         };
         let label = format!("{}: {}", fault_name(&fault.kind), fault.targets);
-        let label = font::fit(&label, TEXT.size, false, RIGHT - LEFT);
+        let label = font::fit(label.trim_end_matches(": "), TEXT.size, false, RIGHT - LEFT);
         self.name_row(&format!("fault {}", fault.id), self.y + 16.5);
         let span = (from, fault.until(self.until));
         // Grey, because colours stand for brokers here.

@@ -181,9 +181,8 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
     let further = further(name, &all[rows.len()..], FURTHER / types);
     let listed = rows.len() + further.len();
     // A finding of an application stands for a range of inputs, which all count in the total.
-    let ranges = all
-        .iter()
-        .filter(|_| Kind::named(name).is_some_and(Kind::is_of_application));
+    let is_of_application = Kind::named(name).is_some_and(Kind::is_of_application);
+    let ranges = all.iter().filter(|_| is_of_application);
     let folded: u64 = ranges
         .filter_map(|it| it["count"].as_u64()?.checked_sub(1))
         .sum();
@@ -213,7 +212,7 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
             .first()
             .map_or_else(String::new, |row| row.sentence.clone()),
         within,
-        order: match has_story {
+        order: match has_story || is_of_application {
             true => OrderView::default(),
             false => all
                 .first()

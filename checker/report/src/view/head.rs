@@ -148,7 +148,11 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
         },
         Tile {
             value: format!("{}{}", if complete { "" } else { "≥ " }, count(missing)),
-            label: "missing",
+            // The headline may be about outputs that an application lost.
+            label: facts
+                .history
+                .guarantee()
+                .map_or("missing", |_| "lost by the brokers"),
             detail: missing_is,
             alarm: missing > 0,
         },

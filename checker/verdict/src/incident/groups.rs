@@ -130,7 +130,13 @@ pub(super) fn of(sources: &Sources) -> Vec<Group> {
             Family::Watermark => Kind::StaleWatermark.definition().rank,
             _ => lead.kind.definition().rank,
         };
-        (lead.kind.is(Tag::Liveness), rank, lead.to.seq)
+        // An application's loss may show only after later ones.
+        let at = if lead.kind.is_of_application() {
+            lead.from
+        } else {
+            lead.to
+        };
+        (lead.kind.is(Tag::Liveness), rank, at.seq)
     });
     groups
 }
