@@ -10,8 +10,7 @@ use async_trait::async_trait;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::ProcessCommand;
-use crate::node::NodeState;
+use crate::node::{NodeState, ProcessCommand};
 
 /// A workload client. Numbers start at 0 and wrap around: of four producers, number 5 is the
 /// second. So a schedule does not depend on the number of clients.

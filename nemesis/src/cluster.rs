@@ -12,39 +12,10 @@ use async_trait::async_trait;
 pub use crate::agent::disk::{DiskOrder, DiskReport};
 use crate::agent::{AgentCommand, AgentReply};
 use crate::clock::{ClockReading, Skew};
-pub use crate::node::NodeState;
 use crate::node::{Listener, NodeId, Ports};
+pub use crate::node::{NodeState, ProcessCommand};
 use crate::service::Service;
 use crate::wire::{WireCommand, WireStatus};
-
-/// A command that controls a broker's process, as defined in the driver of an external cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProcessCommand {
-    /// Starts the broker in the background, on its existing data.
-    Start,
-    /// Shuts it down gracefully.
-    Stop,
-    /// Kills it immediately.
-    Kill,
-    /// Freezes it.
-    Pause,
-    /// Unfreezes it.
-    Resume,
-}
-
-impl ProcessCommand {
-    /// Returns the key in a driver file.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Start => "start",
-            Self::Stop => "stop",
-            Self::Kill => "kill",
-            Self::Pause => "pause",
-            Self::Resume => "resume",
-        }
-    }
-}
 
 /// A failed operation of a runtime.
 #[derive(Debug, thiserror::Error)]

@@ -122,3 +122,32 @@ impl Ports {
         }
     }
 }
+
+/// A command that controls a broker's process, as defined in the driver of an external cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProcessCommand {
+    /// Starts the broker in the background, on its existing data.
+    Start,
+    /// Shuts it down gracefully.
+    Stop,
+    /// Kills it immediately.
+    Kill,
+    /// Freezes it.
+    Pause,
+    /// Unfreezes it.
+    Resume,
+}
+
+impl ProcessCommand {
+    /// Returns the key in a driver file.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Start => "start",
+            Self::Stop => "stop",
+            Self::Kill => "kill",
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+        }
+    }
+}

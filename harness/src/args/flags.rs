@@ -9,6 +9,13 @@ use super::settings::Given;
 
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
+    workloads::EXEC,
+    workloads::GUARANTEE,
+    workloads::IN_ORDER,
+    workloads::INPUT_RATE,
+    workloads::EXIT_WITHIN,
+    workloads::VERIFIABLE_PRODUCER,
+    workloads::VERIFIABLE_CONSUMER,
     workloads::TOPIC,
     workloads::TRANSACTION_VERSION,
     workloads::TRANSACTION_KINDS,
@@ -25,13 +32,6 @@ const FLAGS: &[Flag] = &[
     harness_run::NO_RESTART,
     workloads::CHANGE_TOPICS,
     workloads::SLOW_CONSUMERS,
-    workloads::EXEC,
-    workloads::GUARANTEE,
-    workloads::IN_ORDER,
-    workloads::INPUT_RATE,
-    workloads::EXIT_WITHIN,
-    workloads::VERIFIABLE_PRODUCER,
-    workloads::VERIFIABLE_CONSUMER,
 ];
 
 pub(super) fn arguments() -> impl Iterator<Item = Arg> {

@@ -17,7 +17,19 @@ static PROGRAMS: LazyLock<[clap::Command; 3]> = LazyLock::new(|| {
 });
 
 /// Flags that sentences name and our programs do not declare.
-const OTHER_FLAGS: &[&str] = &["--help", "--password"];
+const OTHER_FLAGS: &[&str] = &[
+    "--help",
+    "--password",
+    "--bootstrap-server",
+    "--producer.config",
+    "--throughput",
+    "--value-prefix",
+    "--consumer.config",
+    "--group-id",
+    "--reset-policy",
+    "--verbose",
+    "--session-timeout",
+];
 
 fn wrong_commands(page: &Page) -> Vec<String> {
     let (mut breaches, mut folder) = (Vec::new(), String::new());

@@ -10,7 +10,8 @@ use super::application::Exec;
 use super::compaction::Rereads;
 use super::deletions::{DELETE_RECORDS, Deletions};
 use super::processing::Processing;
-use super::verifiable::{CatchUp, VERIFIABLE_CONSUMER};
+use super::spec::VERIFIABLE_CONSUMER;
+use super::verifiable::CatchUp;
 use super::{Activity, Context, Stage, WorkloadSpec};
 use crate::workload::{committed, topics};
 

@@ -26,12 +26,14 @@ pub use compaction::COMPACTION;
 pub use context::{Context, Workers};
 pub use deletions::DELETE_RECORDS;
 pub use existing_topic::TOPIC;
-pub use spec::{NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, WorkloadSpec};
+pub use spec::{
+    NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
+    WorkloadSpec,
+};
 pub use transactional::{
     CLIENT_LIBRARY, GROUP_PROTOCOL, PROCESSORS, TRANSACTION_KINDS, TRANSACTION_TIMEOUT,
     TRANSACTION_VERSION,
 };
-pub use verifiable::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};
 
 /// Everything that the harness knows about a workload.
 #[non_exhaustive]

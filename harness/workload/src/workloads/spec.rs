@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use harness_base::flag::{Flag, Flags};
+use harness_base::program;
 use serde::{Deserialize, Serialize};
 
 use super::Workload;
@@ -31,6 +32,24 @@ pub const NEW_PRODUCER_EVERY: Flag = Flag::number(
     1_000_000,
     "Replace each producer after N batches with a new one, whose sequence numbers start at 0. With \
      0, only after a failure",
+);
+
+/// `--verifiable-producer`.
+pub const VERIFIABLE_PRODUCER: Flag = Flag::text(
+    "verifiable-producer",
+    "COMMAND",
+    |line| program::words(line).map(drop),
+    "Run each of the --producers as this program, which must have the arguments and the output of \
+     kafka-verifiable-producer.sh",
+);
+
+/// `--verifiable-consumer`.
+pub const VERIFIABLE_CONSUMER: Flag = Flag::text(
+    "verifiable-consumer",
+    "COMMAND",
+    |line| program::words(line).map(drop),
+    "Run each member of the consumer group as this program, which must have the arguments and the \
+     output of kafka-verifiable-consumer.sh",
 );
 
 /// How consumers get their partitions.

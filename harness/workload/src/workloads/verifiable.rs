@@ -14,33 +14,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_base::flag::Flag;
-use harness_base::program::{self, Program};
+use harness_base::program::Program;
 use nemesis::Client;
 use tokio::time::{Instant, sleep};
 
+use super::spec::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};
 use super::{Activity, Context, Stage, Workers, WorkloadSpec};
 use crate::clients::{Acks, expect_ready};
 use crate::workload::{Clients, threads};
 use client::{Launcher, Reports};
-
-/// `--verifiable-producer`.
-pub const VERIFIABLE_PRODUCER: Flag = Flag::text(
-    "verifiable-producer",
-    "COMMAND",
-    |line| program::words(line).map(drop),
-    "Run each of the --producers as this program, which must have the arguments and the output of \
-     kafka-verifiable-producer.sh",
-);
-
-/// `--verifiable-consumer`.
-pub const VERIFIABLE_CONSUMER: Flag = Flag::text(
-    "verifiable-consumer",
-    "COMMAND",
-    |line| program::words(line).map(drop),
-    "Run each member of the consumer group as this program, which must have the arguments and the \
-     output of kafka-verifiable-consumer.sh",
-);
 
 /// Before a program that ended is started again.
 const BACKOFF: Duration = Duration::from_millis(500);
