@@ -32,6 +32,7 @@ fn a_terminal_keeps_one_line_for_each_phase_and_fault_and_nothing_else() {
     let timed = Vec::from_iter(timed.map(|(_, text)| text));
     let expected = [
         "starting 3 brokers",
+        "brokers at 127.",
         "main phase",
         "fault 1 (kill) killed broker ",
         "recovery",
@@ -93,7 +94,7 @@ fn the_dry_run_of_a_bench_names_all_its_work() {
     let output = harness(words).output().expect("it runs");
     let plan: Json = serde_json::from_slice(&output.stdout).expect("JSON");
     // Two clusters, each with a warm-up, a case, the deletion of its topic and two kills.
-    assert_eq!(plan["seconds"], 2 * (2 + 8 + 2 + 2 * 12));
+    assert_eq!(plan["seconds"], 2 * (2 + 8 + 4 + 2 * 12));
 }
 
 #[test]
