@@ -129,11 +129,10 @@ fn credential(hash: ScramHash, given: &ScramCredentialUpsertion) -> Result<Crede
         let (least, most) = ITERATIONS.into_inner();
         return Err(unacceptable(format!("iterations are {least} to {most}")));
     }
-    let length = scram::length(hash);
-    if !(1..=MAX_SALT_BYTES).contains(&given.salt.len()) || given.salted_password.len() != length {
-        return Err(unacceptable(format!(
-            "a salt has 1 to {MAX_SALT_BYTES} bytes, a salted password {length}"
-        )));
+    // As in Kafka, a salted password may have any length, even one that no login can match.
+    if !(1..=MAX_SALT_BYTES).contains(&given.salt.len()) {
+        let text = format!("a salt has 1 to {MAX_SALT_BYTES} bytes");
+        return Err(unacceptable(text));
     }
     Ok(scram::from_salted(
         hash,

@@ -63,10 +63,13 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: MetadataRequest) -> Pen
     };
     let ctx = ctx.clone();
     Box::pin(async move {
-        if !missing.is_empty() {
+        let has_missing = !missing.is_empty();
+        let before = (has_missing && !ctx.config.report_auto_created_topics)
+            .then(|| current(&ctx, version, wanted.clone()));
+        if has_missing {
             create_topics::create_with_defaults(&ctx, missing, AUTO_CREATE_TIMEOUT).await;
         }
-        let mut response = current(&ctx, version, wanted);
+        let mut response = before.unwrap_or_else(|| current(&ctx, version, wanted));
         response.cluster_authorized_operations = on_cluster;
         for topic in &mut response.topics {
             topic.topic_authorized_operations = on_topics;

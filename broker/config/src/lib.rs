@@ -112,6 +112,8 @@ pub struct BrokerConfig {
     pub num_partitions: i32,
     /// `auto.create.topics.enable`.
     pub auto_create_topics: bool,
+    /// The Metadata response that auto-creates a topic has its partitions. Kafka's has not.
+    pub report_auto_created_topics: bool,
     /// `replica.lag.time.max.ms`: a follower that is behind for longer leaves the ISR.
     pub replica_lag_time_max: Duration,
     /// An alarm fires if a leader's high watermark stalls below the log end offset for longer.
@@ -192,6 +194,7 @@ impl Default for BrokerConfig {
             default_replication_factor: 3,
             num_partitions: 1,
             auto_create_topics: false,
+            report_auto_created_topics: true,
             replica_lag_time_max: Duration::from_secs(5),
             watermark_alarm: Duration::from_secs(5),
             follower_lag_alarm: 100_000,

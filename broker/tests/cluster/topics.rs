@@ -333,3 +333,39 @@ fn one_request_makes_a_hundred_topics_and_another_deletes_them() {
     assert_eq!(client.round_trip(1, 12, &all).topics.len(), 0);
     nodes.stop();
 }
+
+#[test]
+fn an_auto_created_topic_is_in_the_first_response_or_as_in_kafka_in_the_second() {
+    let unknown = kafka_protocol::ResponseError::UnknownTopicOrPartition.code();
+    for (is_reported, first) in [(true, (0, 1)), (false, (unknown, 0))] {
+        let nodes = Nodes::start_with(1, move |config| {
+            config.auto_create_topics = true;
+            config.report_auto_created_topics = is_reported;
+        });
+        let mut client = client_of(&nodes);
+        let topic = metadata_request::MetadataRequestTopic::default();
+        let request = MetadataRequest::default()
+            .with_topics(Some(vec![topic.with_name(Some(topic_name("new")))]))
+            .with_allow_auto_topic_creation(true);
+        for expected in [first, (0, 1)] {
+            let topic = &client.round_trip(1, 12, &request).topics[0];
+            assert_eq!((topic.error_code, topic.partitions.len()), expected);
+        }
+        nodes.stop();
+    }
+}
+
+#[test]
+fn as_in_kafka_a_salted_password_may_have_any_length() {
+    let nodes = Nodes::start(1);
+    let upsertion = alter_user_scram_credentials_request::ScramCredentialUpsertion::default()
+        .with_name("alice".into())
+        .with_mechanism(2)
+        .with_iterations(15_000)
+        .with_salt("my-salt".into())
+        .with_salted_password("my-salted-password".into());
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
+    let response = client_of(&nodes).round_trip(1, 0, &request);
+    assert_eq!(response.results[0].error_code, 0);
+    nodes.stop();
+}
