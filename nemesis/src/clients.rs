@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use rand::Rng;
@@ -153,6 +154,11 @@ pub trait ClientControl: Send + Sync {
 
     /// Returns the client that was killed or frozen under this tag.
     async fn struck(&self, tag: &str) -> Option<FaultedClient>;
+
+    /// The time that a replacement may need to start, such as a JVM's.
+    fn startup_time(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// The user's application, if the run has one.
     fn application(&self) -> Option<&dyn ApplicationControl> {

@@ -60,6 +60,11 @@ pub(crate) trait Effect: Send + Sync {
         false
     }
 
+    /// How much longer than the cluster's healing limit the fault may take to wear off.
+    fn extra_healing_time(&self, _: &Context) -> Duration {
+        Duration::ZERO
+    }
+
     /// Applies the fault. It must be idempotent.
     async fn apply(&self, context: &Context) -> Result<(), Failure>;
 
@@ -199,7 +204,8 @@ impl Context {
 
     /// Repeats the measurement until the fault is gone or the healing limit has passed.
     pub async fn until_healed(&self, effect: &dyn Effect) -> Measured {
-        self.until_measured(|| effect.verify_healed(self)).await
+        let limit = self.cluster.healing_limit() + effect.extra_healing_time(self);
+        retry(limit, || effect.verify_healed(self)).await
     }
 
     /// Repeats a measurement until it succeeds or the healing limit has passed.
@@ -207,14 +213,21 @@ impl Context {
     where
         F: Future<Output = Measured>,
     {
-        let deadline = Instant::now() + self.cluster.healing_limit();
-        loop {
-            let measured = measure().await;
-            if measured.is_ok() || Instant::now() >= deadline {
-                return measured;
-            }
-            sleep(HEALING_BACKOFF).await;
+        retry(self.cluster.healing_limit(), measure).await
+    }
+}
+
+async fn retry<F>(limit: Duration, measure: impl Fn() -> F) -> Measured
+where
+    F: Future<Output = Measured>,
+{
+    let deadline = Instant::now() + limit;
+    loop {
+        let measured = measure().await;
+        if measured.is_ok() || Instant::now() >= deadline {
+            return measured;
         }
+        sleep(HEALING_BACKOFF).await;
     }
 }
 

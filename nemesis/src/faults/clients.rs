@@ -135,6 +135,11 @@ impl Effect for ClientEffect {
         Vec::new()
     }
 
+    fn extra_healing_time(&self, context: &Context) -> Duration {
+        let clients = context.clients.as_ref();
+        clients.map_or(Duration::ZERO, |it| it.startup_time())
+    }
+
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let clients = self.clients(context)?;
         let strike = clients.strike(&self.tag, self.client, self.fault, self.after_ms);

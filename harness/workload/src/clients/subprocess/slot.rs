@@ -31,6 +31,8 @@ const SETTLED: Duration = Duration::from_millis(10);
 struct Host {
     program: PathBuf,
     spawner: Spawner,
+    /// Set if a slot is occupied by a program that is slow to start.
+    startup_time: OnceLock<Duration>,
 }
 
 /// One position in the workload, such as producer 2.
@@ -151,6 +153,11 @@ impl ClientSlot {
         work
     }
 
+    /// Tells the nemesis how long a replacement may need to start.
+    pub(crate) fn allow_startup_time(&self, limit: Duration) {
+        self.host.startup_time.get_or_init(|| limit);
+    }
+
     /// Counts a successful operation, if it is the current occupant's.
     pub(crate) fn succeeded(&self, work: &Arc<Work>) {
         let mut state = self.state();
@@ -192,6 +199,7 @@ impl ClientSlots {
         let host = Host {
             program: program.into(),
             spawner: Spawner::start(),
+            startup_time: OnceLock::new(),
         };
         Self {
             host: Arc::new(host),
@@ -256,6 +264,10 @@ async fn pause_in_flight(slot: &ClientSlot, after_ms: u32) -> io::Result<Option<
 
 #[async_trait]
 impl Clientele for ClientSlots {
+    fn startup_time(&self) -> Duration {
+        self.host.startup_time.get().copied().unwrap_or_default()
+    }
+
     fn application(&self) -> Option<&dyn ApplicationControl> {
         self.application.get().map(Arc::as_ref)
     }

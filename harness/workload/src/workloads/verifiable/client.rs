@@ -120,6 +120,9 @@ impl Launcher {
         let began = Instant::now();
         let (instance, output) = self.program.start_piped(&arguments, &[])?;
         let slot = clients.settings.who.place.clone();
+        if let Some(slot) = &slot {
+            slot.allow_startup_time(STARTS_WITHIN);
+        }
         Ok(Reports {
             received: read(output, self.program.log().clone()),
             slot: slot.map(|slot| (slot.clone(), slot.adopt(instance.process.clone()))),
