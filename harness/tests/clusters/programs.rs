@@ -16,6 +16,7 @@ use tempfile::tempdir;
 
 use crate::skipped;
 use crate::support::{assert_exit, harness, healed_faults, schedule, stored, stored_text, until};
+use crate::verdicts::Broker;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples");
 const QUICK: &str = "--nemesis none --time 1 --messages 100 --no-restart";
@@ -115,6 +116,55 @@ fn the_corrected_service_delivers_at_least_once() {
 }
 
 #[test]
+fn the_group_of_a_static_member_is_removed_from_an_external_cluster() {
+    let Some(python) = python() else {
+        return;
+    };
+    let broker = Broker::start("");
+    let flags = "--nemesis none --time 1 --messages 100 --guarantee at-least-once";
+    let mut command = harness(&format!(
+        "exec --bootstrap 127.0.0.1:{} {flags}",
+        broker.port
+    ));
+    command.arg("--out").arg(broker.out()).args(["--", &python]);
+    let output = command
+        .arg(format!("{EXAMPLES}/commits_last.py"))
+        .output()
+        .unwrap();
+    assert_exit(&output, 0, "inputs at least once");
+    let progress = String::from_utf8_lossy(&output.stderr);
+    assert!(!progress.contains("left on the cluster"), "{progress}");
+}
+
+#[test]
+fn a_bundle_has_the_log_of_a_failed_command_and_not_its_secrets() {
+    let dir = tempdir().unwrap();
+    let words = [
+        "env",
+        "API_TOKEN=hunter2",
+        "sh",
+        "-c",
+        "echo failing; exit 7",
+    ];
+    assert_exit(&run(QUICK, dir.path(), &words), 1, "exited with code 7");
+    let latest = dir.path().join("latest");
+    assert_exit(
+        &harness("bundle").arg(&latest).output().unwrap(),
+        0,
+        "application.log",
+    );
+    let mut tar = Command::new("tar");
+    let files = tar
+        .arg("-xzOf")
+        .arg(latest.join("bug-report.tar.gz"))
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&files.stdout);
+    assert!(text.contains("failing\n") && text.contains("API_TOKEN="));
+    assert!(!text.contains("hunter2"));
+}
+
+#[test]
 fn kafka_streams_delivers_exactly_once_while_it_and_a_broker_are_killed() {
     let (Some(java), dir) = (java(), tempdir().unwrap()) else {
         return;
@@ -159,7 +209,10 @@ fn javas_clients_find_nothing_in_the_broker_and_catch_a_seeded_bug() {
     assert_exit(&run(""), 0, "acknowledged messages were read back, twice");
     let history = stored_text(dir.path(), "history.jsonl");
     assert!(history.contains(r#""assigned":true"#), "no consumer joined");
-    assert_exit(&run("--seeded-bug acks-all-as-1"), 1, "lost");
+    // Whether a message is also lost depends on what was in flight when the leader was isolated.
+    assert_exit(&run("--seeded-bug acks-all-as-1"), 1, "Invalid: ");
+    let anomalies = &stored(dir.path(), "verdict.json")["anomalies"];
+    assert!(anomalies.get("stale-watermark").is_some(), "{anomalies}");
 }
 
 #[test]

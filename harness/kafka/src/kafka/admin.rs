@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, GroupId, MetadataRequest,
-    MetadataResponse, TopicName,
+    CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, DescribeGroupsRequest, GroupId,
+    LeaveGroupRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -20,6 +21,9 @@ const CREATE_TOPICS_VERSION_MAX: i16 = 7;
 /// The last version that takes a plain list of topic names.
 const DELETE_TOPICS_VERSION_MAX: i16 = 5;
 const DELETE_GROUPS_VERSION_MAX: i16 = 2;
+const DESCRIBE_GROUPS_VERSION_MAX: i16 = 4;
+/// The first version that takes a list of members.
+const LEAVE_GROUP_VERSION: i16 = 3;
 /// The codes that leave no doubt whether a topic exists.
 const DEFINITE: [&str; 2] = ["NONE", "UNKNOWN_TOPIC_OR_PARTITION"];
 
@@ -275,10 +279,45 @@ pub(super) async fn delete_groups(
     for result in conn.request(what, &request, version, within).await?.results {
         match name_of(result.error_code).as_str() {
             "NONE" | "GROUP_ID_NOT_FOUND" => groups.retain(|name| name != result.group_id.as_str()),
-            _ => refusals.push(conn.refused(what, result.error_code, None)),
+            code => {
+                if code == "NON_EMPTY_GROUP" {
+                    // If this fails, the members' sessions will expire.
+                    let _ = remove_members(conn, result.group_id, within).await;
+                }
+                refusals.push(conn.refused(what, result.error_code, None));
+            }
         }
     }
     let relevant = |error: &RequestError| error.code() != "NOT_COORDINATOR";
     let most_relevant = refusals.into_iter().max_by_key(relevant);
     most_relevant.map_or(Ok(()), Err)
+}
+
+/// Empties a classic group, so that the next attempt can delete it. A static or killed member does
+/// not leave, and its session may last for minutes.
+async fn remove_members(
+    conn: &mut Conn,
+    group: GroupId,
+    within: Duration,
+) -> Result<(), RequestError> {
+    if conn.version_of::<LeaveGroupRequest>(LEAVE_GROUP_VERSION)? < LEAVE_GROUP_VERSION {
+        return Ok(());
+    }
+    let version = conn.version_of::<DescribeGroupsRequest>(DESCRIBE_GROUPS_VERSION_MAX)?;
+    let request = DescribeGroupsRequest::default().with_groups(vec![group.clone()]);
+    let described = conn
+        .request("DescribeGroups", &request, version, within)
+        .await?;
+    let members = described.groups.into_iter().flat_map(|it| it.members);
+    let members = members.map(|it| {
+        MemberIdentity::default()
+            .with_member_id(it.member_id)
+            .with_group_instance_id(it.group_instance_id)
+    });
+    let request = LeaveGroupRequest::default()
+        .with_group_id(group)
+        .with_members(members.collect());
+    conn.request("LeaveGroup", &request, LEAVE_GROUP_VERSION, within)
+        .await?;
+    Ok(())
 }
