@@ -158,8 +158,9 @@ impl Plan {
         self.settings.push(format!("{prefix}{value}"));
     }
 
-    /// The settings other than the amount of traffic, whose defaults make a run much longer, and
-    /// the recovery limit, whose default may be too short for a correct cluster.
+    /// The settings other than the amount of traffic, whose defaults make a run much longer, the
+    /// recovery limit, whose default may be too short for a correct cluster, and the user's
+    /// application with what it promises, without which it fails for other reasons.
     pub(crate) fn optional_settings(&self) -> impl Iterator<Item = &String> {
         let kept = [
             "--messages=",
@@ -168,6 +169,10 @@ impl Plan {
             "--size=",
             "--trickles=",
             "--recovery-limit=",
+            "--exec=",
+            "--guarantee=",
+            "--in-order",
+            "--exit-within=",
         ];
         let is_optional = move |it: &&String| !kept.iter().any(|flag| it.starts_with(flag));
         self.settings.iter().filter(is_optional)
@@ -216,6 +221,21 @@ pub(crate) mod tests {
     pub fn pause() -> Action {
         let target = Target::Controller;
         Action::Pause { target }
+    }
+
+    #[test]
+    fn an_application_and_its_guarantee_are_not_optional() {
+        let settings = [
+            "--exec=app",
+            "--guarantee=exactly-once",
+            "--in-order",
+            "--acks=1",
+        ];
+        let plan = Plan {
+            settings: settings.map(str::to_owned).to_vec(),
+            ..Plan::default()
+        };
+        assert_eq!(Vec::from_iter(plan.optional_settings()), ["--acks=1"]);
     }
 
     #[test]
