@@ -91,11 +91,10 @@ pub(super) fn amend(
     let mut failures = findings
         .forbidden()
         .filter(|(it, _)| it.is_of_application());
-    if let Some((kind, _)) = failures
-        .next()
-        .filter(|_| verdict != Conclusion::Infrastructure)
-    {
-        return format!("{sentence} {}", Blame::of(kind, findings).sentence());
+    match failures.next() {
+        Some(_) if verdict == Conclusion::Infrastructure => return sentence,
+        Some((kind, _)) => return format!("{sentence} {}", Blame::of(kind, findings).sentence()),
+        None => {}
     }
     let finished = history.observed(APPLICATION_FINISHED).next();
     let result = match (history.guarantee(), finished) {
@@ -191,6 +190,8 @@ mod tests {
         let records = r#""out-0":[[0,1],[1,2],[2,3]]"#;
         let verdict = judged(records, &format!("{POLLED}\n{}", failures.join("\n")));
         assert_eq!(verdict.verdict, Conclusion::Infrastructure);
-        assert!(!verdict.sentence.contains("blame"), "{}", verdict.sentence);
+        for claim in ["blame", "processed each"] {
+            assert!(!verdict.sentence.contains(claim), "{}", verdict.sentence);
+        }
     }
 }

@@ -40,7 +40,7 @@ pub use harness_cluster::target::{DurabilityName, Setting, Target};
 pub use harness_workload::workloads::{SubVia, Workload};
 pub(crate) use odd_list::ODDITIES;
 pub use odd_list::OddList;
-pub(crate) use programs::defaults_of_programs;
+pub(crate) use programs::{defaults_of_programs, remember_secrets};
 pub use run_args::{Form, RunArgs};
 pub(crate) use schedule::{CHAINS, chains_of};
 pub use schedule::{schedule_of, schedule_spec};

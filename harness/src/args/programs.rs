@@ -88,7 +88,7 @@ impl RunArgs {
             if is_client || !line.is_empty() {
                 program::check_exists(line).map_err(|why| format!("{name}: {why}"))?;
             }
-            secrets::remember_in(line);
+            remember_secrets(line);
             let has_numbers = is_client || spec.flags.text(&GUARANTEE).is_some();
             let other = match () {
                 () if self.runtime() == RuntimeName::Sim => "--runtime sim, which has no sockets",
@@ -117,4 +117,10 @@ impl RunArgs {
         };
         Err(why.to_owned())
     }
+}
+
+/// Registers the secrets of a command line. Quoting hides those inside one of its words.
+pub(crate) fn remember_secrets(line: &str) {
+    secrets::remember_in(line);
+    secrets::remember_in(&program::words(line).unwrap_or_default().join(" "));
 }

@@ -17,6 +17,7 @@ use harness_base::exit::Exit;
 use harness_security::secrets;
 use serde_json::{Value as Json, json};
 
+use crate::args::remember_secrets;
 use crate::search::{SHRUNK, ShrinkFile};
 use excerpts::redacted;
 
@@ -124,8 +125,7 @@ fn collect(dir: &Path, verdict: &Verdict, shrunk: Option<&ShrinkFile>) -> anyhow
     let (run, mut files): (Json, Files) = (run.unwrap_or_default(), Vec::new());
     let of_schedule = shrunk.map_or(dir.to_owned(), |_| dir.join(SHRUNK));
     let schedule = read(of_schedule.join("schedule.toml"));
-    let schedule = schedule.map(|it| with_masked_commands(&String::from_utf8_lossy(&it)));
-    files.extend(schedule.map(|text| ("schedule.toml".to_owned(), text.into_bytes())));
+    files.extend(schedule.map(|bytes| ("schedule.toml".to_owned(), bytes)));
     let settings = json!({"settings": run["config"], "environment": run["environment"]});
     let settings = format!("{:#}\n", excerpts::without_secrets(settings));
     let start = broker_log::started(&run);
@@ -142,20 +142,13 @@ fn collect(dir: &Path, verdict: &Verdict, shrunk: Option<&ShrinkFile>) -> anyhow
     let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
     let text = redacted(&text::report(verdict, &run, shrunk, &names));
     files.insert(0, ("README.md".to_owned(), text.into_bytes()));
+    // The run has already hidden the secrets of its settings, but not those in its commands.
+    let commands = text::PROGRAMS.map(|name| run["config"][name].as_str());
+    commands.into_iter().flatten().for_each(remember_secrets);
+    for (_, bytes) in files.iter_mut().filter(|(name, _)| !name.ends_with(".png")) {
+        secrets::hide(bytes);
+    }
     Ok(files)
-}
-
-/// The run has already hidden the secrets of a schedule's settings, but not those in its commands.
-fn with_masked_commands(schedule: &str) -> String {
-    let has_command = |line: &str| line.starts_with("exec ") || line.starts_with("verifiable-");
-    let mask = |line: &str| match has_command(line) {
-        true => secrets::remember_in(line).then(|| secrets::hidden(line)),
-        false => None,
-    };
-    let lines = schedule.lines();
-    lines
-        .map(|line| mask(line).unwrap_or_else(|| line.to_owned()) + "\n")
-        .collect()
 }
 
 /// The pictures, and the explanation of the first finding with its witness.

@@ -7,6 +7,9 @@ use serde_json::Value as Json;
 
 use crate::search::ShrinkFile;
 
+/// The settings that are command lines.
+pub(super) const PROGRAMS: [&str; 3] = ["exec", "verifiable-producer", "verifiable-consumer"];
+
 /// The settings that decide what a cluster has promised.
 const SETTINGS: [&str; 16] = [
     "exec",
@@ -88,8 +91,7 @@ pub(super) fn report(
     if files.contains(&"schedule.toml") {
         parts.push("## To reproduce it".to_owned());
         parts.push(block("sh", "harness --schedule schedule.toml"));
-        let programs = ["exec", "verifiable-producer", "verifiable-consumer"];
-        if programs
+        if PROGRAMS
             .iter()
             .any(|name| run["config"][name].as_str() > Some(""))
         {

@@ -139,13 +139,8 @@ fn the_group_of_a_static_member_is_removed_from_an_external_cluster() {
 #[test]
 fn a_bundle_has_the_log_of_a_failed_command_and_not_its_secrets() {
     let dir = tempdir().unwrap();
-    let words = [
-        "env",
-        "API_TOKEN=hunter2",
-        "sh",
-        "-c",
-        "echo failing; exit 7",
-    ];
+    let script = "export API_TOKEN=hunter2\n: --password 'hunter3'\necho failing; exit 7";
+    let words = ["sh", "-c", script];
     assert_exit(&run(QUICK, dir.path(), &words), 1, "exited with code 7");
     let latest = dir.path().join("latest");
     assert_exit(
@@ -161,7 +156,7 @@ fn a_bundle_has_the_log_of_a_failed_command_and_not_its_secrets() {
         .unwrap();
     let text = String::from_utf8_lossy(&files.stdout);
     assert!(text.contains("failing\n") && text.contains("API_TOKEN="));
-    assert!(!text.contains("hunter2"));
+    assert!(!text.contains("hunter"));
 }
 
 #[test]
@@ -233,7 +228,7 @@ fn a_verifiable_consumer_that_joins_and_reads_nothing_stalls_the_run() {
     let dir = tempdir().unwrap();
     let script = r#"echo {\"name\": \"partitions_assigned\"}; sleep 600"#;
     let mut command = harness(&format!(
-        "--runtime local {QUICK} --batch 10 --recovery-limit 3"
+        "--runtime local {QUICK} --batch 10 --recovery-limit 3 --members 2"
     ));
     command.arg(format!("--verifiable-consumer=sh -c '{script}'"));
     let output = command.arg("--out").arg(dir.path()).output().unwrap();

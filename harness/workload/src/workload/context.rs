@@ -71,6 +71,8 @@ pub struct Clients {
     next_process: Arc<AtomicU64>,
     /// By partition, the first offset that no consumer of the main phase has read.
     seen_to: Arc<Vec<AtomicI64>>,
+    /// The same for the verifiable consumers alone.
+    verified_to: Arc<Vec<AtomicI64>>,
     /// By partition, the highest acknowledged offset plus one.
     acknowledged_to: Arc<Vec<AtomicI64>>,
     /// By partition, the offset below which records may have been deleted on request.
@@ -140,6 +142,7 @@ impl Clients {
             retired: Arc::default(),
             next_process: Arc::new(AtomicU64::new(0)),
             seen_to: from_zero(partitions),
+            verified_to: from_zero(partitions),
             acknowledged_to: from_zero(partitions),
             deleted_to: from_zero(partitions),
             control: Arc::new(Control::default()),
@@ -155,6 +158,7 @@ impl Clients {
             topic,
             stats: Arc::new(Stats::default()),
             seen_to: from_zero(self.partitions),
+            verified_to: from_zero(self.partitions),
             acknowledged_to: from_zero(self.partitions),
             deleted_to: from_zero(self.partitions),
             control: Arc::new(Control::default()),
@@ -332,6 +336,18 @@ impl Clients {
     #[must_use]
     pub fn seen_to(&self) -> Vec<i64> {
         let each = self.seen_to.iter();
+        each.map(|to| to.load(Ordering::Relaxed)).collect()
+    }
+
+    /// Like [`Clients::note_polled`], for a verifiable consumer.
+    pub(crate) fn note_verified(&self, partition: i32, offset: i64) {
+        advance(&self.verified_to, partition, offset);
+        self.note_polled(partition, offset);
+    }
+
+    /// By partition, the first offset that no verifiable consumer has read.
+    pub(crate) fn verified_to(&self) -> Vec<i64> {
+        let each = self.verified_to.iter();
         each.map(|to| to.load(Ordering::Relaxed)).collect()
     }
 

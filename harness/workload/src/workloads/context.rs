@@ -14,6 +14,7 @@ use super::{
     WorkloadSpec,
 };
 use crate::clients::Library;
+use crate::sampler::Sampler;
 use crate::workload::{Clients, consumers, members, producers, transactions};
 
 /// What the clients and activities of one topic share.
@@ -117,6 +118,17 @@ impl Context {
             clients.settings.use_consumer_protocol();
         }
         clients
+    }
+
+    /// Samples the offsets of the topic of `clients`.
+    pub(super) fn sampler(&self, clients: &Clients) -> Sampler {
+        Sampler {
+            brokers: self.brokers.clone(),
+            recorder: clients.recorder.clone(),
+            topic: clients.topic.clone(),
+            partitions: clients.partitions,
+            ends: Arc::default(),
+        }
     }
 
     /// Whether the run is shutting down early, so that long waits should end.

@@ -20,12 +20,13 @@ use tokio::time::{Instant, sleep};
 
 use super::spec::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};
 use super::{Activity, Context, Stage, Workers, WorkloadSpec};
-use crate::clients::{Acks, expect_ready};
+use crate::clients::expect_ready;
 use crate::workload::{Clients, threads};
 use client::{Launcher, Reports};
 
 /// Before a program that ended is started again.
 const BACKOFF: Duration = Duration::from_millis(500);
+const RANGES_WITHIN: Duration = Duration::from_secs(15);
 
 impl WorkloadSpec {
     /// Whether other programs produce or consume, so that payloads must be in their format.
@@ -46,16 +47,20 @@ impl Activity for CatchUp {
         if stage != Stage::Recovered {
             return Ok(None);
         }
-        // Without acks=all, an acknowledged offset may be gone.
-        let most = if context.spec.acks == Acks::All {
-            i64::MAX
-        } else {
-            1
-        };
-        let ends = clients.acknowledged_to();
-        let (mut seen, mut moved_at) = (clients.seen_to(), Instant::now());
-        while let Some(behind) = (seen.iter().zip(&ends)).position(|(at, end)| *at < most.min(*end))
-        {
+        // An acknowledged offset may be lost or deleted, which is for the checker to judge.
+        let ranges = context.sampler(clients).ranges(RANGES_WITHIN).await;
+        let ends = Vec::from_iter(
+            (0..)
+                .zip(clients.acknowledged_to())
+                .map(|(partition, end)| {
+                    let (start, high_watermark) = ranges[&partition];
+                    Some(end.min(high_watermark))
+                        .filter(|end| *end > start)
+                        .unwrap_or(0)
+                }),
+        );
+        let (mut seen, mut moved_at) = (clients.verified_to(), Instant::now());
+        while let Some(behind) = seen.iter().zip(&ends).position(|(at, end)| at < end) {
             if moved_at.elapsed() >= limit || context.is_interrupted() {
                 let (key, at) = (clients.key(behind as i32), seen[behind]);
                 return Ok(Some(format!(
@@ -63,8 +68,8 @@ impl Activity for CatchUp {
                 )));
             }
             sleep(BACKOFF / 5).await;
-            if seen != clients.seen_to() {
-                (seen, moved_at) = (clients.seen_to(), Instant::now());
+            if seen != clients.verified_to() {
+                (seen, moved_at) = (clients.verified_to(), Instant::now());
             }
         }
         Ok(None)

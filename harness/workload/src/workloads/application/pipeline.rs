@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use checker::history::application::{APPLICATION_FAILED, END_OF_OUTPUT, OUTPUT};
+use checker::history::application::{
+    APPLICATION_FAILED, APPLICATION_STALLED, END_OF_OUTPUT, OUTPUT,
+};
 use checker::report::text::plural;
 use harness_base::history::{Kind, Polled};
 use harness_base::payload::NUMBERED;
@@ -17,7 +19,6 @@ use tokio::time::{Instant, sleep};
 
 use super::process::Application;
 use crate::clients::{Outgoing, Reader, run_concurrently};
-use crate::sampler::Sampler;
 use crate::workload::consumers::{self, POLL};
 use crate::workload::drain::{Waits, drain};
 use crate::workload::{Clients, producers};
@@ -140,7 +141,8 @@ impl Pipeline {
     /// An open transaction hides the committed outputs behind it. So if any seem to be missing,
     /// this waits until there is none, and returns whether that came about.
     pub async fn await_transactions(&self, context: &Context) -> bool {
-        let deadline = Instant::now() + context.spec.recovery_limit + CLIENT_TIMEOUTS;
+        let limit = context.spec.recovery_limit + CLIENT_TIMEOUTS;
+        let deadline = Instant::now() + limit;
         let (
             brokers,
             Clients {
@@ -162,8 +164,16 @@ impl Pipeline {
                     }
                 }
             }
-            if open.is_empty() || Instant::now() >= deadline || context.is_interrupted() {
+            let Some(&first) = open.first().filter(|_| !context.is_interrupted()) else {
                 return open.is_empty();
+            };
+            if Instant::now() >= deadline {
+                let key = self.output.key(first);
+                let what = format!(
+                    "a transaction on {key} was still open {limit:?} after the application's end"
+                );
+                self.output.recorder.observe(APPLICATION_STALLED, what);
+                return false;
             }
             sleep(BACKOFF).await;
         }
@@ -185,13 +195,7 @@ impl Pipeline {
     /// A final read of the input topic.
     pub async fn read_input_back(&self, context: &Context) {
         let input = self.input.group();
-        let sampler = Sampler {
-            brokers: context.brokers.clone(),
-            recorder: input.recorder.clone(),
-            topic: input.topic.clone(),
-            partitions: input.partitions,
-            ends: Arc::default(),
-        };
+        let sampler = context.sampler(&input);
         let waits = Waits {
             named: READ_WITHIN,
             acknowledged: READ_WITHIN,

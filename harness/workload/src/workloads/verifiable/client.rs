@@ -144,11 +144,16 @@ impl Launcher {
             Ok(reports) => {
                 let (process, defect) = (reports.instance.process.clone(), reports.defect);
                 let works = self.works.load(Ordering::Acquire);
+                // In a short run, other members may have read everything before this one joined.
+                let is_spare = matches!(client, Client::Consumer { .. })
+                    && clients.verified_to().iter().any(|it| *it > 0);
                 // Its output has ended, so it is about to exit.
                 reports.instance.stop(GRACE);
                 match (defect, process.ended().flatten().unwrap_or(KILLED)) {
                     (Some(defect), _) => defect.to_owned(),
-                    _ if clients.abandoned() || clients.stopping() && works => return false,
+                    _ if clients.abandoned() || clients.stopping() && (works || is_spare) => {
+                        return false;
+                    }
                     _ if clients.stopping() => "reported no send or assignment".to_owned(),
                     (None, KILLED) if works => return true,
                     (None, code) if works => {
