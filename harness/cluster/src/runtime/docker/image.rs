@@ -106,6 +106,9 @@ impl Recipe {
 
 /// Returns the image's name, after building it if necessary.
 async fn built(docker: &Docker, recipe: &Recipe) -> Result<String, RuntimeError> {
+    // Two builds of one image would each copy the binary several times.
+    static BUILDING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _building = BUILDING.lock().await;
     let name = recipe.name();
     if docker.inspect_image(&name).await.is_ok() {
         return Ok(name);
