@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use crate::{History, Op, Sample};
 
-/// The field of a `txn` that lists the APIs of its requests that got no response.
+/// The field of a `txn` or `commit-offsets` with the APIs of its requests that got no response.
 pub const UNANSWERED: &str = "unanswered";
 /// The field of a `list-offsets` with the results of a search by time, by key.
 pub const BY_TIME: &str = "by-time";
@@ -14,7 +14,7 @@ pub const BY_TIME: &str = "by-time";
 pub const TIMEOUT_MS: &str = "transaction-timeout-ms";
 
 impl History {
-    /// The APIs of a transaction's requests that got no response, and so may reach a broker at any
+    /// The APIs of an operation's requests that got no response, and so may reach a broker at any
     /// later time; `None` if its client does not record them.
     #[must_use]
     pub fn unanswered(&self, op: &Op) -> Option<&[Json]> {

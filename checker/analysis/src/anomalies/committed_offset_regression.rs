@@ -219,6 +219,24 @@ mod tests {
     }
 
     #[test]
+    fn the_unanswered_request_of_a_successful_commit_may_arrive_later() {
+        for (unanswered, fetched, regressions) in [(true, "1", 0), (true, "2", 1), (false, "1", 1)]
+        {
+            let mut completion: Json = op("ok", "commit-offsets", "1").parse().expect("JSON");
+            completion["unanswered"] = json!(Vec::from_iter(unanswered.then_some("OffsetCommit")));
+            let mut lines = vec![op("invoke", "commit-offsets", "1"), completion.to_string()];
+            for (f, offset) in [("commit-offsets", "3"), ("fetch-offsets", fetched)] {
+                lines.extend(["invoke", "ok"].map(|kind| op(kind, f, offset)));
+            }
+            let findings = own(&format!(
+                "0 ok send x=1@0 x=2@1 x=3@2\n{}",
+                lines.join("\n")
+            ));
+            assert_eq!(findings.total(Kind::CommittedOffsetRegression), regressions);
+        }
+    }
+
+    #[test]
     fn a_failed_commit_explains_nothing() {
         let findings = script(&[
             ("ok", "commit-offsets", "3"),

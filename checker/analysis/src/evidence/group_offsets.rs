@@ -199,10 +199,12 @@ impl<'h> GroupOffsets<'h> {
         if recorded.offsets.is_empty() && source == Source::Fetched && !history.partial {
             self.note_no_offsets(&recorded.group, entry(id, op, -1, source));
         }
+        // A request that was retried may still be in the socket that its client has abandoned.
+        let was_retried = history.unanswered(op).is_some_and(|it| !it.is_empty());
         for &(key, offset) in &recorded.offsets {
             let entry = entry(id, op, offset.unwrap_or(-1), source);
             self.add((&recorded.group, key), entry);
-            if source != Source::Fetched && self.late_commits.may_affect(op) {
+            if source != Source::Fetched && (was_retried || self.late_commits.may_affect(op)) {
                 self.add((&recorded.group, key), entry.late_copy());
             }
         }

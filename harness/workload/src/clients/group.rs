@@ -1,6 +1,8 @@
 //! Consumes a topic as a member of a group, through librdkafka, and reports every assignment and
 //! revocation.
 
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -109,6 +111,8 @@ pub struct GroupReader {
     consumer: Member<Rebalances>,
     topic: String,
     run: u64,
+    /// A request of the last commit got no response.
+    has_unanswered: AtomicBool,
 }
 
 impl GroupReader {
@@ -126,6 +130,7 @@ impl GroupReader {
             consumer: Member::new(consumer),
             topic: topic.to_owned(),
             run,
+            has_unanswered: AtomicBool::new(false),
         })
     }
 
@@ -140,7 +145,16 @@ impl GroupReader {
         let list = (self.list(next)).map_err(|_| NotCommitted::open(Code::InvalidArgument))?;
         self.log.count(COMMIT);
         let committed = native::commit(self.consumer.client(), &list);
-        committed.map_err(|code| NotCommitted::after(self.log.count(COMMIT), code))
+        let count = self.log.count(COMMIT);
+        let has_unanswered = count.requests > count.responses;
+        self.has_unanswered.store(has_unanswered, Ordering::Relaxed);
+        committed.map_err(|code| NotCommitted::after(count.requests, code))
+    }
+
+    /// The APIs of the last commit's requests that got no response.
+    pub(super) fn unanswered(&self) -> BTreeSet<String> {
+        let has_any = self.has_unanswered.load(Ordering::Relaxed);
+        BTreeSet::from_iter(has_any.then(|| COMMIT.to_owned()))
     }
 
     pub(super) fn list(&self, next: &[(i32, i64)]) -> KafkaResult<TopicPartitionList> {

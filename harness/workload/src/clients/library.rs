@@ -215,6 +215,17 @@ impl Member {
         }
     }
 
+    /// Whether a request of the last commit got no response, and may still reach the coordinator.
+    pub(crate) fn has_unanswered_commit(&mut self) -> bool {
+        match self {
+            Self::Here(member) => !member.unanswered().is_empty(),
+            Self::Apart(member) => member
+                .take_unanswered(false)
+                .is_none_or(|it| !it.is_empty()),
+            Self::Own(member) => member.has_unanswered,
+        }
+    }
+
     /// The member id and generation. Unknown for librdkafka, which rejoins in the background.
     #[must_use]
     pub fn membership(&self) -> Option<&Membership> {

@@ -11,6 +11,12 @@ use rdkafka::config::RDKafkaLogLevel;
 
 use super::native::Queue;
 
+#[derive(Default)]
+pub(super) struct Exchanges {
+    pub requests: usize,
+    pub responses: usize,
+}
+
 pub(super) struct RequestLog {
     queue: Queue,
 }
@@ -30,14 +36,16 @@ impl RequestLog {
         }
     }
 
-    /// How often a request of that name was sent since the last call.
-    pub fn count(&self, request: &str) -> usize {
+    /// The requests of that name, and their responses, since the last call.
+    pub fn count(&self, request: &str) -> Exchanges {
         let sent = format!(": Sent {request}Request (");
-        let mut count = 0;
+        let received = format!(": Received {request}Response (");
+        let mut count = Exchanges::default();
         while let Some(event) = self.queue.next(Duration::ZERO) {
             if let Some((_, line)) = event.line() {
                 tracing::debug!("librdkafka: {line}");
-                count += usize::from(line.contains(&sent));
+                count.requests += usize::from(line.contains(&sent));
+                count.responses += usize::from(line.contains(&received));
             }
         }
         count

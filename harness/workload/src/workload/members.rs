@@ -22,6 +22,7 @@ use super::consumers::{POLL, polled, record_start};
 use super::{Clients, threads};
 use crate::clients::own::SESSION;
 use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
+use checker::history::transactions::UNANSWERED;
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::Membership;
 
@@ -235,7 +236,11 @@ async fn commit(
             (kind, Some(error))
         }
     };
-    clients.recorder.record(event(kind).with_error(error));
+    let mut completion = event(kind).with_error(error);
+    if kind == Kind::Ok && reader.has_unanswered_commit() {
+        (completion.beside).insert(UNANSWERED.to_owned(), json!(["OffsetCommit"]));
+    }
+    clients.recorder.record(completion);
     kind
 }
 

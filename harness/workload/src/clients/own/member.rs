@@ -48,6 +48,8 @@ pub struct OwnMember {
     state: State,
     /// When the coordinator last confirmed its membership.
     confirmed_at: Instant,
+    /// A request of the last commit got no response.
+    pub(in crate::clients) has_unanswered: bool,
 }
 
 impl OwnMember {
@@ -76,6 +78,7 @@ impl OwnMember {
             owned: Vec::new(),
             state: State::Joining,
             confirmed_at: Instant::now(),
+            has_unanswered: false,
         }
     }
 
@@ -211,11 +214,13 @@ impl OwnMember {
     /// Commits the next offsets to read in its current generation, however stale that is.
     pub async fn commit(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
         let (began, mut tries) = (Instant::now(), 0);
+        self.has_unanswered = false;
         loop {
             tries += 1;
             let Err(error) = self.coordinator.commit(&self.membership, next).await else {
                 return Ok(());
             };
+            self.has_unanswered |= matches!(error, GroupError::Request(_));
             let code = code(&error);
             let is_late = began.elapsed() > self.settings.session_timeout();
             if WriteKind::Commit.is_refused_by(code) || is_late {

@@ -109,6 +109,9 @@ impl Hosted {
             (Command::CommitOffsets { next }, Self::Member(member)) => {
                 Response::Offsets(member.commit(&next).err())
             }
+            (Command::Unanswered { .. }, Self::Member(member)) => {
+                Response::Unanswered(member.unanswered())
+            }
             (command, _) => unsupported(&command),
         }
     }
