@@ -26,8 +26,7 @@ target = { role = 'leader', partition = 0 }
 ";
 
 async fn slow_test(bug: &str) -> Option<ComposeProject> {
-    if !std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1") {
-        crate::skipped::report("whole runs on a Compose project need ALL_FAULTS=1");
+    if crate::skipped::is_left_to_nightly("whole runs on a Compose project") {
         return None;
     }
     ComposeProject::new(bug).await

@@ -181,31 +181,25 @@ fn kafka_streams_delivers_exactly_once_while_it_and_a_broker_are_killed() {
     );
 }
 
+/// `ci/nightly java` runs them on the correct broker.
 #[test]
-fn javas_clients_find_nothing_in_the_broker_and_catch_a_seeded_bug() {
+fn javas_clients_catch_a_seeded_bug() {
     let (Some(java), dir) = (java(), tempdir().unwrap()) else {
         return;
     };
     let faults = schedule(dir.path(), &[("partition", "leader", 4_000)]);
-    let run = |more: &str| {
-        let flags = "--runtime local --producers 1 --consumers 1 --partitions 3 --messages 2000";
-        let mut command = harness(&format!("{flags} {more}"));
-        command
-            .arg("--schedule")
-            .arg(&faults)
-            .arg("--out")
-            .arg(dir.path());
-        for (flag, class) in [("producer", "Producer"), ("consumer", "Consumer")] {
-            let class = format!("org.apache.kafka.tools.Verifiable{class}");
-            command.arg(format!("--verifiable-{flag}={java} {class}"));
-        }
-        command.output().expect("the binary runs")
-    };
-    assert_exit(&run(""), 0, "acknowledged messages were read back, twice");
+    let flags = "--runtime local --producers 1 --consumers 1 --partitions 3 --messages 2000";
+    let mut command = harness(&format!("{flags} --seeded-bug acks-all-as-1"));
+    command.arg("--schedule").arg(&faults);
+    command.arg("--out").arg(dir.path());
+    for (flag, class) in [("producer", "Producer"), ("consumer", "Consumer")] {
+        let class = format!("org.apache.kafka.tools.Verifiable{class}");
+        command.arg(format!("--verifiable-{flag}={java} {class}"));
+    }
+    assert_exit(&command.output().expect("the binary runs"), 1, "Invalid: ");
     let history = stored_text(dir.path(), "history.jsonl");
     assert!(history.contains(r#""assigned":true"#), "no consumer joined");
     // Whether a message is also lost depends on what was in flight when the leader was isolated.
-    assert_exit(&run("--seeded-bug acks-all-as-1"), 1, "Invalid: ");
     let anomalies = &stored(dir.path(), "verdict.json")["anomalies"];
     assert!(anomalies.get("stale-watermark").is_some(), "{anomalies}");
 }

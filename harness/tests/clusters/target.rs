@@ -35,8 +35,7 @@ impl Target {
     }
 
     async fn slow(kind: RuntimeKind) -> Option<Self> {
-        if !std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1") {
-            skipped::report("long runs on a target file need ALL_FAULTS=1");
+        if skipped::is_left_to_nightly("long runs on a target file") {
             return None;
         }
         Self::new(kind).await

@@ -35,6 +35,9 @@ async fn attach(project: &ComposeProject, kind: FaultKind) -> (Stage, Arc<Driven
 }
 
 pub async fn running_containers(_: RuntimeKind) {
+    if crate::skipped::is_left_to_nightly("faults in a running Compose project") {
+        return;
+    }
     let Some(project) = ComposeProject::new("").await else {
         return;
     };

@@ -15,3 +15,13 @@ pub fn unless_required(feature: &str, why: &str) {
     assert!(!required, "{variable}=1, but {why}");
     report(why);
 }
+
+/// Whether slow tests are left out, as they are without `ALL_FAULTS=1`. If so, reports the skip.
+#[allow(dead_code, reason = "not every test program has such tests")]
+pub fn is_left_to_nightly(what: &str) -> bool {
+    let is_left = !std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
+    if is_left {
+        report(&format!("{what} need ALL_FAULTS=1"));
+    }
+    is_left
+}
