@@ -171,7 +171,8 @@ fn each_crate_has_only_allowed_dependencies() {
 #[test]
 fn every_crate_is_listed_after_those_that_it_depends_on() {
     for file in source::tracked() {
-        let listed = of(&file.path).is_some() || file.path.starts_with("workspace-hack/");
+        let tools = ["test-needs/", "workspace-hack/"];
+        let listed = of(&file.path).is_some() || tools.iter().any(|it| file.path.starts_with(it));
         assert!(
             listed || !file.path.ends_with("/src/lib.rs"),
             "list the crate of {}",

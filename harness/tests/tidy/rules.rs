@@ -29,7 +29,8 @@ fn leftover_markers() -> Vec<String> {
         ("db", "g!("),
         ("to", "do!("),
         ("unimpl", "emented!("),
-        ("#[ign", "ore"),
+        // Without a reason.
+        ("#[ign", "ore]"),
         ("allow(dead", "_code)"),
     ];
     halves.iter().map(|(a, b)| format!("{a}{b}")).collect()
