@@ -3,8 +3,6 @@
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::Program;
-
 /// The broker implementation in a cluster that the harness starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -33,15 +31,6 @@ impl Target {
         let dashes = if self == Self::Broker { "--" } else { "" };
         let argument = |(name, value): &Setting| format!("{dashes}{name}={value}");
         settings.iter().map(argument).collect()
-    }
-
-    /// What plays the broker.
-    #[must_use]
-    pub fn program(self) -> Program {
-        match self {
-            Self::Broker => Program::Broker,
-            Self::Kafka => Program::Kafka,
-        }
     }
 }
 

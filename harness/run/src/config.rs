@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use broker::chaos::seeded_bug::SeededBug;
 use harness_base::exit::Exit;
+use harness_base::flag::Flag;
 use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::runtime::docker::ComposeDriver;
@@ -24,6 +25,12 @@ use crate::driver::OpenDriver;
 
 /// Kafka's name for `--min-insync-replicas`.
 pub const MIN_ISR: &str = "min.insync.replicas";
+
+/// `--no-restart`.
+pub const NO_RESTART: Flag = Flag::switch(
+    "no-restart",
+    "Skip the restart of all brokers at the end, and the second final read",
+);
 
 /// Everything that decides a run, apart from its faults.
 ///

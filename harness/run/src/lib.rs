@@ -37,11 +37,11 @@ pub mod testbed;
 use harness_base::notice::{self, Scope};
 use nemesis::Schedule;
 
-pub use config::{Branch, ClientConfig, ClusterConfig, Config, MIN_ISR, TopicConfig};
+pub use config::{Branch, ClientConfig, ClusterConfig, Config, MIN_ISR, NO_RESTART, TopicConfig};
 pub use driver::OpenDriver;
 pub use event::{Event, Observer};
 pub use outcome::{MemoryHistory, Outcome, Summary};
-pub use phases::{FAILOVER_LIMIT, NO_RESTART};
+pub use phases::FAILOVER_LIMIT;
 pub use replicas::COMPARE_REPLICAS;
 pub use reuse::{Features, ReusedCluster};
 pub use setup::setup;

@@ -17,8 +17,7 @@ use harness_workload::workloads::{
     SLOW_CONSUMERS, TRANSACTION_VERSION, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, Workload,
 };
 
-use crate::config::{Config, MIN_ISR};
-use crate::phases::NO_RESTART;
+use crate::config::{Config, MIN_ISR, NO_RESTART};
 use crate::source::ClusterSource;
 use crate::testbed::{Testbed, Topic};
 

@@ -17,6 +17,7 @@
 //! Compiled only with the feature `simulation`, which release builds of the broker lack.
 
 pub mod net;
+mod pipe;
 pub mod process;
 pub mod world;
 

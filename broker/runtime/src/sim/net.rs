@@ -5,82 +5,29 @@
 //! notice by timeout, or by a reset once it is back. A one-way cut leaves the other direction
 //! working.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
-use crate::sim::process;
+use crate::sim::pipe::{Backlog, Pipe, Shared};
+use crate::sim::process::{self, locked};
 use crate::sim::world::{State, World};
 
 /// Bytes buffered per direction before the writer blocks.
 const WINDOW: usize = 1 << 20;
 
-/// One direction of a connection.
-struct Pipe {
-    from: SocketAddrV4,
-    to: SocketAddrV4,
-    /// Each segment's arrival time and data.
-    segments: VecDeque<(Instant, Bytes)>,
-    bytes: usize,
-    /// The arrival time of the last segment, to prevent reordering.
-    last: Instant,
-    /// When the FIN reaches the reader.
-    fin: Option<Instant>,
-    /// When the RST reaches the reader.
-    reset: Option<Instant>,
-    reader_gone: bool,
-    was_cut: bool,
-    reader: Option<Waker>,
-    writer: Option<Waker>,
-}
-
-type Shared = Arc<Mutex<Pipe>>;
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Pipe {
-    fn new(from: SocketAddrV4, to: SocketAddrV4) -> Shared {
-        Arc::new(Mutex::new(Self {
-            from,
-            to,
-            segments: VecDeque::new(),
-            bytes: 0,
-            last: Instant::now(),
-            fin: None,
-            reset: None,
-            reader_gone: false,
-            was_cut: false,
-            reader: None,
-            writer: None,
-        }))
-    }
-
     fn arrival(&mut self, state: &mut State) -> Instant {
         let at = Instant::now() + state.transit(self.from, self.to);
         self.last = self.last.max(at);
         self.last
-    }
-
-    fn wake_reader(&mut self) {
-        if let Some(waker) = self.reader.take() {
-            waker.wake();
-        }
-    }
-
-    fn wake_writer(&mut self) {
-        if let Some(waker) = self.writer.take() {
-            waker.wake();
-        }
     }
 
     /// Sends an RST, which the reader sees after the link's latency.
@@ -113,24 +60,22 @@ pub struct SimStream {
     write: SimWriteHalf,
 }
 
-fn ends(world: &World, near: SocketAddrV4, far: SocketAddrV4) -> (SimStream, SimStream) {
-    let (out, back) = (Pipe::new(near, far), Pipe::new(far, near));
-    let stream = |read: &Shared, write: &Shared| SimStream {
-        read: SimReadHalf {
-            world: world.clone(),
-            pipe: read.clone(),
-            timer: None,
-        },
-        write: SimWriteHalf {
-            world: world.clone(),
-            pipe: write.clone(),
-            back: read.clone(),
-        },
-    };
-    (stream(&back, &out), stream(&out, &back))
-}
-
 impl SimStream {
+    fn new(world: &World, (incoming, outgoing): (Shared, Shared)) -> Self {
+        Self {
+            read: SimReadHalf {
+                world: world.clone(),
+                pipe: incoming.clone(),
+                timer: None,
+            },
+            write: SimWriteHalf {
+                world: world.clone(),
+                pipe: outgoing,
+                back: incoming,
+            },
+        }
+    }
+
     /// Splits the stream into its halves.
     #[must_use]
     pub fn into_split(self) -> (SimReadHalf, SimWriteHalf) {
@@ -350,23 +295,11 @@ impl AsyncWrite for SimStream {
     }
 }
 
-/// Established connections that the listener has not accepted yet.
-#[derive(Default)]
-pub(super) struct Backlog {
-    waiting: Mutex<Waiting>,
-}
-
-#[derive(Default)]
-struct Waiting {
-    streams: VecDeque<(SimStream, SocketAddr)>,
-    accepting: Option<Waker>,
-}
-
 /// A simulated listener.
 pub struct SimListener {
     world: World,
     address: SocketAddrV4,
-    backlog: Arc<Backlog>,
+    backlog: Arc<Mutex<Backlog>>,
 }
 
 impl SimListener {
@@ -385,7 +318,7 @@ impl SimListener {
         if listeners.contains_key(&port) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
-        let backlog = Arc::new(Backlog::default());
+        let backlog = Arc::new(Mutex::default());
         listeners.insert(port, backlog.clone());
         Ok(Self {
             world: world.clone(),
@@ -402,17 +335,19 @@ impl SimListener {
 
     /// Accepts the next connection.
     pub async fn accept(&self) -> (SimStream, SocketAddr) {
-        poll_fn(|context| {
-            let mut waiting = locked(&self.backlog.waiting);
-            match waiting.streams.pop_front() {
-                Some(accepted) => Poll::Ready(accepted),
+        let pipes = poll_fn(|context| {
+            let mut backlog = locked(&self.backlog);
+            match backlog.waiting.pop_front() {
+                Some(pipes) => Poll::Ready(pipes),
                 None => {
-                    waiting.accepting = Some(context.waker().clone());
+                    backlog.accepting = Some(context.waker().clone());
                     Poll::Pending
                 }
             }
         })
-        .await
+        .await;
+        let peer = locked(&pipes.0).from;
+        (SimStream::new(&self.world, pipes), peer.into())
     }
 }
 
@@ -420,12 +355,13 @@ impl Drop for SimListener {
     fn drop(&mut self) {
         let mut state = self.world.state();
         let listeners = &mut state.machine(*self.address.ip()).listeners;
-        let dropped = listeners.remove(&self.address.port());
+        listeners.remove(&self.address.port());
+        // Closing a connection locks the world's state again.
         drop(state);
-        // Dropping the backlog closes its connections, which locks the world's state again.
-        drop(dropped);
-        let waiting = std::mem::take(&mut *locked(&self.backlog.waiting));
-        drop(waiting);
+        let backlog = std::mem::take(&mut *locked(&self.backlog));
+        for pipes in backlog.waiting {
+            drop(SimStream::new(&self.world, pipes));
+        }
     }
 }
 
@@ -458,13 +394,13 @@ pub async fn connect(world: &World, to: (Ipv4Addr, u16)) -> io::Result<SimStream
         .get(&far.port())
         .cloned();
     let connected = backlog.map(|backlog| {
-        let (mine, theirs) = ends(world, near, far);
-        let mut waiting = locked(&backlog.waiting);
-        waiting.streams.push_back((theirs, near.into()));
-        if let Some(waker) = waiting.accepting.take() {
+        let (out, back) = (Pipe::new(near, far), Pipe::new(far, near));
+        let mut backlog = locked(&backlog);
+        backlog.waiting.push_back((out.clone(), back.clone()));
+        if let Some(waker) = backlog.accepting.take() {
             waker.wake();
         }
-        mine
+        SimStream::new(world, (back, out))
     });
     let takes = world.state().transit(far, near);
     sleep(takes).await;

@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -15,8 +15,9 @@ use rand_chacha::ChaCha8Rng;
 use tokio::time::Instant;
 
 use crate::moment::Moment;
-use crate::sim::net::Backlog;
+use crate::sim::pipe::Backlog;
 pub use crate::sim::process::OUTSIDE;
+use crate::sim::process::locked;
 
 /// The wall-clock time at which every world starts, in milliseconds since 1970.
 const START_UNIX_MILLIS: i64 = 1_700_000_000_000;
@@ -99,7 +100,7 @@ pub type Ahead = Box<dyn Fn(Duration) -> i64 + Send>;
 pub(super) struct Machine {
     powered: bool,
     next_port: u16,
-    pub(super) listeners: BTreeMap<u16, Arc<Backlog>>,
+    pub(super) listeners: BTreeMap<u16, Arc<Mutex<Backlog>>>,
     cuts: Vec<Rule<Cut>>,
     delays: Vec<Rule<Delay>>,
     /// When its wall clock was skewed, and how.
@@ -184,7 +185,7 @@ impl World {
     }
 
     fn watcher(&self) -> MutexGuard<'_, Option<Watcher>> {
-        self.watcher.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.watcher)
     }
 
     /// The current machine's wall-clock time, in milliseconds since 1970.
@@ -228,7 +229,7 @@ impl World {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.state)
     }
 
     /// A draw from the world's generator.

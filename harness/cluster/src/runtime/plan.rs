@@ -10,6 +10,7 @@ use super::disks::Disk;
 pub use super::node::Node;
 use super::{ClusterSpec, RuntimeError, data, refused};
 use crate::artifacts::{Artifacts, Executable};
+use crate::target::Target;
 
 /// An ApiVersions v0 request with an empty client id, to which any Kafka broker responds.
 pub const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
@@ -26,6 +27,17 @@ pub enum Program {
     Kafka,
     /// The agent's `echo`, for tests of runtimes and faults that need no broker.
     Echo,
+}
+
+impl Target {
+    /// What plays the broker.
+    #[must_use]
+    pub fn program(self) -> Program {
+        match self {
+            Self::Broker => Program::Broker,
+            Self::Kafka => Program::Kafka,
+        }
+    }
 }
 
 impl Program {

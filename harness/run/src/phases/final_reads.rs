@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use checker::history::observation::BROKER_UNAVAILABLE;
 use futures_util::future::join_all;
-use harness_base::flag::Flag;
 use harness_workload::clients::Library;
 use harness_workload::workload::drain::{Waits, drain};
 use harness_workload::workloads::{Context, Stage};
@@ -15,15 +14,10 @@ use tokio::time::Instant;
 use super::Run;
 use super::failures::NOT_RECOVERED;
 use crate::audit::{self, Topics};
+use crate::config::NO_RESTART;
 use crate::event::Event;
 use crate::recovery;
 use crate::testbed::NotReady;
-
-/// `--no-restart`.
-pub const NO_RESTART: Flag = Flag::switch(
-    "no-restart",
-    "Skip the restart of all brokers at the end, and the second final read",
-);
 
 /// A consumer that receives nothing new for this long gives up.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(15);

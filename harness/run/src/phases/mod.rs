@@ -37,7 +37,6 @@ use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::testbed::Testbed;
 
 pub use failover::FAILOVER_LIMIT;
-pub use final_reads::NO_RESTART;
 
 /// How often the loop polls a condition.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
