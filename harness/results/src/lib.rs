@@ -4,6 +4,9 @@
 extern crate harness_base;
 
 pub mod ci;
+pub mod confidence;
 pub mod index;
-pub mod power;
 pub mod stored;
+
+#[doc(hidden)]
+pub use confidence as power;

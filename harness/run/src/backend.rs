@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use harness_base::history::Recorder;
 use harness_cluster::runtime::sim::Ended;
-use harness_workload::workload::Clients;
+use harness_workload::traffic::Clients;
 use harness_workload::workloads::Activity;
 use nemesis::{Cluster, Journal, NodeId};
 use serde_json::Value as Json;

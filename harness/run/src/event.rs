@@ -5,8 +5,8 @@ use std::sync::Arc;
 use harness_base::folder::Folder;
 use harness_cluster::artifacts::Artifacts;
 use harness_workload::sampler::Ends;
-use harness_workload::workload::Clients;
-use harness_workload::workload::large_batch::LargeBatch;
+use harness_workload::traffic::Clients;
+use harness_workload::traffic::large_batch::LargeBatch;
 use nemesis::Step;
 use nemesis::executor::ExecutedFault;
 

@@ -47,7 +47,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     let tokio = runtime()?;
     let outcome = tokio.block_on(async {
         let shutdown = listen(observer.clone()).await?;
-        record(config, schedule, (&source, None), observer, shutdown).await
+        run_on(config, schedule, (&source, None), observer, shutdown).await
     });
     // A request to a broker that never responds must not keep the process alive.
     tokio.shutdown_background();
@@ -66,7 +66,7 @@ pub async fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
 }
 
 /// Runs on the `reused` cluster, or else on one of its own.
-pub async fn record(
+pub async fn run_on(
     config: &Config,
     schedule: &Schedule,
     (source, reused): (&ClusterSource, Option<&RealCluster>),

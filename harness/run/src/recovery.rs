@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::{ClusterView, newest};
 use harness_workload::clients::beside;
-use harness_workload::workload::plan::Plan;
-use harness_workload::workload::throttling::Api;
-use harness_workload::workload::{Clients, committed, probe};
+use harness_workload::traffic::plan::Plan;
+use harness_workload::traffic::throttling::Api;
+use harness_workload::traffic::{Clients, committed, probe};
 
 use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::testbed::{NotReady, Testbed};

@@ -135,7 +135,7 @@ impl ReusedCluster {
         let logs = log_lengths(&running.folder);
         running.cluster.testbed.renew_claim(&config.clients)?;
         let (source, cluster) = (&running.source, Some(&running.cluster));
-        let run = real::record(
+        let run = real::run_on(
             &config,
             schedule,
             (source, cluster),

@@ -9,7 +9,7 @@ use nemesis::{Leadership, NodeId, PartitionState, ReplicaSet, Roles};
 use harness_cluster::runtime::driver::Driven;
 use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest};
 use harness_security::Connector;
-use harness_workload::workload::{Clients, members, transactions};
+use harness_workload::traffic::{Clients, members, transactions};
 
 const WITHIN: Duration = Duration::from_millis(1000);
 

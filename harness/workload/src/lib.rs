@@ -1,7 +1,7 @@
 //! Producers and consumers, and the workloads that drive them and record every operation.
 //!
 //! * [`clients`]: librdkafka's clients and our own, behind one interface
-//! * [`workload`]: what they send and read, and when; [`workloads`]: the named presets
+//! * [`traffic`]: what they send and read, and when; [`workloads`]: the named presets
 //! * [`sampler`]: samples brokers' offsets and metrics during a run
 
 #[macro_use]
@@ -9,5 +9,8 @@ extern crate harness_base;
 
 pub mod clients;
 pub mod sampler;
-pub mod workload;
+pub mod traffic;
 pub mod workloads;
+
+#[doc(hidden)]
+pub use traffic as workload;

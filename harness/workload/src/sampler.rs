@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::workload::drain::Ranges;
+use crate::traffic::drain::Ranges;
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 use harness_kafka::kafka::{Brokers, PartitionOffsets};
 use harness_kafka::metrics;

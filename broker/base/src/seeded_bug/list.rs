@@ -106,7 +106,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M12: a deposed leader shrinks its ISR to itself and keeps acknowledging.
         12 ZombieSelfIsr "zombie-self-isr" {
-            rule: "Who is to leave counts until the controller has committed it.",
+            rule: "A replica stays in the ISR until the controller commits its removal.",
             decided: "replication/src/leader.rs", breaks: ["I13"], needs: Any,
             anomalies: ["lost-write", "dual-leader"], nemeses: ["partition"],
             shown: ["model/tests/model/main.rs": "m12_zombie_self_isr_is_found",

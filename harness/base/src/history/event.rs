@@ -75,7 +75,7 @@ pub struct Event {
     pub value: Value,
     /// Why the operation failed or is indeterminate.
     pub error: Option<Json>,
-    /// Extra top-level fields.
+    /// Extra fields, which are written at the top level of the line, next to `value`.
     pub beside: Map<String, Json>,
 }
 

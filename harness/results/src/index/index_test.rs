@@ -89,7 +89,7 @@ fn a_few_runs_get_no_bound() {
     let setup = &overview(&runs).setups[0];
     assert_eq!(setup.bound(), "too few clean runs");
     assert_eq!(
-        setup.power.sentence(),
+        setup.tally.sentence(),
         "all 9 runs of this setup were clean"
     );
 }
@@ -104,7 +104,7 @@ fn the_bound_is_of_the_newest_build_and_of_runs_that_did_enough() {
         run(2, 21, "all", Vacuous),
     ]);
     let setup = &overview(&runs).setups[0];
-    assert_eq!((setup.builds, setup.power.clean), (2, 10));
+    assert_eq!((setup.builds, setup.tally.clean), (2, 10));
     assert_eq!(setup.bound(), "below 26 %");
 }
 

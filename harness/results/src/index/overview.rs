@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 
 use super::failures::{self, Group};
 use super::trends::{self, Point, Verdicts, verdicts_of};
-use crate::power::{Tally, bound};
+use crate::confidence::{Tally, bound};
 use crate::stored::ACCEPTED;
 use crate::stored::Run;
 
@@ -33,7 +33,7 @@ pub struct Setup<'a> {
     pub runs: Vec<&'a Run>,
     pub verdicts: Verdicts,
     /// Counts only the newest build's runs, because other builds prove nothing about it.
-    pub power: Tally,
+    pub tally: Tally,
     pub builds: usize,
 }
 
@@ -75,7 +75,7 @@ impl<'a> Setup<'a> {
         Self {
             name,
             verdicts: verdicts_of(&runs),
-            power: Tally::of(
+            tally: Tally::of(
                 runs.iter()
                     .copied()
                     .filter(|run| Some(&run.sort.key) == newest),
@@ -91,9 +91,9 @@ impl<'a> Setup<'a> {
 
     /// The bound on the failure probability, as a table cell.
     pub fn bound(&self) -> String {
-        let runs = self.power.clean + self.power.failed;
-        match self.power.has_bound() {
-            true => format!("{} %", bound::limit(self.power.failed, runs)),
+        let runs = self.tally.clean + self.tally.failed;
+        match self.tally.has_bound() {
+            true => format!("{} %", bound::limit(self.tally.failed, runs)),
             false => "too few clean runs".to_owned(),
         }
     }
@@ -232,9 +232,9 @@ impl<'a> Overview<'a> {
                 "setup": setup.runs[0].sort.setup,
                 "settings": setup.runs[0].sort.json["settings"],
                 "verdicts": setup.verdicts,
-                "clean": setup.power.clean,
-                "failed": setup.power.failed,
-                "failure-probability-below": setup.power.upper(),
+                "clean": setup.tally.clean,
+                "failed": setup.tally.failed,
+                "failure-probability-below": setup.tally.upper(),
             })
         });
         let failures = self.failures.iter().map(|group| {

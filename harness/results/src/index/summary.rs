@@ -55,7 +55,7 @@ fn setups(all: &Overview<'_>) -> String {
                 .map_or("", |worst| sign(*worst)),
             cell(&clip(&setup.name, 160)),
             in_words(&setup.verdicts),
-            count(setup.power.clean),
+            count(setup.tally.clean),
             setup.bound(),
         );
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use harness_base::payload::Identity;
 use harness_workload::clients::{Library, run_concurrently};
-use harness_workload::workload::producers::send;
+use harness_workload::traffic::producers::send;
 use tokio::time::{Instant, sleep};
 
 use super::{Run, TICK};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOCKED};
 use harness_base::history::{self, Kind, Process, Recorder, Value};
 use harness_cluster::runtime::NoCluster;
-use harness_workload::workload::Clients;
+use harness_workload::traffic::Clients;
 use nemesis::executor::ExecutedFault;
 use nemesis::{ClientControl, Execution, Executor, FaultKind, Journal, NemesisError, Step};
 use serde_json::json;

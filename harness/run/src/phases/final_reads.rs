@@ -6,7 +6,7 @@ use std::time::Duration;
 use checker::history::observation::BROKER_UNAVAILABLE;
 use futures_util::future::join_all;
 use harness_workload::clients::Library;
-use harness_workload::workload::drain::{Waits, drain};
+use harness_workload::traffic::drain::{Waits, drain};
 use harness_workload::workloads::{Context, Stage};
 use serde_json::json;
 use tokio::time::Instant;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use harness_base::threads::on_thread;
 use harness_workload::clients::{ClientSlots, finished};
-use harness_workload::workload::plan::{Plan, PlanSpec};
-use harness_workload::workload::{Clients, large_batch};
+use harness_workload::traffic::plan::{Plan, PlanSpec};
+use harness_workload::traffic::{Clients, large_batch};
 use harness_workload::workloads::{Context, Stage, Workers};
 use nemesis::Fault;
 use serde_json::json;

@@ -17,7 +17,7 @@ use std::time::Duration;
 use harness_base::flag::Flag;
 use harness_kafka::kafka::{PartitionView, newest};
 use harness_workload::sampler::Sampler;
-use harness_workload::workload::Clients;
+use harness_workload::traffic::Clients;
 use tokio::time::{Instant, sleep};
 
 use crate::config::Config;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use harness_base::history::Polled;
 use harness_workload::clients::{ClientSettings, OffsetReset, Reader, run_concurrently};
-use harness_workload::workload::consumers::POLL;
+use harness_workload::traffic::consumers::POLL;
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
 

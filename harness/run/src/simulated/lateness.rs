@@ -10,7 +10,7 @@ use broker::sim::Links;
 use harness_workload::workloads::{Activity, Context, Stage};
 use tokio::time::{Instant, sleep};
 
-use harness_workload::workload::Clients;
+use harness_workload::traffic::Clients;
 
 const LOOK: Duration = Duration::from_millis(10);
 

@@ -24,7 +24,7 @@ use harness_kafka::kafka::Brokers;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::odd::Odd;
 use harness_workload::clients::Acks;
-use harness_workload::workload::Clients;
+use harness_workload::traffic::Clients;
 use harness_workload::workloads::{Activity, SubVia};
 use nemesis::{Cluster, NodeId, Ports, Schedule};
 use rand::Rng as _;

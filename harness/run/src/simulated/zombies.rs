@@ -15,9 +15,9 @@ use tokio::time::sleep;
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_workload::clients::own::OwnProducer;
 use harness_workload::clients::{BatchOutcome, Outgoing};
-use harness_workload::workload::Clients;
-use harness_workload::workload::plan::Plan;
-use harness_workload::workload::producers;
+use harness_workload::traffic::Clients;
+use harness_workload::traffic::plan::Plan;
+use harness_workload::traffic::producers;
 
 const PAUSE: Duration = Duration::from_millis(700);
 

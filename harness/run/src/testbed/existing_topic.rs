@@ -7,7 +7,7 @@ use anyhow::bail;
 use tokio::time::{Instant, sleep};
 
 use harness_kafka::kafka::newest;
-use harness_workload::workload::shared::SharedTopic;
+use harness_workload::traffic::shared::SharedTopic;
 
 use super::topic::served;
 use super::{Testbed, Topic, WITHIN, rights};

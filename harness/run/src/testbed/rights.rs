@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Request;
 
 use harness_kafka::kafka::{Brokers, Conn, name_of};
-use harness_workload::workload::{committed, transactions};
+use harness_workload::traffic::{committed, transactions};
 use harness_workload::workloads::{CHANGE_TOPICS, DELETE_RECORDS};
 
 use crate::config::Config;

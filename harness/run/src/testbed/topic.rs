@@ -7,7 +7,7 @@ use anyhow::bail;
 use tokio::time::Instant;
 
 use harness_kafka::kafka::{ClusterView, CreateTopic, RequestError, newest};
-use harness_workload::workload::shared::SharedTopic;
+use harness_workload::traffic::shared::SharedTopic;
 
 use super::{Testbed, UP_WITHIN, WITHIN, rights};
 use crate::config::{Config, MIN_ISR};

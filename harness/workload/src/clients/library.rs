@@ -19,8 +19,10 @@ use harness_kafka::kafka::Membership;
 
 /// A producer of either library; see [`BatchProducer`].
 pub enum Producer {
+    /// librdkafka's, in this process.
     Librdkafka(Box<BatchProducer>),
     Own(Box<OwnProducer>),
+    /// librdkafka's, in a subprocess that faults can pause or kill.
     Apart(Box<SubprocessClient>),
 }
 
@@ -116,8 +118,10 @@ impl Producer {
 
 /// A consumer of either library; see [`LogReader`].
 pub enum Reader {
+    /// librdkafka's, in this process.
     Librdkafka(Box<LogReader>),
     Own(Box<OwnReader>),
+    /// librdkafka's, in a subprocess that faults can pause or kill.
     Apart(Box<SubprocessClient>),
 }
 

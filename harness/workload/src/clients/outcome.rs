@@ -63,9 +63,9 @@ impl ErrorSummary {
 pub struct BatchOutcome {
     /// `ok`, `fail` or `info`.
     pub kind: Kind,
-    /// One for each message, in the order in which they were sent.
+    /// The outcome of each message, in the order in which they were sent.
     pub fates: Vec<DeliveryOutcome>,
-    /// When each message was acknowledged, in the same order; empty if not measured.
+    /// When each message's acknowledgement arrived, in the same order; empty if not measured.
     pub heard: Vec<Option<Instant>>,
     /// The errors of the messages that were not acknowledged.
     pub errors: ErrorSummary,
@@ -76,10 +76,10 @@ pub struct BatchOutcome {
 /// The outcome of an operation: `ok` only if every message was acknowledged, `fail` only if every
 /// message definitely was not persisted, else `info`.
 #[must_use]
-pub fn conclude(fates: Vec<DeliveryOutcome>) -> BatchOutcome {
+pub fn conclude(outcomes: Vec<DeliveryOutcome>) -> BatchOutcome {
     let mut errors = ErrorSummary::default();
     let (mut acknowledged, mut refused) = (0, 0);
-    for delivery in &fates {
+    for delivery in &outcomes {
         match delivery {
             DeliveryOutcome::Acknowledged(_) => acknowledged += 1,
             DeliveryOutcome::NotPersisted(code) => {
@@ -89,16 +89,16 @@ pub fn conclude(fates: Vec<DeliveryOutcome>) -> BatchOutcome {
             DeliveryOutcome::Unknown(code) => errors.add(*code),
         }
     }
-    let kind = if acknowledged == fates.len() {
+    let kind = if acknowledged == outcomes.len() {
         Kind::Ok
-    } else if refused == fates.len() {
+    } else if refused == outcomes.len() {
         Kind::Fail
     } else {
         Kind::Info
     };
     BatchOutcome {
         kind,
-        fates,
+        fates: outcomes,
         heard: Vec::new(),
         errors,
         epoch_bumped: false,
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn only_certainty_makes_ok_or_fail() {
-        let kind = |fates: &[DeliveryOutcome]| conclude(fates.to_vec()).kind;
+        let kind = |outcomes: &[DeliveryOutcome]| conclude(outcomes.to_vec()).kind;
         assert_eq!(kind(&[ACKNOWLEDGED, ACKNOWLEDGED]), Kind::Ok);
         assert_eq!(kind(&[DeliveryOutcome::Acknowledged(None)]), Kind::Ok);
         assert_eq!(kind(&[REFUSED, REFUSED]), Kind::Fail);

@@ -222,20 +222,20 @@ impl BatchProducer {
         self.await_reports(&mut outcomes, open, give_up);
         self.first_ticket += batch.len();
         let unreported = DeliveryOutcome::Unknown(RDKafkaErrorCode::MessageTimedOut);
-        let acknowledged = |heard: &Reported| match heard {
+        let acknowledged = |report: &Reported| match report {
             Some((DeliveryOutcome::Acknowledged(_), at)) => Some(*at),
             _ => None,
         };
-        let heard = outcomes.iter().map(acknowledged).collect();
+        let acked_at = outcomes.iter().map(acknowledged).collect();
         let caveats = self.reports.take_caveats();
-        let outcomes = outcomes.into_iter().zip(batch).map(|(heard, message)| {
+        let outcomes = outcomes.into_iter().zip(batch).map(|(report, message)| {
             caveats.apply(
                 message.partition,
-                heard.map_or(unreported, |(delivery, _)| delivery),
+                report.map_or(unreported, |(delivery, _)| delivery),
             )
         });
         let outcome = BatchOutcome {
-            heard,
+            heard: acked_at,
             epoch_bumped: caveats.epoch_bumped,
             ..conclude(outcomes.collect())
         };

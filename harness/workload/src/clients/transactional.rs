@@ -12,9 +12,9 @@ use harness_kafka::kafka::TransactionVersion;
 
 enum Inner {
     /// librdkafka's, in this process.
-    Here(Box<BatchProducer>),
+    InProcess(Box<BatchProducer>),
     /// librdkafka's, in a subprocess.
-    Apart(Box<SubprocessClient>),
+    Subprocess(Box<SubprocessClient>),
     Own(Box<OwnTransactions>),
 }
 
@@ -41,11 +41,11 @@ impl TransactionalProducer {
             }
             (Library::Librdkafka, Some(slot)) => {
                 let producer = SubprocessClient::producer(slot, settings, Some(id));
-                Inner::Apart(Box::new(producer.map_err(TransactionError::of_librdkafka)?))
+                Inner::Subprocess(Box::new(producer.map_err(TransactionError::of_librdkafka)?))
             }
             (Library::Librdkafka, None) => {
                 let producer = BatchProducer::transactional(settings, id);
-                Inner::Here(Box::new(producer.map_err(TransactionError::of_librdkafka)?))
+                Inner::InProcess(Box::new(producer.map_err(TransactionError::of_librdkafka)?))
             }
         };
         let topic = topic.to_owned();
@@ -54,8 +54,10 @@ impl TransactionalProducer {
 
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         match &mut self.inner {
-            Inner::Here(it) => it.begin().map_err(TransactionError::of_librdkafka),
-            Inner::Apart(it) => (it.begin_transaction()).map_err(TransactionError::of_librdkafka),
+            Inner::InProcess(it) => it.begin().map_err(TransactionError::of_librdkafka),
+            Inner::Subprocess(it) => {
+                (it.begin_transaction()).map_err(TransactionError::of_librdkafka)
+            }
             Inner::Own(_) => Ok(()),
         }
     }
@@ -67,8 +69,8 @@ impl TransactionalProducer {
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
         match &mut self.inner {
-            Inner::Here(it) => it.send_batch(&self.topic, self.run, batch, give_up),
-            Inner::Apart(it) => it.send_batch(&self.topic, self.run, batch, give_up),
+            Inner::InProcess(it) => it.send_batch(&self.topic, self.run, batch, give_up),
+            Inner::Subprocess(it) => it.send_batch(&self.topic, self.run, batch, give_up),
             Inner::Own(it) => it.send_batch((&self.topic, self.run), batch, give_up).await,
         }
     }
@@ -82,11 +84,11 @@ impl TransactionalProducer {
         let to = (self.topic.as_str(), self.run);
         let (outcome, aborted) = match &mut self.inner {
             Inner::Own(it) => return it.send_and_abort(to, batch, after).await,
-            Inner::Here(it) => {
+            Inner::InProcess(it) => {
                 let (outcome, aborted) = it.send_and_abort(to, batch, after);
                 (outcome, aborted.map_err(|error| error.to_string()))
             }
-            Inner::Apart(it) => it.send_and_abort(to, batch, after),
+            Inner::Subprocess(it) => it.send_and_abort(to, batch, after),
         };
         (outcome, aborted.map_err(TransactionError::of_librdkafka))
     }
@@ -101,7 +103,7 @@ impl TransactionalProducer {
             (Inner::Own(producer), Member::Own(member)) => {
                 producer.send_offsets(member, next).await
             }
-            (Inner::Here(producer), Member::Here(member)) => {
+            (Inner::InProcess(producer), Member::Here(member)) => {
                 let metadata = member.metadata().ok_or("the member has no group");
                 let metadata = metadata.map_err(TransactionError::of_librdkafka)?;
                 let sent = (member.list(next)).and_then(|it| producer.send_offsets(&it, &metadata));
@@ -114,8 +116,8 @@ impl TransactionalProducer {
     pub async fn commit(&mut self) -> Ended {
         let (kind, is_usable, why) = match &mut self.inner {
             Inner::Own(producer) => return producer.commit().await,
-            Inner::Here(producer) => producer.commit(),
-            Inner::Apart(producer) => producer.commit(),
+            Inner::InProcess(producer) => producer.commit(),
+            Inner::Subprocess(producer) => producer.commit(),
         };
         Ended::new(kind, is_usable, why.map(TransactionError::of_librdkafka))
     }
@@ -124,8 +126,8 @@ impl TransactionalProducer {
     pub(crate) async fn abort(&mut self) -> Result<(), TransactionError> {
         match &mut self.inner {
             Inner::Own(producer) => producer.abort().await,
-            Inner::Here(it) => it.abort().map_err(TransactionError::of_librdkafka),
-            Inner::Apart(it) => it.abort().map_err(TransactionError::of_librdkafka),
+            Inner::InProcess(it) => it.abort().map_err(TransactionError::of_librdkafka),
+            Inner::Subprocess(it) => it.abort().map_err(TransactionError::of_librdkafka),
         }
     }
 
@@ -133,8 +135,8 @@ impl TransactionalProducer {
     pub(crate) fn identity(&mut self) -> Option<(i64, i16)> {
         match &mut self.inner {
             Inner::Own(producer) => Some(producer.identity()),
-            Inner::Here(producer) => producer.identity(),
-            Inner::Apart(producer) => producer.identity(),
+            Inner::InProcess(producer) => producer.identity(),
+            Inner::Subprocess(producer) => producer.identity(),
         }
     }
 
@@ -143,22 +145,22 @@ impl TransactionalProducer {
     pub(crate) fn take_unanswered(&mut self, is_discarded: bool) -> BTreeSet<String> {
         let known = match &mut self.inner {
             Inner::Own(producer) => Some(producer.take_unanswered()),
-            Inner::Here(it) => Some(it.take_unanswered(is_discarded)),
-            Inner::Apart(it) => it.take_unanswered(is_discarded),
+            Inner::InProcess(it) => Some(it.take_unanswered(is_discarded)),
+            Inner::Subprocess(it) => it.take_unanswered(is_discarded),
         };
         known.unwrap_or_else(|| APIS.map(str::to_owned).into())
     }
 
     /// Whether its process was killed during an operation.
     pub(crate) fn is_gone(&self) -> bool {
-        matches!(&self.inner, Inner::Apart(producer) if producer.is_gone())
+        matches!(&self.inner, Inner::Subprocess(producer) if producer.is_gone())
     }
 
     /// The longest time for which a broker throttled it since the last call, where that is known.
     pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
         match &self.inner {
-            Inner::Here(producer) => producer.take_throttle_time(),
-            Inner::Apart(_) | Inner::Own(_) => None,
+            Inner::InProcess(producer) => producer.take_throttle_time(),
+            Inner::Subprocess(_) | Inner::Own(_) => None,
         }
     }
 }

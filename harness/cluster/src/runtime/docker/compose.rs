@@ -28,6 +28,7 @@ use async_trait::async_trait;
 use bollard::Docker;
 use harness_security::Connector;
 use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis::cluster::ProcessCommand;
 use nemesis::journal::Lease;
 use nemesis::{
     Cluster, ClusterError, DiskOrder, DiskReport, FaultKind, NodeId, NodeState, Platform, Service,
@@ -43,7 +44,7 @@ use self::session::{Session, Template};
 use self::sidecar::{AgentImage, Launcher, Network};
 use super::engine::{self, Engine};
 use crate::artifacts::{Executable, Role};
-use crate::runtime::driver::file::{NodeEntry, Verb};
+use crate::runtime::driver::file::NodeEntry;
 use crate::runtime::driver::{Driver, DriverRun, NodeNetwork};
 use crate::runtime::{disks, lock, refused};
 
@@ -224,17 +225,17 @@ impl ComposeDriver {
         }
     }
 
-    async fn control(&self, node: NodeId, verb: Verb) -> Result<(), String> {
+    async fn control(&self, node: NodeId, action: ProcessCommand) -> Result<(), String> {
         let name = &self.container_of(node)?;
-        if matches!(verb, Verb::Kill | Verb::Stop) {
+        if matches!(action, ProcessCommand::Kill | ProcessCommand::Stop) {
             self.restarts.forget(node).await;
         }
         let agents = self.session().map(|it| it.agents.clone());
-        match (verb, &agents) {
-            (Verb::Start, Some(agents)) => agents.start(node, name).await?,
-            _ => containers::act(&engine::connect().await?, name, verb).await?,
+        match (action, &agents) {
+            (ProcessCommand::Start, Some(agents)) => agents.start(node, name).await?,
+            _ => containers::act(&engine::connect().await?, name, action).await?,
         }
-        if matches!(verb, Verb::Start) {
+        if matches!(action, ProcessCommand::Start) {
             self.restarts.watch(node, name, agents).await;
         }
         Ok(())
@@ -298,7 +299,7 @@ impl Driver for ComposeDriver {
         self.file.display().to_string()
     }
 
-    fn has(&self, _verb: Verb) -> bool {
+    fn has(&self, _action: ProcessCommand) -> bool {
         true
     }
 
@@ -414,8 +415,13 @@ impl Driver for ComposeDriver {
         Ok(self.project().members.iter().map(entry).collect())
     }
 
-    async fn act(&self, node: &NodeEntry, verb: Verb, _dir: &Path) -> Result<(), String> {
-        self.control(NodeId(node.id), verb).await
+    async fn act(
+        &self,
+        node: &NodeEntry,
+        action: ProcessCommand,
+        _dir: &Path,
+    ) -> Result<(), String> {
+        self.control(NodeId(node.id), action).await
     }
 
     async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String> {
@@ -481,8 +487,8 @@ impl Driver for ComposeDriver {
         left.chain(self.project().services()).collect()
     }
 
-    async fn act_on_service(&self, node: NodeId, verb: Verb) -> Result<(), String> {
-        self.control(node, verb).await
+    async fn act_on_service(&self, node: NodeId, action: ProcessCommand) -> Result<(), String> {
+        self.control(node, action).await
     }
 
     async fn service_state(&self, node: NodeId) -> Result<NodeState, String> {
@@ -510,7 +516,7 @@ impl Driver for ComposeDriver {
         if matches!(order, DiskOrder::LosePower { .. }) {
             // Until the kill arrives, a running broker would sync what it is about to lose. This
             // fails if it has exited already.
-            let _ = self.control(node, Verb::Pause).await;
+            let _ = self.control(node, ProcessCommand::Pause).await;
         }
         session.disks.apply(cluster, node, order).await
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis::cluster::ProcessCommand;
 use nemesis::wire::{WireOrder, WireStatus};
 use nemesis::{
     Cluster, ClusterError, DiskOrder, DiskReport, Firewall, Listener, NodeId, NodeState, Ports,
@@ -15,7 +16,6 @@ use nemesis::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::file::Verb;
 use super::{Driven, EFFECT_TIMEOUT, POLL, RESPONSE_TIMEOUT, START_TIMEOUT, command_failed};
 use crate::runtime::plan::API_VERSIONS;
 use crate::runtime::{Runtime, RuntimeError, RuntimeKind, data, lock, refused};
@@ -134,11 +134,11 @@ impl Cluster for Driven {
     }
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.take_down(node, Verb::Kill).await
+        self.take_down(node, ProcessCommand::Kill).await
     }
 
     async fn stop(&self, node: NodeId, _grace: Duration) -> Result<(), ClusterError> {
-        self.take_down(node, Verb::Stop).await
+        self.take_down(node, ProcessCommand::Stop).await
     }
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -146,8 +146,12 @@ impl Cluster for Driven {
         match self.state(node).await? {
             NodeState::Running => return Ok(()),
             // A second broker on the same data would be worse than a paused one.
-            NodeState::Paused if self.driver.has(Verb::Resume) => return self.resume(node).await,
-            NodeState::Paused | NodeState::Stopped { .. } => self.act(node, Verb::Start).await?,
+            NodeState::Paused if self.driver.has(ProcessCommand::Resume) => {
+                return self.resume(node).await;
+            }
+            NodeState::Paused | NodeState::Stopped { .. } => {
+                self.act(node, ProcessCommand::Start).await?
+            }
         }
         // A starting broker looks like a stopped one. Wait until it accepts connections, so that
         // it is not started twice.
@@ -164,17 +168,21 @@ impl Cluster for Driven {
         if matches!(self.state(node).await?, NodeState::Stopped { .. }) {
             self.found_down
                 .fetch_or(!self.is_service(node), Ordering::Relaxed);
-            return Err(command_failed(Verb::Pause, node, "it is down".to_owned()));
+            return Err(command_failed(
+                ProcessCommand::Pause,
+                node,
+                "it is down".to_owned(),
+            ));
         }
-        self.act(node, Verb::Pause).await?;
-        self.until(node, Verb::Pause, EFFECT_TIMEOUT, |state| {
+        self.act(node, ProcessCommand::Pause).await?;
+        self.until(node, ProcessCommand::Pause, EFFECT_TIMEOUT, |state| {
             state == NodeState::Paused
         })
         .await
     }
 
     async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.act(node, Verb::Resume).await
+        self.act(node, ProcessCommand::Resume).await
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
@@ -220,7 +228,9 @@ impl Runtime for Driven {
     }
 
     fn restarts(&self) -> bool {
-        self.driver.has(Verb::Kill) && self.driver.has(Verb::Start) && self.driver.reaches_brokers()
+        self.driver.has(ProcessCommand::Kill)
+            && self.driver.has(ProcessCommand::Start)
+            && self.driver.reaches_brokers()
     }
 
     fn copies_data(&self) -> bool {

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use async_trait::async_trait;
 use harness_security::secrets;
 use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis::cluster::ProcessCommand;
 use nemesis::journal::Lease;
 use nemesis::{FaultKind, Firewall, NodeId};
 use serde_json::{Value as Json, json};
 
 use super::exec::{Agents, Exec};
-use super::file::{DriverFile, FileError, NodeEntry, Verb, is_address};
+use super::file::{DriverFile, FileError, NodeEntry, is_address};
 use super::firewall::CommandFirewall;
 use super::shell::{Shell, variables};
 use super::{Driver, DriverRun, NodeNetwork, STARTED_KIND};
@@ -82,8 +83,8 @@ impl Driver for FileDriver {
         self.file.path.display().to_string()
     }
 
-    fn has(&self, verb: Verb) -> bool {
-        self.file.command(verb).is_some()
+    fn has(&self, action: ProcessCommand) -> bool {
+        self.file.command(action).is_some()
     }
 
     fn offers(&self, kind: FaultKind) -> bool {
@@ -105,10 +106,15 @@ impl Driver for FileDriver {
         nodes_of(&String::from_utf8_lossy(&text))
     }
 
-    async fn act(&self, node: &NodeEntry, verb: Verb, dir: &Path) -> Result<(), String> {
-        let Some(command) = self.file.command(verb) else {
-            let (name, verb) = (self.name(), verb.name());
-            return Err(format!("{name} has no command `{verb}`"));
+    async fn act(
+        &self,
+        node: &NodeEntry,
+        action: ProcessCommand,
+        dir: &Path,
+    ) -> Result<(), String> {
+        let Some(command) = self.file.command(action) else {
+            let (name, action) = (self.name(), action.name());
+            return Err(format!("{name} has no command `{action}`"));
         };
         let log = dir.join(format!("{}.commands.log", node.id));
         self.shell.act(command, &variables(node), &log).await

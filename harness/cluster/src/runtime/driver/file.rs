@@ -10,15 +10,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nemesis::FaultKind;
-pub use nemesis::cluster::ProcessCommand as Verb;
+use nemesis::cluster::ProcessCommand;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::network::{ExecSettings, RolePorts};
 use checker::suggest::nearest;
 
-/// The default timeout of a command, in seconds.
-const LIMIT: f64 = 30.0;
+#[doc(hidden)]
+#[deprecated = "use `nemesis::cluster::ProcessCommand`"]
+pub use nemesis::cluster::ProcessCommand as Verb;
+
+/// The timeout of a command, unless the file sets one.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -152,13 +156,13 @@ impl DriverFile {
     }
 
     #[must_use]
-    pub fn command(&self, verb: Verb) -> Option<&str> {
-        let command = match verb {
-            Verb::Start => &self.commands.start,
-            Verb::Stop => &self.commands.stop,
-            Verb::Kill => &self.commands.kill,
-            Verb::Pause => &self.commands.pause,
-            Verb::Resume => &self.commands.resume,
+    pub fn command(&self, action: ProcessCommand) -> Option<&str> {
+        let command = match action {
+            ProcessCommand::Start => &self.commands.start,
+            ProcessCommand::Stop => &self.commands.stop,
+            ProcessCommand::Kill => &self.commands.kill,
+            ProcessCommand::Pause => &self.commands.pause,
+            ProcessCommand::Resume => &self.commands.resume,
         };
         text_of(command)
     }
@@ -215,14 +219,16 @@ impl DriverFile {
             };
             return Some(why.to_owned());
         }
-        let needed = Verb::needed(kind);
-        let lacks = needed.iter().filter(|verb| self.command(**verb).is_none());
-        let lacks = Vec::from_iter(lacks.map(|verb| format!("`{}`", verb.name())));
+        let needed = ProcessCommand::needed(kind);
+        let lacks = needed
+            .iter()
+            .filter(|action| self.command(**action).is_none());
+        let lacks = Vec::from_iter(lacks.map(|action| format!("`{}`", action.name())));
         if needed.is_empty() {
             Some("has no command for it; that needs --target FILE".to_owned())
         } else if !lacks.is_empty() {
             Some(format!("has no command {}", lacks.join(" and no command ")))
-        } else if needed.contains(&Verb::Start) && !self.keeps_data {
+        } else if needed.contains(&ProcessCommand::Start) && !self.keeps_data {
             Some("says that a restart loses the data (`keeps-data = false`)".to_owned())
         } else {
             None
@@ -364,7 +370,7 @@ fn variables(
 
 fn seconds(locator: &Locator<'_>, given: Option<Spanned<f64>>) -> Result<Duration, FileError> {
     let Some(given) = given else {
-        return Ok(Duration::from_secs_f64(LIMIT));
+        return Ok(DEFAULT_TIMEOUT);
     };
     let (span, seconds) = (given.span(), given.into_inner());
     if (0.1..=600.0).contains(&seconds) {

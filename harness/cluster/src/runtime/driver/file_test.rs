@@ -44,7 +44,7 @@ fn a_whole_file_offers_what_its_commands_can_undo() {
     assert_eq!(file.limit, Duration::from_secs(5));
     let ids: Vec<u32> = file.nodes.iter().map(|node| node.id).collect();
     assert_eq!(ids, [0, 3]);
-    assert_eq!(file.command(Verb::Start), Some("up $NODE_ID"));
+    assert_eq!(file.command(ProcessCommand::Start), Some("up $NODE_ID"));
     assert!(file.offers(FaultKind::Kill) && file.offers(FaultKind::Pause));
     // There is no `stop`.
     assert!(!file.offers(FaultKind::Stop) && !file.offers(FaultKind::Partition));

@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis::cluster::ProcessCommand;
 use nemesis::journal::Lease;
 use nemesis::{
     Cluster, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, NodeId, NodeState, Ports,
     Service,
 };
 
-use super::file::{NodeEntry, Verb};
+use super::file::NodeEntry;
 use crate::runtime::refused;
 
 const NO_DISKS: &str = "the harness does not own this cluster's disks";
@@ -76,7 +77,7 @@ pub trait Driver: Send + Sync {
     fn name(&self) -> String;
 
     /// Whether the operation is supported.
-    fn has(&self, verb: Verb) -> bool;
+    fn has(&self, action: ProcessCommand) -> bool;
 
     /// Whether a fault can be applied and healed. Not asked about request and client faults.
     fn offers(&self, kind: FaultKind) -> bool;
@@ -122,7 +123,8 @@ pub trait Driver: Send + Sync {
     async fn nodes(&self) -> Result<Vec<NodeEntry>, String>;
 
     /// Performs an operation on a broker. Any output goes to a file in `dir`.
-    async fn act(&self, node: &NodeEntry, verb: Verb, dir: &Path) -> Result<(), String>;
+    async fn act(&self, node: &NodeEntry, action: ProcessCommand, dir: &Path)
+    -> Result<(), String>;
 
     /// A broker's whole log; `None` if the driver has no access to it.
     async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String>;
@@ -194,7 +196,7 @@ pub trait Driver: Send + Sync {
     }
 
     /// Performs an operation on a service. Idempotent.
-    async fn act_on_service(&self, node: NodeId, _verb: Verb) -> Result<(), String> {
+    async fn act_on_service(&self, node: NodeId, _action: ProcessCommand) -> Result<(), String> {
         Err(format!("{node:#} is not a service"))
     }
 

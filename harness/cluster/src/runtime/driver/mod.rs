@@ -27,11 +27,12 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use harness_security::{Connector, secrets};
 use nemesis::agent::ProbeResult;
+use nemesis::cluster::ProcessCommand;
 use nemesis::journal::Lease;
 use nemesis::{Cluster, ClusterError, Firewall, Journal, NodeId, NodeState, Platform};
 use tokio::time::{Instant, sleep};
 
-use self::file::{NodeEntry, Verb};
+use self::file::NodeEntry;
 use super::{Definition, Runtime, RuntimeError, data, lock, refused};
 use harness_kafka::secure::Access;
 use harness_kafka::wire::Addresses;
@@ -194,7 +195,7 @@ impl Driven {
         if down.is_empty() {
             return Ok(());
         }
-        if !self.driver.has(Verb::Start) {
+        if !self.driver.has(ProcessCommand::Start) {
             return Err(RuntimeError::failed(
                 format!("brokers {}", listed(&down)),
                 format!(
@@ -228,34 +229,34 @@ impl Driven {
         self.driver.services().iter().any(|it| it.node == node)
     }
 
-    async fn act(&self, node: NodeId, verb: Verb) -> Result<(), ClusterError> {
+    async fn act(&self, node: NodeId, action: ProcessCommand) -> Result<(), ClusterError> {
         if self.is_service(node) {
-            let done = self.driver.act_on_service(node, verb).await;
-            return done.map_err(|why| command_failed(verb, node, why));
+            let done = self.driver.act_on_service(node, action).await;
+            return done.map_err(|why| command_failed(action, node, why));
         }
         let broker = self.broker(node)?;
         let logs = self.dir.join("brokers");
-        let done = self.driver.act(&broker.entry, verb, &logs).await;
-        done.map_err(|why| command_failed(verb, node, why))
+        let done = self.driver.act(&broker.entry, action, &logs).await;
+        done.map_err(|why| command_failed(action, node, why))
     }
 
     /// Kills or stops a broker, and waits until it is observed to be down.
-    async fn take_down(&self, node: NodeId, verb: Verb) -> Result<(), ClusterError> {
+    async fn take_down(&self, node: NodeId, action: ProcessCommand) -> Result<(), ClusterError> {
         let before = self.state(node).await?;
-        let done = self.act(node, verb).await;
+        let done = self.act(node, action).await;
         // The command may fail if the broker was already down.
         if !matches!(before, NodeState::Stopped { .. }) {
             done?;
         }
         let gone = |state| matches!(state, NodeState::Stopped { .. });
-        self.until(node, verb, EFFECT_TIMEOUT, gone).await
+        self.until(node, action, EFFECT_TIMEOUT, gone).await
     }
 
     /// Waits until a command's effect is observed.
     async fn until(
         &self,
         node: NodeId,
-        verb: Verb,
+        action: ProcessCommand,
         limit: Duration,
         wanted: impl Fn(NodeState) -> bool,
     ) -> Result<(), ClusterError> {
@@ -276,7 +277,7 @@ impl Driven {
                     Err(_) => format!("the service is {state:?}"),
                 };
                 let why = format!("the command succeeded, but {why}");
-                return Err(command_failed(verb, node, why));
+                return Err(command_failed(action, node, why));
             }
             sleep(POLL).await;
         }
@@ -292,7 +293,7 @@ impl Driven {
                     "it does not respond within {seconds} s; {}",
                     self.log_tail(node).await
                 );
-                return Err(command_failed(Verb::Start, node, why));
+                return Err(command_failed(ProcessCommand::Start, node, why));
             }
             // Show the log early, so that the user need not wait for the timeout.
             if !warned && began.elapsed() >= WARN_AFTER {
@@ -356,16 +357,21 @@ impl Driven {
         match self.state(node).await? {
             NodeState::Stopped { .. } => return Ok(()),
             // A paused broker would not handle the signal.
-            NodeState::Paused if self.driver.has(Verb::Resume) => self.resume(node).await?,
+            NodeState::Paused if self.driver.has(ProcessCommand::Resume) => {
+                self.resume(node).await?
+            }
             NodeState::Paused | NodeState::Running => {}
         }
-        if !self.driver.has(Verb::Stop) {
+        if !self.driver.has(ProcessCommand::Stop) {
             return self.kill(node).await;
         }
-        self.act(node, Verb::Stop).await?;
+        self.act(node, ProcessCommand::Stop).await?;
         let gone = |state| matches!(state, NodeState::Stopped { .. });
-        match self.until(node, Verb::Stop, SHUTDOWN_TIMEOUT, gone).await {
-            Err(_) if self.driver.has(Verb::Kill) => {
+        match self
+            .until(node, ProcessCommand::Stop, SHUTDOWN_TIMEOUT, gone)
+            .await
+        {
+            Err(_) if self.driver.has(ProcessCommand::Kill) => {
                 let (id, seconds) = (node.0, SHUTDOWN_TIMEOUT.as_secs());
                 notice!(
                     "warning: broker {id} did not shut down gracefully within {seconds} s; killing \
@@ -448,8 +454,8 @@ fn listed(nodes: &[NodeId]) -> String {
     names.join(", ")
 }
 
-fn command_failed(verb: Verb, node: NodeId, why: String) -> ClusterError {
-    refused(format!("`{}`", verb.name()), node, why)
+fn command_failed(action: ProcessCommand, node: NodeId, why: String) -> ClusterError {
+    refused(format!("`{}`", action.name()), node, why)
 }
 
 /// The process state that an ApiVersions probe implies.

@@ -115,17 +115,20 @@ fn told(odd: &Odd, sequence: i32, offset: i64) -> (i16, i64) {
 #[test]
 fn a_retried_batch_gets_no_offset() {
     let odd = odd(Oddity::DuplicateWithoutOffset);
-    let heard = [(0, 4), (2, 6), (0, 4), (2, 6), (4, 8)].map(|(at, to)| told(&odd, at, to));
-    assert_eq!(heard, [(0, 4), (0, 6), (46, -1), (46, -1), (0, 8)]);
+    let responses = [(0, 4), (2, 6), (0, 4), (2, 6), (4, 8)].map(|(at, to)| told(&odd, at, to));
+    assert_eq!(responses, [(0, 4), (0, 6), (46, -1), (46, -1), (0, 8)]);
 }
 
 #[test]
 fn a_stored_batch_gets_an_error() {
     let odd = odd(Oddity::OtherCodes);
-    let heard: Vec<(i16, i64)> = (0..400).map(|at| told(&odd, at * 2, 4)).collect();
-    let errors = heard.iter().filter(|(code, _)| *code != 0);
-    assert!(errors.clone().all(|(_, offset)| *offset == -1), "{heard:?}");
-    assert!((10..80).contains(&errors.count()), "{heard:?}");
+    let responses: Vec<(i16, i64)> = (0..400).map(|at| told(&odd, at * 2, 4)).collect();
+    let errors = responses.iter().filter(|(code, _)| *code != 0);
+    assert!(
+        errors.clone().all(|(_, offset)| *offset == -1),
+        "{responses:?}"
+    );
+    assert!((10..80).contains(&errors.count()), "{responses:?}");
 }
 
 #[test]
@@ -137,7 +140,7 @@ fn the_latest_offset_is_reported_once_it_is_stale() {
     let info = ListOffsetsRequest::default().with_topics(vec![info]);
     let (head, frame) = request(ApiKey::ListOffsets, &info);
     let odd = odd(Oddity::LaggingEnds);
-    let heard = [0, 10, 20].map(|end| {
+    let responses = [0, 10, 20].map(|end| {
         let told = ListOffsetsPartitionResponse::default().with_offset(end);
         let told = ListOffsetsTopicResponse::default()
             .with_name(topic())
@@ -150,7 +153,7 @@ fn the_latest_offset_is_reported_once_it_is_stale() {
         let told: ListOffsetsResponse = read(head, &delivery.answer);
         told.topics[0].partitions[0].offset
     });
-    assert!(heard.is_sorted() && heard[2] < 20, "{heard:?}");
+    assert!(responses.is_sorted() && responses[2] < 20, "{responses:?}");
 }
 
 #[test]

@@ -65,18 +65,18 @@ mod tests {
     fn metadata_is_at_most_a_minute_old() {
         let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(1);
         let (mut past, start) = (Past::default(), Instant::now());
-        let mut heard = Vec::new();
+        let mut ages = Vec::new();
         for second in 0..200_u64 {
             let response = Bytes::from(second.to_string());
             let now = start + Duration::from_secs(second);
             let cache_key = (1, Bytes::new());
             if let Some(old) = past.rewrite(cache_key, response, now, &mut rng) {
                 let old: u64 = std::str::from_utf8(&old).unwrap().parse().unwrap();
-                heard.push(second - old);
+                ages.push(second - old);
             }
         }
-        assert!(heard.len() > 50, "every other time: {}", heard.len());
-        assert!(heard.iter().all(|age| *age <= 60), "{heard:?}");
-        assert!(heard.iter().any(|age| *age > 40), "{heard:?}");
+        assert!(ages.len() > 50, "every other time: {}", ages.len());
+        assert!(ages.iter().all(|age| *age <= 60), "{ages:?}");
+        assert!(ages.iter().any(|age| *age > 40), "{ages:?}");
     }
 }

@@ -226,12 +226,12 @@ impl Sending {
             Some((DeliveryOutcome::Acknowledged(_), at)) => Some(*at),
             _ => None,
         };
-        let heard = self.outcomes.iter().map(acknowledged).collect();
+        let acked_at = self.outcomes.iter().map(acknowledged).collect();
         let outcomes = self.outcomes.iter();
         let outcomes =
             outcomes.map(|delivery| delivery.map_or(never_sent, |(delivery, _)| delivery));
         BatchOutcome {
-            heard,
+            heard: acked_at,
             ..conclude(outcomes.collect())
         }
     }

@@ -125,12 +125,12 @@ pub enum EncodedOutcome {
 pub fn encode(outcome: &BatchOutcome) -> Vec<EncodedOutcome> {
     let now = Instant::now();
     let ago = |at: usize| {
-        let heard = outcome.heard.get(at).copied().flatten();
-        let ago = heard.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
+        let acked_at = outcome.heard.get(at).copied().flatten();
+        let ago = acked_at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
         u64::try_from(ago.as_micros()).unwrap_or(u64::MAX)
     };
-    let fates = outcome.fates.iter().enumerate();
-    let each = fates.map(|(at, delivery)| match *delivery {
+    let outcomes = outcome.fates.iter().enumerate();
+    let each = outcomes.map(|(at, delivery)| match *delivery {
         DeliveryOutcome::Acknowledged(offset) => EncodedOutcome::Acknowledged(offset, ago(at)),
         DeliveryOutcome::NotPersisted(code) => EncodedOutcome::NotPersisted(code as i32),
         DeliveryOutcome::Unknown(code) => EncodedOutcome::Unknown(code as i32),
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn each_outcome_survives_a_round_trip() {
-        let fates = vec![
+        let outcomes = vec![
             DeliveryOutcome::Acknowledged(Some(7)),
             DeliveryOutcome::Acknowledged(None),
             DeliveryOutcome::NotPersisted(RDKafkaErrorCode::MessageTimedOut),
@@ -190,7 +190,7 @@ mod tests {
                 None,
                 None,
             ],
-            ..conclude(fates)
+            ..conclude(outcomes)
         };
         let line =
             serde_json::to_string(&Response::Sent(encode(&outcome), true)).expect("plain data");

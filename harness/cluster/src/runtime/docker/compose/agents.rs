@@ -18,13 +18,13 @@ use bollard::models::{ContainerInspectResponse, EndpointSettings};
 use futures_util::future::{join_all, try_join_all};
 use nemesis::NodeId;
 use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis::cluster::ProcessCommand;
 use tokio::sync::Mutex;
 
 use super::addresses::{self, AddressBook};
 use super::containers::{self, inspect};
 use super::sidecar::{Launcher, Network, Sidecar};
 use crate::runtime::docker::signals;
-use crate::runtime::driver::file::Verb;
 use crate::runtime::lock;
 
 /// How often to look for containers that have exited or restarted by themselves.
@@ -148,11 +148,11 @@ impl Agents {
     pub async fn start(&self, id: NodeId, container: &str) -> Result<(), String> {
         let docker = &self.launcher.docker;
         let (Ok(node), true) = (self.node(id), self.in_use.load(Ordering::Relaxed)) else {
-            return containers::act(docker, container, Verb::Start).await;
+            return containers::act(docker, container, ProcessCommand::Start).await;
         };
         let closed = self.closed.lock().await;
         if *closed || started_at(&inspect(docker, container).await?).is_some() {
-            return containers::act(docker, container, Verb::Start).await;
+            return containers::act(docker, container, ProcessCommand::Start).await;
         }
         self.replace_below(node).await?;
         let mut has_rules = false;
@@ -162,7 +162,7 @@ impl Agents {
         if let Some(stand_in) = node.state.lock().await.agent.take() {
             self.launcher.remove(stand_in).await?;
         }
-        containers::act(docker, container, Verb::Start).await?;
+        containers::act(docker, container, ProcessCommand::Start).await?;
         let is_frozen = has_rules && docker.pause_container(container).await.is_ok();
         let replaced = self.replace(node).await;
         if is_frozen {

@@ -8,11 +8,11 @@ use bollard::Docker;
 use bollard::models::{ContainerInspectResponse, ContainerSummary};
 use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt as _;
+use nemesis::cluster::ProcessCommand;
 
 use super::addresses::{self, Addresses};
 use crate::runtime::docker::engine::{self, ignore_already_in_state};
 use crate::runtime::docker::signals;
-use crate::runtime::driver::file::Verb;
 
 /// The label that lists a container's Compose files.
 pub const FILES: &str = "com.docker.compose.project.config_files";
@@ -97,14 +97,14 @@ pub async fn inspect(docker: &Docker, name: &str) -> Result<ContainerInspectResp
     found.map_err(failed(name))
 }
 
-pub async fn act(docker: &Docker, name: &str, verb: Verb) -> Result<(), String> {
-    let done = match verb {
-        Verb::Start => docker.start_container(name, None).await,
-        Verb::Stop => signals::stop(docker, name, GRACE_SECONDS).await,
+pub async fn act(docker: &Docker, name: &str, action: ProcessCommand) -> Result<(), String> {
+    let done = match action {
+        ProcessCommand::Start => docker.start_container(name, None).await,
+        ProcessCommand::Stop => signals::stop(docker, name, GRACE_SECONDS).await,
         // Docker thaws a frozen container after the signal.
-        Verb::Kill => signals::send(docker, name, "KILL").await,
-        Verb::Pause => signals::pause(docker, name).await.map(drop),
-        Verb::Resume => signals::resume(docker, name).await,
+        ProcessCommand::Kill => signals::send(docker, name, "KILL").await,
+        ProcessCommand::Pause => signals::pause(docker, name).await.map(drop),
+        ProcessCommand::Resume => signals::resume(docker, name).await,
     };
     ignore_already_in_state(done).map_err(failed(name))
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use nemesis::cluster::ProcessCommand;
 use nemesis::{DiskOrder, NodeId};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -14,7 +15,6 @@ use tokio::time::{Instant, sleep};
 use super::agents::Agents;
 use super::containers;
 use crate::runtime::docker::engine;
-use crate::runtime::driver::file::Verb;
 use crate::runtime::lock;
 
 /// A later exit is not a failure to start.
@@ -97,7 +97,7 @@ async fn restart(node: NodeId, name: &str, agents: Option<&Agents>) -> Result<bo
     }
     match agents {
         Some(agents) => agents.start(node, name).await?,
-        None => containers::act(&docker, name, Verb::Start).await?,
+        None => containers::act(&docker, name, ProcessCommand::Start).await?,
     }
     Ok(true)
 }

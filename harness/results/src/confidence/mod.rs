@@ -17,7 +17,9 @@ use serde_json::{Value as Json, json};
 use crate::stored::{self, Run, Setups};
 use harness_base::exit::Exit;
 
-pub use args::PowerArgs;
+pub use args::ConfidenceArgs;
+#[doc(hidden)]
+pub use args::ConfidenceArgs as PowerArgs;
 
 /// A key of `left-out` in `power.json`.
 const REPEATED: &str = "of a seed that was counted";
@@ -170,7 +172,7 @@ pub fn store(run: &Path) -> std::io::Result<Option<Tally>> {
 }
 
 #[must_use]
-pub fn main(args: &PowerArgs) -> Exit {
+pub fn main(args: &ConfidenceArgs) -> Exit {
     let mut setups: Vec<(Json, Vec<Run>)> = Vec::new();
     for dir in &args.dirs {
         if !dir.is_dir() {

@@ -6,7 +6,7 @@ use clap::Args;
 
 /// Which runs.
 #[derive(Clone, Debug, Args)]
-pub struct PowerArgs {
+pub struct ConfidenceArgs {
     /// Folders of runs, or the folders of single runs.
     #[arg(value_name = "DIR", default_value = "results")]
     pub dirs: Vec<PathBuf>,

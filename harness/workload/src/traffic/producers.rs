@@ -177,11 +177,11 @@ pub fn with_record_keys(clients: &Clients, batch: &[Outgoing], mut event: Event)
 }
 
 /// The messages of `batch`, each with the offset at which it was acknowledged, if any.
-pub(super) fn offsets(batch: &[Outgoing], fates: &[DeliveryOutcome]) -> Vec<Sent> {
+pub(super) fn offsets(batch: &[Outgoing], outcomes: &[DeliveryOutcome]) -> Vec<Sent> {
     let sent = |(at, message): (usize, &Outgoing)| Sent {
         partition: message.partition,
         value: message.value,
-        offset: match fates.get(at) {
+        offset: match outcomes.get(at) {
             Some(DeliveryOutcome::Acknowledged(offset)) => *offset,
             _ => None,
         },
@@ -229,14 +229,14 @@ fn conclude(clients: &Clients, process: Process, batch: &[Outgoing], outcome: &B
 
 /// When each message was acknowledged, in ns since the run began, or null. A batch completes with
 /// its last message, so latency and availability are measured per message.
-fn ack_times(recorder: &Recorder, heard: &[Option<Instant>]) -> Json {
+fn ack_times(recorder: &Recorder, acked_at: &[Option<Instant>]) -> Json {
     let (now, elapsed) = (Instant::now(), recorder.elapsed());
     let time = |at: &Option<Instant>| {
         let at = (*at)?;
         let since = elapsed.saturating_sub(now.saturating_duration_since(at));
         u64::try_from(since.as_nanos()).ok()
     };
-    heard.iter().map(time).collect::<Vec<_>>().into()
+    acked_at.iter().map(time).collect::<Vec<_>>().into()
 }
 
 fn never_sent(clients: &Clients, process: Process, batch: &[Outgoing], why: &str) -> Kind {

@@ -1,4 +1,4 @@
-//! The workload: what the clients send and read, and when.
+//! What the clients send and read, and when. Every workload is made of these parts.
 //!
 //! * [`plan`] and [`pace`]: which messages, and when they are due; pure functions of the seed.
 //! * [`producers`], [`consumers`]: the clients of the main phase, a thread each ([`threads`]).
@@ -14,7 +14,6 @@
 
 pub mod committed;
 pub mod consumers;
-mod context;
 pub mod drain;
 pub mod large_batch;
 pub mod members;
@@ -25,10 +24,11 @@ pub(crate) mod processors;
 pub mod producers;
 pub mod shared;
 mod shared_topic;
+mod state;
 pub mod threads;
 pub mod throttling;
 pub mod topics;
 mod transaction;
 pub mod transactions;
 
-pub use context::{Clients, Stats};
+pub use state::{Clients, Stats};

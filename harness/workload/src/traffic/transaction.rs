@@ -84,7 +84,7 @@ impl Session {
             session: self,
             polled: polls.then_some(Value::Polling),
             batch,
-            fates: Vec::new(),
+            outcomes: Vec::new(),
             offsets: None,
             identity: None,
             has_begun: false,
@@ -116,7 +116,7 @@ pub(super) struct Transaction<'s> {
     pub polled: Option<Value>,
     batch: Vec<Outgoing>,
     /// The outcomes of the first messages of the batch.
-    fates: Vec<DeliveryOutcome>,
+    outcomes: Vec<DeliveryOutcome>,
     offsets: Option<Value>,
     /// The producer id and epoch with which it was written.
     identity: Option<(i64, i16)>,
@@ -165,7 +165,7 @@ impl Transaction<'_> {
 
     /// Leaves the messages that were not sent yet out of the transaction.
     pub fn send_no_more(&mut self) {
-        self.batch.truncate(self.fates.len());
+        self.batch.truncate(self.outcomes.len());
     }
 
     pub async fn send_half(&mut self) {
@@ -177,7 +177,7 @@ impl Transaction<'_> {
     }
 
     async fn send_to(&mut self, end: usize) {
-        let messages = self.batch[self.fates.len().min(end)..end].to_vec();
+        let messages = self.batch[self.outcomes.len().min(end)..end].to_vec();
         let clients = self.session.clients.clone();
         if !messages.is_empty()
             && let Some(producer) = self.producer()
@@ -196,7 +196,7 @@ impl Transaction<'_> {
             let errors = outcome.errors.to_json();
             self.error = Some(errors.unwrap_or_else(|| unknown().to_json()));
         }
-        self.fates.extend(outcome.fates);
+        self.outcomes.extend(outcome.fates);
     }
 
     /// Sends the batch, and aborts the transaction `after` that began.
@@ -208,7 +208,7 @@ impl Transaction<'_> {
         };
         let identity = producer.identity();
         let (outcome, aborted) = producer.send_and_abort(&batch, after).await;
-        (self.identity, self.fates) = (identity, outcome.fates);
+        (self.identity, self.outcomes) = (identity, outcome.fates);
         self.note_abort(aborted);
     }
 
@@ -279,7 +279,7 @@ impl Transaction<'_> {
         self.count();
         let (kind, session) = (self.kind, self.session);
         let clients = &session.clients;
-        let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, &self.fates));
+        let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, &self.outcomes));
         if let Some(polled) = self.polled {
             let micro_ops = [Some(polled), Some(value), self.offsets];
             value = Value::concat(&Vec::from_iter(micro_ops.into_iter().flatten()));
@@ -327,7 +327,7 @@ impl Transaction<'_> {
             _ => &clients.stats.failed,
         };
         counter.fetch_add(self.batch.len() as u64, Ordering::Relaxed);
-        for (message, delivery) in self.batch.iter().zip(&self.fates) {
+        for (message, delivery) in self.batch.iter().zip(&self.outcomes) {
             if let (Kind::Ok, DeliveryOutcome::Acknowledged(Some(offset))) = (self.kind, delivery) {
                 clients.note_acknowledged(message.partition, *offset);
             }
