@@ -121,11 +121,16 @@ pub const fn tagged(tag: u32, since: i16, field: Field) -> Row {
 
 use Field::{Blob, Fixed, Nullable, Struct, Structs, Text, Values};
 
-const INT8: Field = Fixed(1);
-const INT16: Field = Fixed(2);
-const INT32: Field = Fixed(4);
-const INT64: Field = Fixed(8);
-const UUID: Field = Fixed(16);
+/// An `int8` or a boolean.
+pub const INT8: Field = Fixed(1);
+/// An `int16`.
+pub const INT16: Field = Fixed(2);
+/// An `int32`.
+pub const INT32: Field = Fixed(4);
+/// An `int64`.
+pub const INT64: Field = Fixed(8);
+/// A `uuid`.
+pub const UUID: Field = Fixed(16);
 
 const PRODUCE: Shape = Shape {
     flexible_since: 9,
@@ -134,7 +139,8 @@ const PRODUCE: Shape = Shape {
         always(INT16),
         always(INT32),
         always(Structs(&[
-            always(Text),
+            between(0, 12, Text),
+            since(13, UUID),
             always(Structs(&[always(INT32), always(Blob)])),
         ])),
     ],
@@ -306,7 +312,9 @@ macro_rules! apis {
             }
         }
 
-        const fn shape(key: ApiKey) -> Option<&'static Shape> {
+        /// The shape of an API's requests; `None` if the broker does not serve it.
+        #[must_use]
+        pub const fn shape(key: ApiKey) -> Option<&'static Shape> {
             match key {
                 $(ApiKey::$name => Some(&$shape),)*
                 _ => None,

@@ -1,16 +1,12 @@
 //! Responses in which a whole request fails, for the APIs other than Produce and Fetch.
 
-use broker::wire::shape::{
-    Field::{Fixed, Structs, Text, Values},
-    Shape, always, between, since,
-};
 use bytes::Bytes;
 use kafka_protocol::messages::{self as kafka, ApiKey};
 use kafka_protocol::protocol::{Encodable, Message};
 
 use super::frame::RequestHead;
 use super::response::response_header;
-use super::shapes::{INT8, INT16, INT32, INT64, Shaped, decode, encode};
+use super::shapes::{decode, encode};
 
 /// Appends a default element to a list, and returns it.
 fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
@@ -117,119 +113,6 @@ pub fn response(head: RequestHead, frame: &Bytes, code: i16) -> Option<Bytes> {
         ),
         _ => None,
     }
-}
-
-impl Shaped for kafka::FindCoordinatorRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 3,
-        rows: &[between(0, 3, Text), since(1, INT8), since(4, Values(&Text))],
-    };
-}
-
-/// From version 8 on.
-impl Shaped for kafka::OffsetFetchRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 6,
-        rows: &[
-            always(Structs(&[
-                always(Text),
-                since(9, Text),
-                since(9, INT32),
-                always(Structs(&[
-                    between(0, 9, Text),
-                    since(10, Fixed(16)),
-                    always(Values(&INT32)),
-                ])),
-            ])),
-            always(INT8),
-        ],
-    };
-}
-
-/// Up to version 9.
-impl Shaped for kafka::OffsetCommitRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 8,
-        rows: &[
-            always(Text),
-            always(INT32),
-            always(Text),
-            since(7, Text),
-            between(2, 4, INT64),
-            always(Structs(&[
-                always(Text),
-                always(Structs(&[
-                    always(INT32),
-                    always(INT64),
-                    since(6, INT32),
-                    always(Text),
-                ])),
-            ])),
-        ],
-    };
-}
-
-impl Shaped for kafka::TxnOffsetCommitRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 3,
-        rows: &[
-            always(Text),
-            always(Text),
-            always(INT64),
-            always(INT16),
-            since(3, INT32),
-            since(3, Text),
-            since(3, Text),
-            always(Structs(&[
-                always(Text),
-                always(Structs(&[
-                    always(INT32),
-                    always(INT64),
-                    since(2, INT32),
-                    always(Text),
-                ])),
-            ])),
-        ],
-    };
-}
-
-/// Up to version 3.
-impl Shaped for kafka::AddPartitionsToTxnRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 3,
-        rows: &[
-            always(Text),
-            always(INT64),
-            always(INT16),
-            always(Structs(&[always(Text), always(Values(&INT32))])),
-        ],
-    };
-}
-
-impl Shaped for kafka::OffsetForLeaderEpochRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 4,
-        rows: &[
-            since(3, INT32),
-            always(Structs(&[
-                always(Text),
-                always(Structs(&[always(INT32), since(2, INT32), always(INT32)])),
-            ])),
-        ],
-    };
-}
-
-impl Shaped for kafka::DeleteRecordsRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 2,
-        rows: &[
-            always(Structs(&[
-                always(Text),
-                always(Structs(&[always(INT32), always(INT64)])),
-            ])),
-            always(INT32),
-        ],
-    };
 }
 
 #[cfg(test)]

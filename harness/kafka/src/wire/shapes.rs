@@ -1,18 +1,12 @@
 //! The shapes of the messages that the proxy decodes. They are validated first, so that a length
 //! beyond the end of its message causes no allocation (see [`broker::wire::shape`]).
 
-use broker::wire::shape::{
-    Field::{Blob, Fixed, Struct, Structs, Text, Values},
-    Row, Shape, always, between, since, tagged, walk,
-};
+use broker::wire::shape::Field::{Blob, Struct, Structs, Text, Values};
+use broker::wire::shape::{INT8, INT16, INT32, INT64, UUID};
+use broker::wire::shape::{Row, Shape, always, between, shape, since, tagged, walk};
 use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::{self as kafka, ApiKey};
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
-
-pub const INT8: broker::wire::shape::Field = Fixed(1);
-pub const INT16: broker::wire::shape::Field = Fixed(2);
-pub const INT32: broker::wire::shape::Field = Fixed(4);
-pub const INT64: broker::wire::shape::Field = Fixed(8);
-const UUID: broker::wire::shape::Field = Fixed(16);
 
 /// Node, host, port, rack.
 const ENDPOINTS: &[Row] = &[always(INT32), always(Text), always(INT32), always(Text)];
@@ -21,27 +15,32 @@ const LEADER: &[Row] = &[always(INT32), always(INT32)];
 
 /// A message that the proxy can decode.
 pub trait Shaped: Message + Decodable + Encodable {
-    const SHAPE: Shape;
+    const SHAPE: &'static Shape;
 }
 
-impl Shaped for kafka_protocol::messages::ProduceRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 9,
-        rows: &[
-            always(Text),
-            always(INT16),
-            always(INT32),
-            always(Structs(&[
-                between(0, 12, Text),
-                since(13, UUID),
-                always(Structs(&[always(INT32), always(Blob)])),
-            ])),
-        ],
-    };
+/// Requests have the shapes by which the reference broker validates them.
+macro_rules! requests {
+    ($($request:ident: $api:ident,)+) => {$(
+        impl Shaped for kafka::$request {
+            const SHAPE: &Shape = shape(ApiKey::$api).expect("the reference broker serves it");
+        }
+    )+};
 }
 
-impl Shaped for kafka_protocol::messages::ProduceResponse {
-    const SHAPE: Shape = Shape {
+requests! {
+    AddPartitionsToTxnRequest: AddPartitionsToTxn,
+    DeleteRecordsRequest: DeleteRecords,
+    FindCoordinatorRequest: FindCoordinator,
+    ListOffsetsRequest: ListOffsets,
+    OffsetCommitRequest: OffsetCommit,
+    OffsetFetchRequest: OffsetFetch,
+    OffsetForLeaderEpochRequest: OffsetForLeaderEpoch,
+    ProduceRequest: Produce,
+    TxnOffsetCommitRequest: TxnOffsetCommit,
+}
+
+impl Shaped for kafka::ProduceResponse {
+    const SHAPE: &Shape = &Shape {
         flexible_since: 9,
         rows: &[
             always(Structs(&[
@@ -64,8 +63,8 @@ impl Shaped for kafka_protocol::messages::ProduceResponse {
     };
 }
 
-impl Shaped for kafka_protocol::messages::FetchResponse {
-    const SHAPE: Shape = Shape {
+impl Shaped for kafka::FetchResponse {
+    const SHAPE: &Shape = &Shape {
         flexible_since: 12,
         rows: &[
             since(1, INT32),
@@ -93,23 +92,8 @@ impl Shaped for kafka_protocol::messages::FetchResponse {
     };
 }
 
-impl Shaped for kafka_protocol::messages::ListOffsetsRequest {
-    const SHAPE: Shape = Shape {
-        flexible_since: 6,
-        rows: &[
-            always(INT32),
-            since(2, INT8),
-            always(Structs(&[
-                always(Text),
-                always(Structs(&[always(INT32), since(4, INT32), always(INT64)])),
-            ])),
-            since(10, INT32),
-        ],
-    };
-}
-
-impl Shaped for kafka_protocol::messages::ListOffsetsResponse {
-    const SHAPE: Shape = Shape {
+impl Shaped for kafka::ListOffsetsResponse {
+    const SHAPE: &Shape = &Shape {
         flexible_since: 6,
         rows: &[
             since(2, INT32),
@@ -127,8 +111,8 @@ impl Shaped for kafka_protocol::messages::ListOffsetsResponse {
     };
 }
 
-impl Shaped for kafka_protocol::messages::MetadataResponse {
-    const SHAPE: Shape = Shape {
+impl Shaped for kafka::MetadataResponse {
+    const SHAPE: &Shape = &Shape {
         flexible_since: 9,
         rows: &[
             since(3, INT32),
@@ -162,8 +146,8 @@ impl Shaped for kafka_protocol::messages::MetadataResponse {
     };
 }
 
-impl Shaped for kafka_protocol::messages::FindCoordinatorResponse {
-    const SHAPE: Shape = Shape {
+impl Shaped for kafka::FindCoordinatorResponse {
+    const SHAPE: &Shape = &Shape {
         flexible_since: 3,
         rows: &[
             since(1, INT32),
@@ -187,8 +171,8 @@ impl Shaped for kafka_protocol::messages::FindCoordinatorResponse {
     };
 }
 
-impl Shaped for kafka_protocol::messages::DescribeClusterResponse {
-    const SHAPE: Shape = Shape {
+impl Shaped for kafka::DescribeClusterResponse {
+    const SHAPE: &Shape = &Shape {
         flexible_since: 0,
         rows: &[
             always(INT32),
@@ -209,8 +193,8 @@ impl Shaped for kafka_protocol::messages::DescribeClusterResponse {
     };
 }
 
-impl Shaped for kafka_protocol::messages::ApiVersionsResponse {
-    const SHAPE: Shape = Shape {
+impl Shaped for kafka::ApiVersionsResponse {
+    const SHAPE: &Shape = &Shape {
         flexible_since: 3,
         rows: &[
             always(INT16),
@@ -227,7 +211,7 @@ impl Shaped for kafka_protocol::messages::ApiVersionsResponse {
 /// Decodes the body of a message; `None` if it is malformed or its version is unknown.
 pub fn decode<M: Shaped>(version: i16, body: &Bytes) -> Option<M> {
     let known = (M::VERSIONS.min..=M::VERSIONS.max).contains(&version);
-    if !known || walk(&M::SHAPE, version, body).is_err() {
+    if !known || walk(M::SHAPE, version, body).is_err() {
         return None;
     }
     M::decode(&mut body.clone(), version).ok()
@@ -256,11 +240,7 @@ mod tests {
             let Some(body) = encode(version, &[], &M::default()) else {
                 continue;
             };
-            assert_eq!(
-                walk(&M::SHAPE, version, &body),
-                Ok(body.len()),
-                "v{version}"
-            );
+            assert_eq!(walk(M::SHAPE, version, &body), Ok(body.len()), "v{version}");
             assert!(decode::<M>(version, &body).is_some(), "v{version}");
         }
     }
