@@ -15,8 +15,8 @@ mod data;
 mod definition;
 pub mod disks;
 pub mod doctor;
+mod driverless;
 mod layout;
-mod no_cluster;
 mod node;
 mod plan;
 mod probing;
@@ -42,7 +42,7 @@ use crate::artifacts::Artifacts;
 use crate::target_file::{TargetCluster, TargetFile};
 use harness_kafka::wire::odd::Odd;
 
-pub use no_cluster::NoCluster;
+pub use driverless::NoCluster;
 pub use plan::Program;
 pub use startup::startup_failure;
 

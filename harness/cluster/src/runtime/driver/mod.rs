@@ -14,7 +14,6 @@ mod firewall;
 mod heal;
 mod interface;
 mod network;
-mod proxied;
 mod shell;
 
 use std::collections::BTreeSet;
@@ -37,10 +36,10 @@ use super::{Definition, Runtime, RuntimeError, data, lock, refused};
 use harness_kafka::secure::Access;
 use harness_kafka::wire::Addresses;
 
+pub use super::driverless::ProxiedCluster;
 pub use commands::FileDriver;
 pub use heal::heal;
 pub use interface::{Driver, DriverRun, NodeNetwork};
-pub use proxied::ProxiedCluster;
 
 /// An external cluster is named by its addresses, so it is never probed for or started.
 pub(super) const RUNTIME: Definition = Definition {
