@@ -11,6 +11,7 @@
 //! Every resource is labelled with its run, journal and host, so that it can be removed at the end,
 //! or by the next harness if this one is killed.
 
+mod agent;
 pub mod clocks;
 mod compose;
 mod containers;
@@ -34,9 +35,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::Docker;
-use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use bollard::models::ContainerStateStatusEnum;
-use futures_util::StreamExt;
 use futures_util::future::join_all;
 use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{
@@ -235,36 +234,6 @@ impl Containers {
     fn known(&self, node: NodeId) -> Result<&Node, ClusterError> {
         plan::find(&self.nodes, node)
     }
-
-    /// Runs the agent in the sidecar, and returns its output.
-    async fn exec(
-        &self,
-        node: NodeId,
-        command: &AgentCommand,
-    ) -> Result<String, bollard::errors::Error> {
-        let mut words = self.agent.words(PROGRAM);
-        words.extend(command.arguments());
-        let options = CreateExecOptions {
-            attach_stdout: Some(true),
-            attach_stderr: Some(true),
-            cmd: Some(words),
-            ..CreateExecOptions::default()
-        };
-        let exec = self
-            .docker
-            .create_exec(&self.sidecar(node), options)
-            .await?;
-        let attached = StartExecOptions::default();
-        let mut printed = String::new();
-        if let StartExecResults::Attached { mut output, .. } =
-            self.docker.start_exec(&exec.id, Some(attached)).await?
-        {
-            while let Some(piece) = output.next().await {
-                printed.push_str(&piece?.to_string());
-            }
-        }
-        Ok(printed)
-    }
 }
 
 #[async_trait]
@@ -307,13 +276,9 @@ impl Cluster for Containers {
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         self.known(node)?;
-        let what = format!("the agent's `{}`", command.name());
-        let printed = self
-            .exec(node, command)
-            .await
-            .map_err(engine::on(node, &what))?;
-        serde_json::from_str(printed.trim())
-            .map_err(|error| refused(what, node, format!("{error}: {printed:?}")))
+        let program = self.agent.words(PROGRAM);
+        let reply = agent::execute(&self.docker, &self.sidecar(node), &program, command).await;
+        reply.map_err(|why| refused(format!("the agent's `{}`", command.name()), node, why))
     }
 
     async fn reach(

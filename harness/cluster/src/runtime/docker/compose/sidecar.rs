@@ -9,7 +9,6 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::container::AttachContainerResults;
 use bollard::errors::Error;
-use bollard::exec::{CreateExecOptions, StartExecResults};
 use bollard::models::{
     ContainerCreateBody, EndpointSettings, HostConfig, NetworkConnectRequest, NetworkingConfig,
 };
@@ -23,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::artifacts::{Artifacts, Executable};
 use crate::runtime::docker::network::SIDECAR_SUFFIX;
-use crate::runtime::docker::{engine, heal, image};
+use crate::runtime::docker::{agent, engine, heal, image};
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -165,25 +164,6 @@ impl Launcher {
 
     /// Runs a command in the agent's container of this name.
     pub async fn execute(&self, name: &str, command: &AgentCommand) -> Result<AgentReply, String> {
-        let options = CreateExecOptions {
-            attach_stdout: Some(true),
-            attach_stderr: Some(true),
-            cmd: Some([self.image.words.clone(), command.arguments()].concat()),
-            ..CreateExecOptions::default()
-        };
-        let mut printed = String::new();
-        let executed = async {
-            let exec = self.docker.create_exec(name, options).await?;
-            if let StartExecResults::Attached { mut output, .. } =
-                self.docker.start_exec(&exec.id, None).await?
-            {
-                while let Some(piece) = output.next().await {
-                    printed.push_str(&piece?.to_string());
-                }
-            }
-            Ok(())
-        };
-        executed.await.map_err(|error| engine::message(&error))?;
-        serde_json::from_str(printed.trim()).map_err(|_| format!("the agent printed {printed:?}"))
+        agent::execute(&self.docker, name, &self.image.words, command).await
     }
 }
