@@ -74,23 +74,8 @@ pub fn find(name: &str) -> Option<&'static Setting> {
 pub fn nearest(name: &str) -> &'static str {
     let names = SETTINGS.iter().map(|setting| setting.name);
     names
-        .min_by_key(|known| edit_distance(known, name))
+        .min_by_key(|known| strsim::levenshtein(known, name))
         .expect("the table is not empty")
-}
-
-pub(super) fn edit_distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.iter().enumerate() {
-            let replaced = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }
 
 macro_rules! setting {

@@ -145,7 +145,7 @@ pub fn find(table: &'static [TopicSetting], name: &str) -> Result<&'static Topic
         .ok_or_else(|| {
             let name = shown(name);
             let names = table.iter().map(|setting| setting.name);
-            let near = names.min_by_key(|known| settings::edit_distance(known, &name));
+            let near = names.min_by_key(|known| strsim::levenshtein(known, &name));
             format!(
                 "{name:?} is no setting (did you mean {}?)",
                 near.unwrap_or_default()

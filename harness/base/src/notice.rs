@@ -2,7 +2,9 @@
 //! for a broker. A run redirects them into its events; outside a run they go to standard error.
 
 use std::cell::RefCell;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use crate::threads::lock;
 
 /// Reports a line of progress to the current run's observer.
 #[macro_export]
@@ -46,7 +48,7 @@ impl Drop for Redirection {
 
 fn set(scope: Scope, sink: Option<Sink>) {
     match scope {
-        Scope::Process => *OF_PROCESS.lock().unwrap_or_else(PoisonError::into_inner) = sink,
+        Scope::Process => *lock(&OF_PROCESS) = sink,
         Scope::Thread => OF_THREAD.set(sink),
     }
 }

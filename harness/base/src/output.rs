@@ -3,10 +3,12 @@
 
 use std::fmt;
 use std::io::Write;
+use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Mutex, PoisonError};
 
 use checker::report::text::{visible, without_runner_commands};
+
+use crate::threads::lock;
 
 /// Prints a line for the user to standard error, ignoring write errors.
 #[macro_export]
@@ -49,7 +51,7 @@ pub fn write_stderr(line: fmt::Arguments<'_>) {
 }
 
 fn write_printable(text: &str) {
-    let diverted = DIVERTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let diverted = lock(&DIVERTED);
     let taken = diverted
         .as_ref()
         .is_some_and(|to| text.lines().all(|line| to.send(line.to_owned()).is_ok()));
@@ -67,7 +69,7 @@ const ERASE_LINE: &str = "\r\x1b[K";
 /// Replaces the status line on standard error, which must be a terminal that is wider than the
 /// line. An empty line removes it.
 pub fn set_status(line: &str) {
-    let mut status = STATUS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut status = lock(&STATUS);
     *status = visible(line).replace('\n', " ");
     let _ = std::io::stderr().write_all(format!("{ERASE_LINE}{status}").as_bytes());
 }
@@ -75,7 +77,7 @@ pub fn set_status(line: &str) {
 /// Takes the status line away while `write` prints whole lines, so that no copy of it stays.
 #[doc(hidden)]
 pub fn above_status<T>(write: impl FnOnce() -> T) -> T {
-    let status = STATUS.lock().unwrap_or_else(PoisonError::into_inner);
+    let status = lock(&STATUS);
     if status.is_empty() {
         drop(status);
         return write();
@@ -109,12 +111,12 @@ pub fn for_the_log(text: String) -> String {
 #[must_use]
 pub fn divert() -> Receiver<String> {
     let (to, lines) = channel();
-    *DIVERTED.lock().unwrap_or_else(PoisonError::into_inner) = Some(to);
+    *lock(&DIVERTED) = Some(to);
     lines
 }
 
 pub fn undivert() {
-    *DIVERTED.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    *lock(&DIVERTED) = None;
 }
 
 /// Standard error as a [`Write`]. Each write is treated as complete lines.

@@ -6,7 +6,7 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout, Command};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use checker::report::text::{clip, visible};
 use nix::sys::signal::Signal;
 
 use crate::process::{Process, Spawner};
+use crate::threads::lock;
 use crate::{signals, supervisor};
 
 /// A log keeps this much of the beginning of the output, and as much of its end.
@@ -25,6 +26,16 @@ const POLL: Duration = Duration::from_millis(10);
 /// Splits a command line as a shell does, without expanding anything.
 pub fn words(line: &str) -> Result<Vec<String>, String> {
     shlex::split(line).ok_or_else(|| "a quote is not closed".to_owned())
+}
+
+/// One shell word that stands for `word`. Unlike `shlex`, it leaves `--flag=a,b` readable.
+#[must_use]
+pub fn quoted(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=.,:/@+%".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Checks that a command line begins with an executable file.
@@ -165,7 +176,7 @@ impl Log {
     }
 
     fn state(&self) -> MutexGuard<'_, LogState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub fn write(&self, bytes: &[u8]) {

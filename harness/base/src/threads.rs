@@ -1,5 +1,7 @@
 //! Runs blocking work (librdkafka, the checker) on its own thread, next to asynchronous work.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 use anyhow::Context as _;
 use tokio::sync::oneshot;
 
@@ -27,4 +29,9 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
         .build()
         .context("no asynchronous runtime")?;
     Ok(runtime.block_on(future))
+}
+
+/// Locks a mutex, ignoring poisoning.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,9 +1,10 @@
 //! Early shutdown of a run. The first SIGINT, SIGTERM or SIGHUP shuts it down gracefully, and the
 //! second aborts it. Both clean up.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use harness_base::threads::lock;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -63,13 +64,13 @@ impl ShutdownSignal {
     }
 
     pub(crate) fn request(&self, level: Shutdown) {
-        let mut now = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut now = lock(&self.0.0);
         *now = level.max(*now);
         self.0.1.notify_waiters();
     }
 
     pub(crate) fn get(&self) -> Shutdown {
-        *self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0.0)
     }
 
     /// Whether any shutdown was requested.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use checker::history::transactions::BY_TIME;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::traffic::drain::Ranges;
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
+use harness_base::threads::lock;
 use harness_kafka::kafka::{Brokers, PartitionOffsets};
 use harness_kafka::metrics;
 
@@ -156,7 +157,7 @@ impl Sampler {
 
     /// Updates the newest samples, ignoring those of deposed leaders.
     fn note(&self, leader: i32, offsets: &BTreeMap<i32, PartitionOffsets>) {
-        let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ends = lock(&self.ends);
         for (partition, response) in offsets {
             let Some(high_watermark) = response.high_watermark else {
                 continue;

@@ -1,11 +1,13 @@
 //! An in-memory history, timed by tokio's clock, for simulations.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::{Event, OnlineChecker};
+
+use crate::threads::lock;
 
 struct Lines {
     text: Vec<u8>,
@@ -33,7 +35,7 @@ impl Memory {
     }
 
     fn lines(&self) -> MutexGuard<'_, Lines> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.lines)
     }
 
     /// Appends an event and returns its index.

@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 use super::alarm::{CheckerThread, OnlineChecker, Violation};
 use super::{Event, Memory};
 
+use crate::threads::lock;
+
 /// The longest time that an event stays buffered.
 pub const FLUSH_EVERY: Duration = Duration::from_millis(50);
 /// The longest time that a client blocks on a full queue.
@@ -263,7 +265,7 @@ impl Shared {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 
     fn fail(&self, queue: &mut Queue, why: String) {

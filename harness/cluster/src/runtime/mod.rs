@@ -27,11 +27,12 @@ mod startup;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use clap::ValueEnum;
 use futures_util::future::try_join_all;
+use harness_base::threads::lock;
 use harness_security::Connector;
 use nemesis::{Cluster, ClusterError, FaultKind, NodeId, Platform, journal};
 use serde::{Deserialize, Serialize};
@@ -164,11 +165,6 @@ impl RuntimeError {
 fn refused(what: impl Into<String>, node: NodeId, why: impl Display) -> ClusterError {
     let (what, why) = (what.into(), why.to_string());
     ClusterError::Refused { what, node, why }
-}
-
-/// Locks a mutex, ignoring poisoning.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The specification of a cluster.

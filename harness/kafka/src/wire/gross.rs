@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::{Bytes, BytesMut};
+use harness_base::threads::lock;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -73,10 +74,7 @@ impl Gross {
         }
         let request: ProduceRequest =
             decode(head.version, &request.slice(head.body_at(request)?..))?;
-        let mut next_offsets = self
-            .next_offsets
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut next_offsets = lock(&self.next_offsets);
         let mut response = ProduceResponse::default();
         for topic in request.topic_data {
             let mut acknowledged = TopicProduceResponse::default()

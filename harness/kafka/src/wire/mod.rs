@@ -27,10 +27,11 @@ mod shapes;
 mod upstream;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use harness_base::threads::lock;
 use nemesis::Client;
 use nemesis::wire::{Request, WireFault, WireOrder, WireStatus};
 use rand::{Rng, SeedableRng};
@@ -123,13 +124,11 @@ fn ms(ms: u32) -> Duration {
 
 impl Wire {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn metadata_cache(&self) -> MutexGuard<'_, MetadataCache> {
-        self.metadata_cache
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.metadata_cache)
     }
 
     /// Executes an order idempotently, and returns the faults in effect.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use broker::meta::image::Endpoint;
@@ -11,6 +11,7 @@ use broker::net::{self, TcpListener, TcpStream};
 use broker::sim::net::SimListener;
 use broker::sim::process::{machine, on_machine};
 use broker::sim::world;
+use harness_base::threads::lock;
 use harness_security::Connector;
 use nemesis::wire::{WireOrder, WireStatus};
 use nemesis::{ClusterError, NodeId};
@@ -49,10 +50,7 @@ impl KafkaProxy {
         let behind = Arc::new(Mutex::new(behind));
         let current = behind.clone();
         let destination = move |_: &TcpStream| {
-            let (host, port) = current
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clone();
+            let (host, port) = lock(&current).clone();
             Some(Endpoint { host, port })
         };
         let serving = tokio::spawn(serve(listener, address, destination, context));
@@ -75,7 +73,7 @@ impl KafkaProxy {
 
     /// Changes the broker's address, for new connections.
     pub fn moves_to(&self, behind: (String, u16)) {
-        *self.behind.lock().unwrap_or_else(PoisonError::into_inner) = behind;
+        *lock(&self.behind) = behind;
     }
 }
 

@@ -1,9 +1,10 @@
 //! Runs the nemesis beside the clients, records its steps, and attributes its failures.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOCKED};
 use harness_base::history::{self, Kind, Process, Recorder, Value};
+use harness_base::threads::lock;
 use harness_cluster::runtime::NoCluster;
 use harness_workload::traffic::Clients;
 use nemesis::executor::ExecutedFault;
@@ -28,7 +29,7 @@ impl nemesis::Observer for StepRecorder {
         let event = history::Event::new(Process::Nemesis, Kind::Info, name, value);
         self.0.record(event);
         self.1(Event::Fault(step));
-        (self.2.lock().unwrap_or_else(PoisonError::into_inner)).step(step);
+        lock(&self.2).step(step);
     }
 }
 
@@ -48,7 +49,7 @@ impl Nemesis {
 
     /// Whether no fault is between its start and the verification of its healing.
     pub fn is_idle(&self) -> bool {
-        let watch = self.failover.lock().unwrap_or_else(PoisonError::into_inner);
+        let watch = lock(&self.failover);
         self.is_over() || watch.is_idle()
     }
 
@@ -59,7 +60,7 @@ impl Nemesis {
 
     /// Records that the cluster has not failed over in time, if so.
     pub fn check_failover(&self, recorder: &Recorder, invoked: u64, acknowledged: u64) {
-        let mut watch = self.failover.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watch = lock(&self.failover);
         if let Some(what) = watch.check(invoked, acknowledged) {
             recorder.observe(WRITES_BLOCKED, what);
         }

@@ -2,10 +2,11 @@
 //! revocation.
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use harness_base::threads::lock;
 use rdkafka::bindings::{RD_KAFKA_EVENT_ERROR, RD_KAFKA_EVENT_FETCH, RD_KAFKA_EVENT_REBALANCE};
 use rdkafka::client::ClientContext;
 use rdkafka::config::RDKafkaLogLevel;
@@ -94,7 +95,7 @@ impl ConsumerContext for Rebalances {
             Rebalance::Error(_) => return,
         };
         let partitions = list.elements().iter().map(|one| one.partition()).collect();
-        let mut moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut moved = lock(&self.moved);
         moved.push(AssignmentChange {
             assigned,
             partitions,
@@ -202,10 +203,7 @@ impl GroupReader {
             };
         }
         let rebalances = self.consumer.context();
-        let mut moved = rebalances
-            .moved
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut moved = lock(&rebalances.moved);
         (received, std::mem::take(&mut *moved))
     }
 

@@ -1,13 +1,14 @@
 //! Options of our own clients, where real clients differ from each other, and the protocol
 //! violations that they observe in brokers' responses.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use harness_base::history::Recorder;
+use harness_base::threads::lock;
 
 /// What a consumer does when its offset is out of range (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -96,6 +97,6 @@ impl ProtocolViolations {
     }
 
     fn list(&self) -> MutexGuard<'_, Vec<ProtocolViolation>> {
-        self.list.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.list)
     }
 }

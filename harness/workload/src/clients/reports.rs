@@ -11,10 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
+use harness_base::threads::lock;
 use rdkafka::ClientConfig;
 use rdkafka::bindings::rd_kafka_msg_status_t;
 use rdkafka::client::{Client, ClientContext};
@@ -140,7 +141,7 @@ impl Reports {
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 
     pub fn count(&self) -> usize {

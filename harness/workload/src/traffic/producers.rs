@@ -1,13 +1,14 @@
 //! The producers of the main phase: one thread, one process of the history, one batch at a time.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use checker::history::record_keys::{RECORD_KEYS, TOMBSTONES};
 use harness_base::payload::Identity;
+use harness_base::threads::lock;
 use nemesis::Client;
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;
@@ -69,7 +70,7 @@ impl Task {
 
     fn next_batch(&self) -> Vec<Outgoing> {
         self.next.fetch_add(1, Ordering::Relaxed);
-        let mut plan = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plan = lock(&self.plan);
         plan.next_batch()
     }
 }

@@ -12,6 +12,7 @@ use super::throttling::{Api, Throttling};
 use crate::clients::subprocess::SlotOccupant;
 use crate::clients::{ClientSettings, ClientSlots, Library};
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
+use harness_base::threads::lock;
 
 /// Counters for progress and for the end of the main phase; the verdict never rests on them.
 #[derive(Debug, Default)]
@@ -98,7 +99,7 @@ struct Control {
 
 impl Control {
     fn lock(&self) -> MutexGuard<'_, ()> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 }
 

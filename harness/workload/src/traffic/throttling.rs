@@ -1,7 +1,7 @@
 //! Throttling by a quota: it is recorded, and clients that wait for the cluster allow for it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use checker::history::observation::THROTTLED;
@@ -9,6 +9,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use harness_base::history::Recorder;
+use harness_base::threads::lock;
 
 /// A shorter throttle time is recorded, but is no reason to wait for longer.
 const NOTICEABLE: Duration = Duration::from_millis(100);
@@ -32,7 +33,7 @@ impl Throttling {
         let Some(time) = time else { return };
         let millis = time.as_millis() as u64;
         let message = format!("a broker throttled {api:?} requests for {millis} ms");
-        let mut all = self.until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.until);
         if !all.contains_key(&api) {
             notice!("quota: {message}");
         }
@@ -47,7 +48,7 @@ impl Throttling {
 
     /// When the last throttling ends or ended, if that is after `since`.
     pub fn until(&self, api: Api, since: Instant) -> Option<Instant> {
-        let all = self.until.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = lock(&self.until);
         all.get(&api)
             .copied()
             .flatten()

@@ -2,8 +2,8 @@
 //! visible entirely or not at all. One in ten, drawn from the seed, is aborted on purpose, and
 //! `--transaction-kinds` adds further variants.
 
+use std::sync::Mutex;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use super::{Clients, threads};
 use crate::clients::{Outgoing, Reader, expect_ready};
 use harness_base::history::{Kind, Process};
 use harness_base::seed::{self, Use};
+use harness_base::threads::lock;
 use harness_kafka::kafka::TransactionVersion;
 
 /// Backoff after a transaction that left its producer unusable.
@@ -158,10 +159,6 @@ struct Occupant<'a> {
     session: Session,
     /// The consumer of transactions that poll, and the process to which it was assigned.
     reader: Option<(Process, Reader)>,
-}
-
-fn lock(writer: &Mutex<Writer>) -> MutexGuard<'_, Writer> {
-    writer.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn new_session(clients: &Clients, writer: &Mutex<Writer>) -> Session {

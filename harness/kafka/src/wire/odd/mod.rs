@@ -18,7 +18,7 @@ mod oddity;
 mod past;
 mod stored;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +31,7 @@ use super::frame::RequestHead;
 use super::metadata_cache::{CacheKey, MetadataCache};
 use super::response;
 use harness_base::seed::{self, Use};
+use harness_base::threads::lock;
 
 pub use gaps::is_filler;
 pub use oddity::Oddity;
@@ -122,7 +123,7 @@ impl Odd {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// A filler request to send before this one. Its response is discarded.

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::work::Work;
 use harness_base::process::{Process, Spawner};
 use harness_base::signals;
+use harness_base::threads::lock;
 
 /// Every client begins an operation within this time.
 const WORK_WITHIN: Duration = Duration::from_secs(10);
@@ -106,7 +107,7 @@ impl ClientSlot {
     }
 
     fn state(&self) -> MutexGuard<'_, SlotState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Waits until the slot is vacant, and occupies it; `None` if the slot is closed.
@@ -216,24 +217,24 @@ impl ClientSlots {
 
     pub fn open(&self, client: Client) -> Arc<ClientSlot> {
         let slot = Arc::new(ClientSlot::new(self.host.clone()));
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = lock(&self.slots);
         slots.insert(client, slot.clone());
         slot
     }
 
     fn slot_of(&self, client: Client) -> Option<(Client, Arc<ClientSlot>)> {
-        let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let slots = lock(&self.slots);
         let client = client.among(slots.keys().copied())?;
         Some((client, slots.get(&client)?.clone()))
     }
 
     fn note(&self, tag: &str, hit: Hit) {
-        let mut hits = self.hits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hits = lock(&self.hits);
         hits.insert(tag.to_owned(), hit);
     }
 
     fn hit(&self, tag: &str) -> Option<Hit> {
-        let hits = self.hits.lock().unwrap_or_else(PoisonError::into_inner);
+        let hits = lock(&self.hits);
         hits.get(tag).cloned()
     }
 }

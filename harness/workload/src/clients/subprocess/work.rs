@@ -1,8 +1,9 @@
 //! Tracks the operations of a client subprocess.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use harness_base::process::Process;
+use harness_base::threads::lock;
 
 /// A client subprocess and its operation in flight, so that the nemesis can time a fault.
 pub(crate) struct Work {
@@ -26,7 +27,7 @@ impl Work {
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.progress)
     }
 
     /// Counts an invocation.

@@ -5,10 +5,11 @@
 //! from then until the run begins.
 
 use std::ffi::c_int;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use harness_base::threads::lock;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, raise, sigaction};
 
 const POLL: Duration = Duration::from_millis(50);
@@ -27,7 +28,7 @@ pub struct Deferred(());
 
 impl Deferred {
     pub fn begin() -> Self {
-        let mut replaced = REPLACED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replaced = lock(&REPLACED);
         replaced.0 += 1;
         if replaced.0 > 1 {
             return Self(());
@@ -63,7 +64,7 @@ impl Deferred {
 
 impl Drop for Deferred {
     fn drop(&mut self) {
-        let mut replaced = REPLACED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replaced = lock(&REPLACED);
         replaced.0 -= 1;
         if replaced.0 > 0 {
             return;

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use harness_base::program::quoted;
 use nemesis::agent::serve::{Greeting, PROTOCOL};
 use object::Endianness;
 use object::elf::FileHeader64;
@@ -168,11 +169,6 @@ fn command_of(path: &str) -> String {
         true => format!("{} {}", quoted(path), Role::Agent.word()),
         false => quoted(path),
     }
-}
-
-/// One shell word that stands for `text`.
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// The program and, so that the node's libc does not matter, its loader and libraries. Also returns
