@@ -5,6 +5,7 @@ use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
 use kafka_protocol::protocol::Encodable as _;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
+use test_needs::needs;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
@@ -184,6 +185,7 @@ async fn a_client_shows_its_certificate() {
     }
 }
 
+#[needs(openssl, keytool)]
 #[tokio::test]
 async fn stores_are_read_as_openssl_and_keytool_write_them() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new().unwrap());
@@ -213,9 +215,7 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
             "keytool -importkeystore -srckeystore p12 -srcstorepass sesame -destkeystore jks -deststoretype JKS -deststorepass sesame",
         ),
     ] {
-        if !shell(dir.path(), command) {
-            return;
-        }
+        shell(dir.path(), command);
         let path = dir.path().join(store);
         for (password, expected) in [("sesame", "in"), ("barley", "password")] {
             let stores = ["trust", "key"].map(|kind| {
@@ -235,7 +235,7 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
     }
     let others = "keytool -importkeystore -srckeystore p12 -srcstorepass sesame -destkeystore jceks -deststoretype JCEKS -deststorepass sesame \
         && openssl pkcs8 -topk8 -v2 des3 -in key -passout pass:sesame -out other";
-    assert!(shell(dir.path(), others));
+    shell(dir.path(), others);
     let read = |name| std::fs::read(dir.path().join(name)).unwrap();
     let trusted = |name| stores::certificates(&read(name), Some("sesame")).unwrap();
     assert_eq!(trusted("jceks"), trusted("jks"));
@@ -248,24 +248,18 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
     }
 }
 
-/// Runs a command that must succeed. Returns false if its program is not installed.
-fn shell(dir: &std::path::Path, command: &str) -> bool {
+/// Runs a command that must succeed.
+fn shell(dir: &std::path::Path, command: &str) {
     let mut shell = Command::new("sh");
     let made = shell
         .args(["-c", command])
         .current_dir(dir)
         .output()
         .unwrap();
-    if made.status.code() == Some(127) {
-        // Bypasses the capture of test output.
-        let notice = format!("SKIPPED: no program for `{command}`\n");
-        std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes()).unwrap();
-        return false;
-    }
     assert!(made.status.success(), "{made:?}");
-    true
 }
 
+#[needs(openssl)]
 #[tokio::test]
 async fn a_sha1_signature_is_named_and_the_advice_works() {
     let dir = tempfile::tempdir().unwrap();
@@ -274,9 +268,7 @@ async fn a_sha1_signature_is_named_and_the_advice_works() {
         "{new} -subj /CN=ca -keyout ca.key -out ca && {new} -subj /CN=one.test -keyout key -out crt \
          -CA ca -CAkey ca.key -sha1 -addext basicConstraints=CA:FALSE"
     );
-    if !shell(dir.path(), &command) {
-        return;
-    }
+    shell(dir.path(), &command);
     let read = |name| std::fs::read_to_string(dir.path().join(name)).unwrap();
     let (certificate, key) = (read("crt"), read("key"));
     let issued = Issued { certificate, key };
