@@ -6,9 +6,9 @@
 
 use std::time::Instant;
 
-use checker::Model;
-use checker::history::read::read_from;
-use checker::simulate::{Plan, generate};
+use checker::api::Model;
+use checker_history::read::read_from;
+use checker_simulate::{Plan, generate};
 use serde_json::{Map, Value as Json};
 
 const ORDERS: [&str; 5] = [

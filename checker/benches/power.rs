@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write as _};
 use std::thread;
 
-use checker::memory::LargeTables;
-use checker::simulate::{Injection, Plan, generate};
-use checker::verdict::Conclusion;
-use checker::{Model, Options, Verdict, check_reader};
+use checker::api::{Model, Options, Verdict, check_reader};
+use checker_base::memory::LargeTables;
+use checker_simulate::{Injection, Plan, generate};
+use checker_verdict::Conclusion;
 use mimalloc::MiMalloc;
 
 #[global_allocator]
@@ -51,10 +51,7 @@ fn clean(operations: u64, turn: u64) -> Plan {
 
 /// Checks a history while it is generated; gives back how many faults were put in too.
 fn checked(plan: &Plan, options: &Options) -> (BTreeMap<&'static str, u64>, Verdict) {
-    let options = Options {
-        model: plan.model,
-        ..options.clone()
-    };
+    let options = options.clone().with_model(plan.model);
     let (reader, writer) = io::pipe().expect("a pipe");
     thread::scope(|scope| {
         let generated = scope.spawn(|| {

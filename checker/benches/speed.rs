@@ -25,11 +25,11 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use checker::compression::Output;
-use checker::memory::LargeTables;
-use checker::simulate::{Plan, generate};
-use checker::verdict::Conclusion;
-use checker::{Model, Options, check_path};
+use checker::api::{Model, Options, check_path};
+use checker_base::memory::LargeTables;
+use checker_history::compression::Output;
+use checker_simulate::{Plan, generate};
+use checker_verdict::Conclusion;
 use mimalloc::MiMalloc;
 
 #[global_allocator]
@@ -259,10 +259,7 @@ fn regained(cost: &Cost) -> f64 {
 }
 
 fn check_once(path: &Path, model: Model) -> Cost {
-    let options = Options {
-        model,
-        ..Options::default()
-    };
+    let options = Options::default().with_model(model);
     // The peak is counted from here on, where the kernel allows it.
     let _ = fs::write("/proc/self/clear_refs", "5");
     let (began, before) = (Instant::now(), cpu_seconds());

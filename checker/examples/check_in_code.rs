@@ -9,8 +9,7 @@
 use std::error::Error;
 use std::io::Cursor;
 
-use checker::history::read::read_from;
-use checker::{Options, check, explain};
+use checker::api::{Conclusion, Options, check, explain, read_from};
 use serde_json::{Value as Json, json};
 
 /// What a test records: an invocation and its completion for each operation.
@@ -57,11 +56,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let options = Options::default();
     let verdict = check(&history, &options)?;
     println!("{}", verdict.sentence);
-    assert_eq!(verdict.verdict.word(), "invalid");
+    assert_eq!(verdict.verdict, Conclusion::Invalid);
     assert_eq!(verdict.anomalies["lost-write"][0]["value"], json!(2));
 
-    let told = explain::explain(&history, &options, &"lost-write/1".parse()?)?;
-    for (at, step) in (1..).zip(&told.steps) {
+    let explanation = explain(&history, &options, &"lost-write/1".parse()?)?;
+    for (at, step) in (1..).zip(&explanation.steps) {
         println!("{at}. {}", step.says);
     }
     Ok(())

@@ -3,16 +3,16 @@
 //!
 //! `cargo run -p checker --example gallery -- FOLDER`
 
-#[path = "../tests/gallery/table.rs"]
+#[path = "../tests/suite/gallery/table.rs"]
 mod table;
 
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use checker::explain::explain;
-use checker::history::read::read_path;
-use checker::report::scene::{Theme, png, svg};
+use checker_draw::{Theme, png, svg};
+use checker_explain::explain;
+use checker_history::read::read_path;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = std::env::args()
@@ -24,17 +24,22 @@ fn main() -> Result<(), Box<dyn Error>> {
     for case in table::cases() {
         let (options, anomaly) = (case.options(), case.kind.name());
         let history = read_path(&case.path("bad"))?;
-        let told = explain(&history, &options, &format!("{anomaly}/1").parse()?)?;
+        let explanation = explain(&history, &options, &format!("{anomaly}/1").parse()?)?;
         let file = case.name().replace('/', "-");
-        let picture = svg::document(&told.picture, Theme::Light);
+        let picture = svg::document(&explanation.picture, Theme::Light);
         std::fs::write(folder.join(format!("{file}.svg")), &picture)?;
         png::write(
-            &told.picture,
+            &explanation.picture,
             Theme::Light,
             &folder.join(format!("{file}.png")),
         )?;
-        write!(page, "<h2>{}</h2><p>{}</p><ol>", case.name(), told.sentence)?;
-        for step in &told.steps {
+        write!(
+            page,
+            "<h2>{}</h2><p>{}</p><ol>",
+            case.name(),
+            explanation.sentence
+        )?;
+        for step in &explanation.steps {
             write!(page, "<li>{}</li>", step.says)?;
         }
         let (place, arguments) = (case.place("bad"), case.arguments());

@@ -12,8 +12,7 @@ use std::error::Error;
 use std::io::{BufRead, BufReader, stdin};
 use std::process::ExitCode;
 
-use checker::Options;
-use checker::online::Session;
+use checker::api::{Options, Session};
 use checker::simulate::{Injection, Plan, generate};
 
 /// Events between two questions for the verdict so far, which costs as much as a check.
@@ -33,9 +32,10 @@ fn made_up() -> Result<Vec<u8>, Box<dyn Error>> {
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let piped = std::env::args().nth(1).is_some_and(|name| name == "-");
-    let lines: Box<dyn BufRead> = match piped {
-        true => Box::new(BufReader::new(stdin())),
-        false => Box::new(std::io::Cursor::new(made_up()?)),
+    let lines: Box<dyn BufRead> = if piped {
+        Box::new(BufReader::new(stdin()))
+    } else {
+        Box::new(std::io::Cursor::new(made_up()?))
     };
     let mut session = Session::new(Options::default());
     for (number, line) in (1..).zip(lines.lines()) {

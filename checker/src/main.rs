@@ -6,20 +6,21 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use checker::command_line::files::{convert_to, into_file, unwritable};
+use checker::command_line::{Check, Cli, Command, Generate, print};
+use checker_analysis::consume_counts::consume_counts;
+use checker_analysis::profile::{PROFILES, Profile};
+use checker_base::CheckError;
+use checker_base::memory::LargeTables;
+use checker_base::text::{visible, without_runner_commands};
+use checker_history::compression::Output;
+use checker_history::read::{Format, Source, copy, edn_file_to_jsonl, jsonl_to_edn, read_path};
+use checker_report as report;
+use checker_simulate::generate;
+use checker_verdict::check_path;
 use clap::Parser;
 use clap::error::ErrorKind;
 use mimalloc::MiMalloc;
-
-use checker::analysis::consume_counts::consume_counts;
-use checker::cli::files::{convert_to, into_file, unwritable};
-use checker::cli::{Check, Cli, Command, Generate, print};
-use checker::compression::Output;
-use checker::history::read::{Format, Source, copy, edn_file_to_jsonl, jsonl_to_edn, read_path};
-use checker::memory::LargeTables;
-use checker::report::text::{visible, without_runner_commands};
-use checker::simulate::generate;
-use checker::verdict::profile::Profile;
-use checker::{CheckError, check_path, report};
 
 #[global_allocator]
 static MEMORY: LargeTables<MiMalloc> = LargeTables(MiMalloc);
@@ -87,7 +88,7 @@ fn run(command: &Command) -> anyhow::Result<u8> {
         Command::Profiles { name, json } => {
             let profiles = match name {
                 Some(name) => vec![Profile::named(name)?],
-                None => checker::verdict::profile::PROFILES.iter().collect(),
+                None => PROFILES.iter().collect(),
             };
             let text = if *json {
                 print::profiles_json(&profiles)

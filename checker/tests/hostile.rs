@@ -7,9 +7,9 @@ use std::fs;
 use std::io::{Cursor, Write};
 use std::path::Path;
 
-use checker::compression::Output;
-use checker::history::read::{edn_to_jsonl, jsonl_to_edn, read_edn, read_from, read_path};
-use checker::{History, Model, Options, check};
+use checker::api::{History, Model, Options, check};
+use checker_history::compression::Output;
+use checker_history::read::{edn_to_jsonl, jsonl_to_edn, read_edn, read_from, read_path};
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
@@ -26,13 +26,11 @@ const GOOD: &str = r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"txn",
 fn judge(history: &History) {
     for model in [Model::Kafka, Model::ListAppend] {
         for profile in ["safe", "jepsen"] {
-            let options = Options {
-                model,
-                profile: profile.to_owned(),
-                ww_deps: true,
-                strict_reads: true,
-                ..Options::default()
-            };
+            let options = Options::default()
+                .with_model(model)
+                .with_profile(profile)
+                .with_ww_deps(true)
+                .with_strict_reads(true);
             check(history, &options).unwrap_or_else(|error| panic!("{model:?} {profile}: {error}"));
         }
     }
@@ -208,7 +206,7 @@ proptest! {
         let mut twice = Vec::new();
         again.write_to(&mut twice).expect("memory");
         prop_assert_eq!(again.ops().len(), history.ops().iter().filter(|op| {
-            op.function != checker::history::Function::Nemesis
+            op.function != checker_history::Function::Nemesis
         }).count(), "{}", text);
     }
 }

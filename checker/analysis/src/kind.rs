@@ -6,6 +6,7 @@ macro_rules! kinds {
     ($($file:ident: $($kind:ident $(= $variant:ident)?),+;)*) => {
         /// An anomaly type, ordered from the most severe.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
         pub enum Kind {
             $($(#[doc = concat!("See `anomalies/", stringify!($file), ".rs`.")] $kind,)+)*
         }
@@ -15,6 +16,7 @@ macro_rules! kinds {
             pub const ALL: &'static [Kind] = &[$($(Kind::$kind,)+)*];
 
             /// The file of `anomalies/` that defines it.
+            #[doc(hidden)]
             #[must_use]
             pub const fn file(self) -> &'static str {
                 match self {

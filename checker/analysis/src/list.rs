@@ -75,7 +75,6 @@ macro_rules! every_anomaly {
                 ExistsSessionSi = SESSION_SI, ExistsSessionSerializable = SESSION_SERIALIZABLE,
                 ExistsStrongPl1 = STRONG_PL1, ExistsStrongPl2 = STRONG_PL2,
                 ExistsStrongSi = STRONG_SI, ExistsPlSs = PL_SS;
-            // Last, so that the released variants keep their discriminants.
             writes_blocked: WritesBlocked;
             unprocessed_input: UnprocessedInput;
             search_past_lso: SearchPastLso;

@@ -5,6 +5,8 @@
 //! least 2. Each anomaly lists where other profiles differ. `jepsen` allows exactly what
 //! jepsen.tests.kafka allows.
 
+use std::borrow::Cow;
+use std::ops::Deref;
 use std::sync::LazyLock;
 
 use checker_base::{CheckError, Options, SubVia};
@@ -195,7 +197,7 @@ impl Profile {
 }
 
 /// A profile applied to one history. Decides whether each finding is allowed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct AppliedProfile {
     /// The profile.
     pub profile: &'static Profile,
@@ -213,8 +215,24 @@ pub struct AppliedProfile {
     compacts: bool,
 }
 
-#[doc(hidden)]
-pub use AppliedProfile as Bench;
+/// An [`AppliedProfile`], or a type that stands for one. [`Dialect`] and [`Facts`] are public
+/// types, so their methods must also take the released form of a profile.
+pub trait Applied {
+    /// The profile.
+    fn applied(&self) -> Cow<'_, AppliedProfile>;
+}
+
+impl Applied for AppliedProfile {
+    fn applied(&self) -> Cow<'_, AppliedProfile> {
+        Cow::Borrowed(self)
+    }
+}
+
+impl<Pointer: Deref<Target: Applied>> Applied for Pointer {
+    fn applied(&self) -> Cow<'_, AppliedProfile> {
+        (**self).applied()
+    }
+}
 
 impl AppliedProfile {
     /// Evaluates the profile's conditions from the history and the options.
@@ -401,8 +419,8 @@ fn leader_changes(history: &History) -> Vec<Changed> {
 impl Dialect {
     /// The dialect that a profile uses.
     #[must_use]
-    pub fn of(applied: &AppliedProfile) -> Dialect {
-        if applied.profile.id == ProfileId::Jepsen {
+    pub fn of(applied: &impl Applied) -> Dialect {
+        if applied.applied().profile.id == ProfileId::Jepsen {
             Dialect::Jepsen
         } else {
             Dialect::Own
@@ -414,8 +432,9 @@ impl<'h> Facts<'h> {
     /// Derives the facts for a profile: in its dialect, and with its `acks` if the history has
     /// none.
     #[must_use]
-    pub fn judged_by(history: &'h History, applied: &AppliedProfile) -> Facts<'h> {
-        let mut facts = Facts::derive(history, Dialect::of(applied));
+    pub fn judged_by(history: &'h History, applied: &impl Applied) -> Facts<'h> {
+        let applied = applied.applied();
+        let mut facts = Facts::derive(history, Dialect::of(&applied));
         facts.acks = applied.acks;
         facts.excuses_aborts = applied.excuses_aborts();
         facts
@@ -448,10 +467,7 @@ mod tests {
     /// The types that a profile forbids in a script.
     fn forbidden(profile: &str, text: &str) -> Vec<&'static str> {
         let history = checker_history::script::script(text);
-        let options = Options {
-            profile: profile.to_owned(),
-            ..Options::default()
-        };
+        let options = Options::default().with_profile(profile);
         let applied = AppliedProfile::new(&history, &options).expect("it exists");
         let facts = Facts::judged_by(&history, &applied);
         testing::names(&crate::run(&facts, &applied, &options).0)

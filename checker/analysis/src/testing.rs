@@ -32,10 +32,7 @@ pub(crate) fn own(text: &str) -> Findings<'static> {
 
 /// Like [`own`], with write dependencies.
 pub(crate) fn own_with_ww(text: &str) -> Findings<'static> {
-    let options = Options {
-        ww_deps: true,
-        ..Options::default()
-    };
+    let options = Options::default().with_ww_deps(true);
     run(
         &Facts::derive(&script(text), Dialect::Own),
         &Strict,

@@ -21,50 +21,59 @@ pub enum SubVia {
     Subscribe,
 }
 
-/// Options of one check; `Options::default()` is what the command line does without flags.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// `--model`
-    pub model: Model,
-    /// `--profile`: a name from `checker profiles`. If empty, the profile that fits the history's
-    /// settings, by default `safe`.
-    pub profile: String,
-    /// `--sub-via`; empty means: read it from the history.
-    pub sub_via: Vec<SubVia>,
-    /// `--ww-deps`
-    pub ww_deps: bool,
-    /// `--anomalies`: always forbid these. For list-append without a consistency model, forbid only
-    /// these.
-    pub anomalies: Vec<String>,
-    /// `--strict-reads`
-    pub strict_reads: bool,
-    /// `--recovery-limit`. If `None`, the run's own limit, or 30 s.
-    pub recovery_limit: Option<Duration>,
-    /// `--consistency-model`
-    pub consistency_models: Vec<String>,
-    /// At most this many details of each type are listed; totals always count all.
-    pub limit: usize,
-    /// At most this many message stories are included.
-    pub stories: usize,
-    /// `--memory`: the approximate number of bytes that checking a file may use; by default, the
-    /// available memory. A history that needs more is checked in parts.
-    pub memory: Option<u64>,
+/// Declares each option once: its field, its default and its setter.
+macro_rules! options {
+    ($($(#[$doc:meta])* $field:ident: $type:ty = $default:expr, $with:ident($given:ty);)*) => {
+        /// Options of one check; `Options::default()` is what the command line does without flags.
+        #[derive(Clone, Debug)]
+        #[non_exhaustive]
+        pub struct Options {
+            $($(#[$doc])* pub $field: $type,)*
+        }
+
+        impl Default for Options {
+            fn default() -> Options {
+                Options { $($field: $default,)* }
+            }
+        }
+
+        impl Options {
+            $(
+                #[doc = concat!("Sets [`Options::", stringify!($field), "`].")]
+                #[must_use]
+                pub fn $with(mut self, $field: $given) -> Options {
+                    self.$field = $field.into();
+                    self
+                }
+            )*
+        }
+    };
 }
 
-impl Default for Options {
-    fn default() -> Self {
-        Options {
-            model: Model::Kafka,
-            profile: String::new(),
-            sub_via: Vec::new(),
-            ww_deps: false,
-            anomalies: Vec::new(),
-            strict_reads: false,
-            recovery_limit: None,
-            consistency_models: Vec::new(),
-            limit: 1000,
-            stories: 200,
-            memory: None,
-        }
-    }
+options! {
+    /// `--model`
+    model: Model = Model::Kafka, with_model(Model);
+    /// `--profile`: a name from `checker profiles`. If empty, the profile that fits the history's
+    /// settings, by default `safe`.
+    profile: String = String::new(), with_profile(impl Into<String>);
+    /// `--sub-via`; empty means: read it from the history.
+    sub_via: Vec<SubVia> = Vec::new(), with_sub_via(Vec<SubVia>);
+    /// `--ww-deps`
+    ww_deps: bool = false, with_ww_deps(bool);
+    /// `--anomalies`: always forbid these. For list-append without a consistency model, forbid only
+    /// these.
+    anomalies: Vec<String> = Vec::new(), with_anomalies(Vec<String>);
+    /// `--strict-reads`
+    strict_reads: bool = false, with_strict_reads(bool);
+    /// `--recovery-limit`. If `None`, the run's own limit, or 30 s.
+    recovery_limit: Option<Duration> = None, with_recovery_limit(impl Into<Option<Duration>>);
+    /// `--consistency-model`
+    consistency_models: Vec<String> = Vec::new(), with_consistency_models(Vec<String>);
+    /// At most this many details of each type are listed; totals always count all.
+    limit: usize = 1000, with_limit(usize);
+    /// At most this many message stories are included.
+    stories: usize = 200, with_stories(usize);
+    /// `--memory`: the approximate number of bytes that checking a file may use; by default, the
+    /// available memory. A history that needs more is checked in parts.
+    memory: Option<u64> = None, with_memory(impl Into<Option<u64>>);
 }

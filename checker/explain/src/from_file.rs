@@ -28,11 +28,10 @@ pub fn explain_path(
         return explain(&history, options, name);
     }
     let number = usize::try_from(name.number).unwrap_or(usize::MAX);
-    let options = Options {
-        limit: options.limit.max(number),
-        stories: 0,
-        ..options.clone()
-    };
+    let options = options
+        .clone()
+        .with_limit(options.limit.max(number))
+        .with_stories(0);
     let verdict = check_path(path, &options)?;
     let what = name.kind.name();
     let details = listed(&verdict, what);
@@ -135,10 +134,8 @@ mod tests {
         file.write_all(&text).expect("a disk");
         let path = file.path();
         let whole = read_part(path, Selection::default()).expect("readable").0;
-        let tight = Options {
-            memory: Some(checker_history::select::bytes(&whole) as u64 / 3),
-            ..Options::default()
-        };
+        let tight =
+            Options::default().with_memory(checker_history::select::bytes(&whole) as u64 / 3);
         assert!(super::whole(path, &tight).expect("readable").is_none());
         let name: Name = "lost-write/2".parse().expect("a name");
         let explanation = explain_path(path, &tight, &name).expect("it is about one key");

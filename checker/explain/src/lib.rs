@@ -81,8 +81,9 @@ pub struct Step {
 }
 
 /// The explanation of a finding.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub struct Explanation {
     /// Its type.
     pub anomaly: String,
@@ -130,13 +131,14 @@ pub fn explain(
     name: &Name,
 ) -> Result<Explanation, CheckError> {
     // Keep enough findings to include the requested one.
-    let options = Options {
-        limit: usize::try_from(name.number)
-            .unwrap_or(usize::MAX)
-            .max(options.limit),
-        stories: 0,
-        ..options.clone()
-    };
+    let options = options
+        .clone()
+        .with_limit(
+            usize::try_from(name.number)
+                .unwrap_or(usize::MAX)
+                .max(options.limit),
+        )
+        .with_stories(0);
     if options.model == Model::ListAppend {
         let demand = Demand::new(&options)?;
         let findings = checker_analysis::list_append::run(history, &demand, &options);

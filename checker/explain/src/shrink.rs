@@ -115,11 +115,7 @@ pub fn find(
     };
     let mut search = Search {
         history,
-        options: Options {
-            limit: 10_000,
-            stories: 0,
-            ..options.clone()
-        },
+        options: options.clone().with_limit(10_000).with_stories(0),
         dialect,
         demand,
         kind,

@@ -145,10 +145,7 @@ fn every_operation_that_it_takes_has_its_sentence() {
 #[test]
 fn what_counts_under_every_model_is_not_called_allowed() {
     let text = r#"{"type":"ok","f":"txn","process":1,"value":[["r","x",[77]]]}"#;
-    let options = Options {
-        model: Model::ListAppend,
-        ..Options::default()
-    };
+    let options = Options::default().with_model(Model::ListAppend);
     let result = explained(text, "unwritten-read", &options);
     assert!(!result.allowed);
     assert_eq!(
@@ -212,10 +209,7 @@ fn a_message_from_end_to_end() {
     assert_eq!(error.to_string(), "x has no message 9 (3 messages)");
     let error = trace(&script(LOST), &Options::default(), "y", "9").expect_err("no key");
     assert!(error.to_string().contains("there is no key `y`"), "{error}");
-    let lists = Options {
-        model: Model::ListAppend,
-        ..Options::default()
-    };
+    let lists = Options::default().with_model(Model::ListAppend);
     let error = trace(&script(LOST), &lists, "x", "2").expect_err("no log");
     assert!(error.to_string().contains("explain a finding"), "{error}");
 }

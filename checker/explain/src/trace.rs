@@ -21,8 +21,9 @@ use crate::{Operation, detail_of};
 const OPERATIONS: usize = 64;
 
 /// A message's story.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub struct Trace {
     /// The story.
     pub story: Story,

@@ -182,15 +182,7 @@ impl<'a> Facts<'a> {
     /// A setting of the run, from the history's `config` or else from `run.json`.
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<&Json> {
-        let run = || {
-            let run = self.folder.run.as_ref()?;
-            run.get(name).or_else(|| run.get("config")?.get(name))
-        };
-        self.history
-            .config
-            .get(name)
-            .or_else(run)
-            .filter(|value| !value.is_null())
+        setting(self.history, self.folder.run.as_ref(), name)
     }
 
     /// The ticks of the time axis, in ns.
@@ -200,11 +192,10 @@ impl<'a> Facts<'a> {
     }
 }
 
-impl Facts<'_> {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `effective_faults`"]
-    #[must_use]
-    pub fn bitten(&self) -> usize {
-        self.effective_faults()
-    }
+/// A setting of a run, from the history's `config` or else from `run.json`.
+#[must_use]
+pub fn setting<'a>(history: &'a History, run: Option<&'a Json>, name: &str) -> Option<&'a Json> {
+    let of_run = || run?.get(name).or_else(|| run?.get("config")?.get(name));
+    let value = history.config.get(name).or_else(of_run);
+    value.filter(|value| !value.is_null())
 }

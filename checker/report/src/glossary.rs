@@ -1,6 +1,7 @@
 //! Definitions of anomalies, faults and verdicts for newcomers.
 
 use checker_analysis::anomalies::ALL;
+use checker_analysis::definition::Anomaly;
 
 /// The glossary entry of an anomaly type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,12 +28,16 @@ const CORRUPT: Term = Term {
 };
 
 /// Anomalies, the most severe first.
-pub const ANOMALIES: [Term; ALL.len() + 1] = {
-    let mut terms = [CORRUPT; ALL.len() + 1];
+pub const ANOMALIES: [Term; ALL.len() + 1] = terms(ALL);
+
+/// The entries of these anomalies, the most severe first, and then that of `corrupt`.
+#[must_use]
+pub const fn terms<const N: usize>(all: &[Anomaly]) -> [Term; N] {
+    let mut terms = [CORRUPT; N];
     let mut at = 0;
-    while at < ALL.len() {
-        let one = &ALL[at];
-        terms[position(at)] = Term {
+    while at < all.len() {
+        let one = &all[at];
+        terms[position(all, at)] = Term {
             name: one.name,
             title: one.title,
             what: one.meaning,
@@ -42,13 +47,13 @@ pub const ANOMALIES: [Term; ALL.len() + 1] = {
         at += 1;
     }
     terms
-};
+}
 
-/// The position of `ALL[at]` when sorted by rank. Const code cannot call `sort`.
-const fn position(at: usize) -> usize {
+/// The position of `all[at]` when sorted by rank. Const code cannot call `sort`.
+const fn position(all: &[Anomaly], at: usize) -> usize {
     let (mut before, mut other) = (0, 0);
-    while other < ALL.len() {
-        let (its, own) = (ALL[other].rank, ALL[at].rank);
+    while other < all.len() {
+        let (its, own) = (all[other].rank, all[at].rank);
         before += (its < own || its == own && other < at) as usize;
         other += 1;
     }
@@ -137,8 +142,9 @@ pub fn verdict(word: &str) -> &'static str {
     }
 }
 
-/// Other terms used on the page.
-pub const WORDS: [(&str, &str); 9] = [
+/// Other terms used on the page. New ones go last, because the released array is the beginning of
+/// this one.
+pub const WORDS: &[(&str, &str)] = &[
     (
         "acknowledged",
         "The broker confirmed to the producer that a message was written. With acks=all, every \

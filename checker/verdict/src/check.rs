@@ -44,10 +44,9 @@ pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError
     // where `--ww-deps` would allow other anomalies.
     let of_writes = |name: &String| name.starts_with("G0") || name.contains("PL-1-");
     let needs_ww_deps = options.profile != "jepsen" && options.anomalies.iter().any(of_writes);
-    let effective = Options {
-        ww_deps: options.ww_deps || needs_ww_deps,
-        ..options.clone()
-    };
+    let effective = options
+        .clone()
+        .with_ww_deps(options.ww_deps || needs_ww_deps);
     let options = &effective;
     let applied = AppliedProfile::new(history, options)?;
     let facts = Facts::judged_by(history, &applied);

@@ -185,11 +185,9 @@ pub fn conclude(
         stories,
         criteria,
         faults: faults.into_iter().map(|fault| fault.window).collect(),
-        not: Vec::new(),
-        also_not: Vec::new(),
-        standing: Vec::new(),
         not_checked: coverage::not_checked(facts, evidence, findings),
         notes,
+        ..Verdict::default()
     }
 }
 

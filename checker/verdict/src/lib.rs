@@ -28,6 +28,7 @@ mod vacuity;
 
 use std::collections::BTreeMap;
 
+use checker_analysis::Kind;
 use checker_base::text::capitalised;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
@@ -39,7 +40,7 @@ pub use faults::{fault_count, fault_label, fault_name};
 pub use incident::{Incident, Step};
 
 /// The overall result of a run. If several apply, the first in this order is reported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Conclusion {
     /// An anomaly that the profile forbids.
@@ -51,6 +52,7 @@ pub enum Conclusion {
     /// The run did not exercise what it was meant to, so it proves nothing.
     Vacuous,
     /// A bound was hit, or there is too little data.
+    #[default]
     Unknown,
     /// Nothing forbidden was found, and there was enough data.
     Valid,
@@ -87,6 +89,7 @@ impl Conclusion {
 /// Totals of events, operations and messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub struct Counts {
     /// Events: the lines of the history.
     pub ops: u64,
@@ -178,8 +181,9 @@ pub struct Evidence {
 }
 
 /// Where a missing message is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub enum Whereabouts {
     /// Its offset is at or above every sampled end offset.
     NotYetVisible,
@@ -190,12 +194,28 @@ pub enum Whereabouts {
     /// Another record is at its offset.
     Replaced,
     /// The history does not show where it is.
+    #[default]
     Unknown,
 }
 
+impl Whereabouts {
+    /// The place in a few words.
+    #[must_use]
+    pub fn says(self) -> &'static str {
+        match self {
+            Whereabouts::NotYetVisible => "not yet visible",
+            Whereabouts::ServedElsewhere => "on a broker, but not served to the consumer",
+            Whereabouts::OnNoReplica => "on no replica",
+            Whereabouts::Replaced => "replaced by another message",
+            Whereabouts::Unknown => "location unknown",
+        }
+    }
+}
+
 /// The timeline of one missing or otherwise anomalous message.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub struct Story {
     /// The anomaly type that it belongs to.
     pub anomaly: String,
@@ -232,8 +252,9 @@ pub struct Lag {
 }
 
 /// The result of a check.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub struct Verdict {
     /// Version of this shape: 1.
     pub schema: u32,
@@ -293,6 +314,12 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    /// Whether the history shows an anomaly of this type that the profile forbids.
+    #[must_use]
+    pub fn has(&self, kind: Kind) -> bool {
+        self.anomalies.contains_key(kind.name())
+    }
+
     /// The verdict and its first incident in at most 20 words; without one, [`Verdict::sentence`].
     #[must_use]
     pub fn headline(&self) -> String {

@@ -72,9 +72,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
     }
     let not: Vec<String> = not.into_iter().map(str::to_owned).collect();
     Verdict {
-        not_checked: std::collections::BTreeMap::new(),
         schema: 1,
-        incidents: Vec::new(),
         verdict,
         sentence: sentence(history, demand, verdict, open, phantom, &not),
         clauses,
@@ -82,12 +80,8 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
         allowed,
         totals,
         counts: client_counts(history),
-        worst_realtime_lag: None,
         info_txn_causes: causes(history),
         profile: demand.named(", "),
-        criteria: Vec::new(),
-        faults: Vec::new(),
-        stories: Vec::new(),
         not,
         also_not: also_not.into_iter().map(str::to_owned).collect(),
         notes: standing_note(&standing)
@@ -96,6 +90,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
             .chain(hints::hints(history, findings))
             .collect(),
         standing,
+        ..Verdict::default()
     }
 }
 
@@ -229,10 +224,7 @@ mod tests {
             {"process":0,"type":"ok","f":"send","value":[["send","x",[0,1]]]}
             {"process":1,"type":"ok","f":"poll","value":[["poll",{"x":[[0,1]]}]]}"#;
         let history = read_from(std::io::Cursor::new(text), "test").expect("a history");
-        let options = Options {
-            model: Model::ListAppend,
-            ..Options::default()
-        };
+        let options = Options::default().with_model(Model::ListAppend);
         let verdict = check(&history, &options).expect("a verdict");
         assert_eq!(verdict.verdict.word(), "unknown");
     }

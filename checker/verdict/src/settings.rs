@@ -8,6 +8,7 @@ use checker_history::{History, LATE_INVOCATIONS};
 use serde_json::Value as Json;
 
 /// A setting that the checker reads.
+#[derive(Clone, Copy)]
 pub struct Setting {
     /// Its name.
     pub name: &'static str,
@@ -28,8 +29,8 @@ const fn setting(
     }
 }
 
-/// The settings of the first release. The array's length is part of its public type.
-pub static SETTINGS: [Setting; 16] = [
+/// Every setting. New ones go last, because the released array is the beginning of this one.
+pub static SETTINGS: &[Setting] = &[
     setting("acks", "0, 1 or \"all\"", |run, _| run.acks().is_some()),
     setting("idempotence", "true or false", |_, it| it.is_boolean()),
     setting(
@@ -61,9 +62,6 @@ pub static SETTINGS: [Setting; 16] = [
     setting("topic-config", "an object", |_, it| it.is_object()),
     setting("broker-config", "an object", |_, it| it.is_object()),
     setting("excerpt", "an anomaly type", |_, it| it.is_string()),
-];
-
-static LATER_SETTINGS: [Setting; 7] = [
     setting(
         GUARANTEE,
         "\"at-least-once\" or \"exactly-once\"",
@@ -79,15 +77,11 @@ static LATER_SETTINGS: [Setting; 7] = [
     setting("final-phase", "the name of a phase", |_, it| it.is_string()),
 ];
 
-fn all() -> impl Iterator<Item = &'static Setting> {
-    SETTINGS.iter().chain(&LATER_SETTINGS)
-}
-
 /// Notes on settings that were ignored because of an invalid value or a misspelled name.
 pub(super) fn ignored(history: &History) -> Vec<String> {
     let given = history.config.iter().filter(|(_, value)| !value.is_null());
     let notes = given.filter_map(|(name, value)| {
-        let known = all().find(|setting| setting.name == name);
+        let known = SETTINGS.iter().find(|setting| setting.name == name);
         if let Some(setting) = known {
             let understood = (setting.understood)(history, value);
             return (!understood).then(|| {
@@ -95,7 +89,7 @@ pub(super) fn ignored(history: &History) -> Vec<String> {
                 format!("The run's setting `{name}` was ignored: {value} is not {says}.")
             });
         }
-        let mut settings = all().map(|setting| setting.name);
+        let mut settings = SETTINGS.iter().map(|setting| setting.name);
         let meant = settings.find(|known| is_typo_of(name, known))?;
         Some(format!(
             "The run's setting `{name}` was ignored: did you mean `{meant}`?"
@@ -154,7 +148,7 @@ mod tests {
     #[test]
     fn the_page_about_histories_names_them_all() {
         let page = include_str!("../../../docs/history.md");
-        for setting in all() {
+        for setting in SETTINGS.iter() {
             let row = format!("| `{}` |", setting.name);
             assert!(page.contains(&row), "{}", setting.name);
         }

@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Tag};
 use crate::kind::Kind;
 use crate::list::every_anomaly;
+use crate::promise::source;
 use crate::wording::fields;
 
 macro_rules! definitions {
@@ -19,6 +20,17 @@ macro_rules! definitions {
         pub const ALL: &[Anomaly] = &[$($file::ANOMALY,)*];
 
         static BY_KIND: &[Anomaly] = &[$($(definitions!(@ $file $($variant)?),)+)*];
+
+        impl Kind {
+            /// The definition that the type shares with its variants.
+            #[doc(hidden)]
+            #[must_use]
+            pub const fn anomaly(self) -> &'static Anomaly {
+                match self {
+                    $($(Kind::$kind)|+ => &$file::ANOMALY,)*
+                }
+            }
+        }
     };
 }
 
@@ -28,9 +40,11 @@ pub use lost_tail::final_end;
 
 impl Kind {
     /// The rw cycle types that polls can show, besides [`Kind::ReadSkew`].
+    #[doc(hidden)]
     pub const RW_OF_POLLS: [Kind; 2] = [Kind::GNonadjacentItem, Kind::G2Item];
 
     /// The type's definition.
+    #[doc(hidden)]
     #[must_use]
     pub const fn definition(self) -> &'static Anomaly {
         &BY_KIND[self as usize]
@@ -61,11 +75,13 @@ impl Kind {
     }
 
     /// The types with the given tag.
+    #[doc(hidden)]
     pub fn tagged(tag: Tag) -> impl Iterator<Item = Kind> {
         Kind::of_logs().filter(move |kind| kind.is(tag))
     }
 
     /// Whether the type has the given tag.
+    #[doc(hidden)]
     #[must_use]
     pub fn is(self, tag: Tag) -> bool {
         let logs = self.definition().logs.as_ref();
@@ -75,7 +91,8 @@ impl Kind {
     /// Whether it is an anomaly of a user's application, and not of the brokers.
     #[must_use]
     pub fn is_of_application(self) -> bool {
-        (Kind::MissingOutput..=Kind::ApplicationStalled).contains(&self)
+        let logs = self.definition().logs.as_ref();
+        logs.is_some_and(|logs| logs.promise.source == source::APPLICATION)
     }
 
     /// Whether this is an anomaly of logs that jepsen.tests.kafka does not check.

@@ -27,7 +27,7 @@ use super::search::{Cycle, shortest};
 use crate::kind::Kind;
 use crate::list_append::models;
 use path::Rules;
-use subgraph::Subgraph;
+pub use subgraph::Subgraph;
 
 /// The maximum number of paths examined per component.
 const PATHS_MAX: usize = 2_000_000;

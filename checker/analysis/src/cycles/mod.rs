@@ -324,10 +324,7 @@ mod tests {
     /// The forbidden types, with and without write dependencies.
     fn forbidden(text: &str) -> [Vec<&'static str>; 2] {
         [true, false].map(|ww_deps| {
-            let options = Options {
-                ww_deps,
-                ..Options::default()
-            };
+            let options = Options::default().with_ww_deps(ww_deps);
             let history = script(text);
             let applied = AppliedProfile::new(&history, &options).expect("good options");
             let facts = Facts::derive(&history, Dialect::Own);

@@ -28,7 +28,7 @@ use graph::Clock;
 use index::Lists;
 
 /// The required consistency models, and the anomalies that they prohibit.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Demand {
     prohibited: BTreeSet<&'static str>,
     /// The models, by canonical name. Empty if only anomalies were specified.

@@ -24,10 +24,7 @@ fn script(text: &str) -> History {
 
 /// The number of findings under a model, by anomaly name.
 pub(crate) fn found_as(text: &str, model: &str) -> BTreeMap<String, u64> {
-    let options = Options {
-        consistency_models: vec![model.to_owned()],
-        ..Options::default()
-    };
+    let options = Options::default().with_consistency_models(vec![model.to_owned()]);
     let demand = Demand::new(&options).expect("a model");
     let findings = run(&script(text), &demand, &options);
     findings

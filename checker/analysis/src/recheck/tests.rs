@@ -124,20 +124,18 @@ fn every_type_is_rechecked_and_a_tampered_witness_is_rejected() {
         let Some(history) = gallery(model, kind) else {
             continue;
         };
-        let options = Options {
-            ww_deps: true,
-            model: match model {
+        let options = Options::default()
+            .with_ww_deps(true)
+            .with_model(match model {
                 "kafka" => checker_base::Model::Kafka,
                 _ => checker_base::Model::ListAppend,
-            },
-            consistency_models: match kind.name() {
+            })
+            .with_consistency_models(match kind.name() {
                 name if name.ends_with("-process") || name.starts_with("strong-session") => {
                     vec!["strong-session-serializable".to_owned()]
                 }
                 _ => Vec::new(),
-            },
-            ..Options::default()
-        };
+            });
         let demand = Demand::new(&options).expect("good options");
         let facts = Facts::derive(&history, Dialect::Own);
         let findings = match model {

@@ -24,7 +24,7 @@ const NOTES: usize = 8;
 const INCIDENTS: usize = 5;
 
 /// The summary of one run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Digest {
     /// [`SCHEMA`].

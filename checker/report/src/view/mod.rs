@@ -28,6 +28,7 @@ use crate::facts::Facts;
 use crate::operations::Operations;
 use crate::shell::Shell;
 
+pub use askama::Error as TemplateError;
 pub use head::{Head, Tile, head};
 
 pub(super) const TIMELINE: &str = include_str!("../../templates/timeline.js");
@@ -214,7 +215,7 @@ fn glossary(facts: &Facts<'_>) -> Vec<Entry> {
             ));
         }
     }
-    for (term, text) in crate::glossary::WORDS {
+    for &(term, text) in crate::glossary::WORDS {
         entries.push(word(&mut slugs, term, "word", text));
     }
     entries

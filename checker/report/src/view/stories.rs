@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use checker_base::text::{clip, count, in_words, moment};
 use checker_draw::svg;
-use checker_verdict::{Evidence, Story, Whereabouts};
+use checker_verdict::{Evidence, Story};
 
 use super::order::{OrderView, Orders};
 use super::{Slugs, attention};
@@ -189,7 +189,7 @@ fn view(
             clip(&in_words(&story.value), 100),
             clip(&story.key, 100)
         ),
-        whereabouts: whereabouts(story.whereabouts),
+        whereabouts: story.whereabouts.says(),
         sentence: clip(&story.sentence, 600),
         turning: turning(&story.evidence),
         order,
@@ -255,15 +255,5 @@ fn turning(evidence: &[Evidence]) -> String {
             describe(first)
         ),
         (None, None) => String::new(),
-    }
-}
-
-fn whereabouts(place: Whereabouts) -> &'static str {
-    match place {
-        Whereabouts::NotYetVisible => "not yet visible",
-        Whereabouts::ServedElsewhere => "on a broker, but not served to the consumer",
-        Whereabouts::OnNoReplica => "on no replica",
-        Whereabouts::Replaced => "replaced by another message",
-        Whereabouts::Unknown => "location unknown",
     }
 }

@@ -43,11 +43,7 @@ fn written(plan: &Plan) -> tempfile::NamedTempFile {
 }
 
 fn checked(path: &Path, model: Model, memory: Option<u64>) -> Verdict {
-    let options = Options {
-        model,
-        memory,
-        ..Options::default()
-    };
+    let options = Options::default().with_model(model).with_memory(memory);
     check_path(path, &options).expect("a good history")
 }
 

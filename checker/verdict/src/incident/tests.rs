@@ -61,10 +61,7 @@ fn a_loss_and_all_that_follows_from_it_are_one_story() {
 
 #[test]
 fn a_story_counts_the_losses_that_the_verdict_does_not_list() {
-    let options = Options {
-        limit: 1,
-        ..Options::default()
-    };
+    let options = Options::default().with_limit(1);
     let verdict = checked(&lost_after_an_election(), &options);
     assert!(
         verdict

@@ -146,10 +146,7 @@ impl Session {
         let mut history = self.builder.so_far();
         // The run goes on, so the absence of an event proves nothing.
         history.truncated = true;
-        let options = Options {
-            stories: 0,
-            ..self.options.clone()
-        };
+        let options = self.options.clone().with_stories(0);
         Ok(so_far.alarms(&check(&history, &options)?, &history))
     }
 

@@ -1,0 +1,106 @@
+//! The commands `explain` and `trace`. The harness offers the first as well.
+
+use std::io::{BufWriter, Write as _};
+use std::path::Path;
+
+use anyhow::Context as _;
+use checker_analysis::profile::Profile;
+use checker_base::{CheckError, Options};
+use checker_draw::{Scene, Theme, png, svg};
+use checker_explain::{Name, explain_path, trace_path};
+use checker_history::read::{Format, STDIN, copy, jsonl_to_edn};
+use checker_verdict::{Verdict, check_path};
+
+use super::files::{convert_to, into_file, unwritable};
+use super::{Explain, Shown, Trace, print};
+
+impl Explain {
+    /// Writes the files that were asked for, and returns the text to print.
+    pub fn run(&self) -> anyhow::Result<String> {
+        let witness = self.witness.as_ref();
+        let witness = witness.map(|path| Ok((path, convert_to(path, Format::JsonLines)?)));
+        let witness: Option<(_, Format)> = witness.transpose().map_err(|e: CheckError| e)?;
+        let options = with_stored_profile(&self.path, self.by.options());
+        let (story, name) = match self.finding.as_str() {
+            "" => first_incident(&self.path, &options)?,
+            name => (String::new(), name.parse()?),
+        };
+        let result = explain_path(&self.path, &options, &name)?;
+        draw(&self.shown, &result.picture)?;
+        if let Some((path, format)) = witness {
+            into_file(path, |out| {
+                let mut text = Vec::new();
+                let written = result.part.write_to(&mut text);
+                written.map_err(|error| unwritable(path, &error))?;
+                let mut out = BufWriter::new(out);
+                match format {
+                    Format::JsonLines => copy(&text[..], "the witness", &mut out)?,
+                    Format::Edn => jsonl_to_edn(&text[..], "the witness", &mut out)?,
+                };
+                out.flush().map_err(|error| unwritable(path, &error))?;
+                Ok(true)
+            })?;
+        }
+        let text = match self.shown.json {
+            true => serde_json::to_string(&result).context("an explanation is JSON")? + "\n",
+            false => story + &print::explanation(&result),
+        };
+        Ok(text)
+    }
+}
+
+impl Trace {
+    /// Writes the files that were asked for, and returns the text to print.
+    pub fn run(&self) -> anyhow::Result<String> {
+        let options = with_stored_profile(&self.path, self.by.options());
+        let result = trace_path(&self.path, &options, &self.key, &self.value)?;
+        draw(&self.shown, &result.picture)?;
+        let text = match self.shown.json {
+            true => serde_json::to_string(&result).context("a story is JSON")? + "\n",
+            false => print::trace(&result),
+        };
+        Ok(text)
+    }
+}
+
+/// Defaults to the profile of the run's stored verdict, so that finding numbers match it.
+fn with_stored_profile(path: &Path, mut options: Options) -> Options {
+    if options.profile.is_empty() && path.is_dir() {
+        let verdict = std::fs::read(path.join("verdict.json")).ok();
+        let verdict = verdict.and_then(|text| serde_json::from_slice::<Verdict>(&text).ok());
+        let known = verdict.filter(|verdict| Profile::named(&verdict.profile).is_ok());
+        options.profile = known.map_or_else(String::new, |verdict| verdict.profile);
+    }
+    options
+}
+
+fn draw(shown: &Shown, picture: &Scene) -> anyhow::Result<()> {
+    if let Some(path) = &shown.svg {
+        std::fs::write(path, svg::document(picture, Theme::Light))
+            .map_err(|error| unwritable(path, &error))?;
+    }
+    if let Some(path) = &shown.png {
+        png::write(picture, Theme::Light, path).map_err(|error| unwritable(path, &error))?;
+    }
+    Ok(())
+}
+
+/// The incidents as text, and the finding that the first of them rests on.
+fn first_incident(path: &Path, options: &Options) -> Result<(String, Name), CheckError> {
+    if path == Path::new(STDIN) {
+        let why = "standard input can be read only once: name a finding, such as lost-write/1";
+        return Err(CheckError::Usage(why.to_owned()));
+    }
+    let verdict = check_path(path, options)?;
+    let of_incident = verdict.incidents.iter().flat_map(|it| &it.findings).next();
+    let first = of_incident.map(String::as_str);
+    let first = first.or(print::by_severity(&verdict.anomalies).first().copied());
+    let nothing = || {
+        CheckError::Usage(format!(
+            "there is no finding to explain. {}",
+            verdict.sentence
+        ))
+    };
+    let name = first.ok_or_else(nothing)?.parse()?;
+    Ok((print::incidents(&verdict, usize::MAX) + "\n", name))
+}

@@ -1,0 +1,8 @@
+//! The checker's tests from outside, as one program so that it is linked once. `hostile.rs` is
+//! apart, because it measures the memory of its process.
+
+mod agreement;
+mod controls;
+mod gallery;
+mod released;
+mod usage;

@@ -1,0 +1,8 @@
+//! User-level tests of the checker: commands, options, explanations, reports, and the library.
+
+mod command_line;
+mod explain;
+mod options;
+mod report;
+mod trials;
+mod wrong_message;

@@ -1,9 +1,0 @@
-//! User-level tests of the checker: commands, options, explanations, reports, and the library.
-
-mod command_line;
-mod explain;
-mod options;
-mod released;
-mod report;
-mod trials;
-mod wrong_message;
