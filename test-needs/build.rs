@@ -37,6 +37,29 @@ const NEEDS: &[(&str, &str, &str)] = &[
         "FUSE",
         r#"[ "$(id -u)" = 0 ] || { fusermount3 -V && grep ^user_allow_other /etc/fuse.conf; }"#,
     ),
+    (
+        "ip_netns",
+        "NAMESPACES",
+        "inside sh -c 'mount -t tmpfs none /run && ip netns add n &&
+            ip netns exec n unshare -pf --mount-proc true'",
+    ),
+    // What the stand-in for Kubernetes runs.
+    (
+        "pod_tools",
+        "CLIENTS",
+        "for tool in ip ss iptables-restore nsenter; do command -v $tool || exit; done
+         python3 -c 'import sys; assert sys.version_info >= (3, 10)'",
+    ),
+    // Some kernels do not let `ss` end a connection.
+    (
+        "socket_destroy",
+        "SOCKET_DESTROY",
+        r#"inside sh -c 'ip link set lo up && python3 -c "$0"' 'import os, socket
+server = socket.create_server(("127.0.0.1", 9))
+client = socket.create_connection(("127.0.0.1", 9))
+os.system("ss -Kt dst 127.0.0.1:9")
+assert client.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)'"#,
+    ),
     ("kcat", "CLIENTS", "kcat -V"),
     ("python", "CLIENTS", "python3 -V"),
     (
@@ -54,8 +77,9 @@ const NEEDS: &[(&str, &str, &str)] = &[
     ("script", "CLIENTS", "command -v script"),
 ];
 
-/// Runs a command in new namespaces. Only root can do without a user namespace.
-const INSIDE: &str = r#"inside() {
+/// `inside` runs a command in new namespaces. Only root can do without a user namespace.
+const PRELUDE: &str = r#"PATH=$PATH:/usr/sbin:/sbin
+inside() {
     unshare --map-root-user --mount --net "$@" || unshare --mount --net "$@"
 }"#;
 
@@ -78,7 +102,7 @@ fn main() {
 
 fn succeeds(probe: &str) -> bool {
     let mut shell = Command::new("timeout");
-    shell.args(["30", "sh", "-c", &format!("{INSIDE}\n{probe}")]);
+    shell.args(["30", "sh", "-c", &format!("{PRELUDE}\n{probe}")]);
     shell.args(env::current_exe());
     let status = shell.stdout(Stdio::null()).stderr(Stdio::null()).status();
     status.is_ok_and(|status| status.success())

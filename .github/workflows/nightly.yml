@@ -189,7 +189,7 @@ jobs:
           sudo apt-get install -q -y podman slirp4netns uidmap fuse3
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
           echo user_allow_other | sudo tee -a /etc/fuse.conf
-      - run: REQUIRE_NAMESPACES=1 REQUIRE_FUSE=1 ci/nightly faults
+      - run: ci/nightly faults
       - run: ci/rootless podman docker containers
   odd:
     # Brokers that are odd and keep every promise: whoever accuses them is wrong.
@@ -240,10 +240,8 @@ jobs:
           echo user_allow_other | sudo tee -a /etc/fuse.conf
       - name: Its tests
         run: |
-          export REQUIRE_KAFKA=1
           unset GITHUB_ACTIONS
-          cargo test -p harness --test external kafka:: -- --test-threads 1
-          cargo test -p harness --test faults the_clock_of_apache_kafka
+          cargo test -p harness --test clusters --test faults kafka -- --ignored --test-threads 1
       - name: Safe settings
         run: |
           digest=$(printf '%s %s kafka' "$(date -u +%F)" "$GITHUB_SHA" | sha256sum)

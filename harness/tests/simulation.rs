@@ -9,6 +9,8 @@ mod chains;
 mod ci;
 #[path = "simulation/compaction.rs"]
 mod compaction;
+#[path = "simulation/faults.rs"]
+mod faults;
 #[path = "simulation/flags.rs"]
 mod flags;
 #[path = "simulation/incidents.rs"]
@@ -17,8 +19,6 @@ mod incidents;
 mod requests;
 #[path = "simulation/search.rs"]
 mod search;
-#[path = "skipped/mod.rs"]
-mod skipped;
 #[path = "simulation/transactions.rs"]
 mod transactions;
 
@@ -41,7 +41,7 @@ fn run(args: &RunArgs, seed: u64) -> Outcome {
 }
 
 #[test]
-fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
+fn whole_runs_are_valid_and_repeat_themselves_byte_by_byte() {
     let args = arguments("--nemesis partition,kill,pause,delay-watermark");
     let history = |seed| {
         let outcome = run(&args, seed);

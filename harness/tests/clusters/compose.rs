@@ -1,26 +1,18 @@
 //! Tests of `--compose`. The reference broker runs in containers with Compose's label, so Compose
 //! itself is not needed. Published ports stay open while a broker is down, because of the engine's
 //! proxy. The harness starts while the cluster is forming, and the driver must wait for it.
-//!
-//! Without a Docker engine the test is skipped, or fails with `REQUIRE_DOCKER=1`.
 
 use std::path::Path;
 use std::process::Command;
 
-use crate::image::containers::{docker_works, free_port};
+use test_needs::needs;
+
+use crate::image::containers::{broker_image, free_port};
+use crate::project::engine;
 use crate::support::{LIGHT, assert_exit, healed_faults, run, schedule};
 
 const LABEL: &str = "com.docker.compose.project.config_files";
 const NODES: u32 = 3;
-
-/// Runs the engine's CLI, which must succeed.
-fn engine(arguments: &[&str]) -> String {
-    let output = Command::new("docker").args(arguments).output();
-    let output = output.expect("docker runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "docker {arguments:?}: {said}");
-    String::from_utf8_lossy(&output.stdout).trim().to_owned()
-}
 
 /// A project's containers, removed on drop.
 struct Project {
@@ -77,11 +69,10 @@ impl Drop for Project {
     }
 }
 
+#[needs(docker)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn containers_of_an_external_cluster_are_killed_and_paused_behind_their_published_ports() {
-    let Some(image) = docker_works().await else {
-        return;
-    };
+    let image = broker_image().await;
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("compose.yaml");
     std::fs::write(&file, "name: under-test\n").expect("written");
@@ -111,11 +102,9 @@ async fn containers_of_an_external_cluster_are_killed_and_paused_behind_their_pu
     assert!(results.count() > 0, "nothing is stored");
 }
 
-#[tokio::test]
-async fn a_project_that_does_not_run_is_reported_with_the_fix() {
-    if docker_works().await.is_none() {
-        return;
-    }
+#[needs(docker)]
+#[test]
+fn a_project_that_does_not_run_is_reported_with_the_fix() {
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("compose.yaml");
     std::fs::write(&file, "name: under-test\n").expect("written");

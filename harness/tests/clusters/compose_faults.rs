@@ -1,8 +1,9 @@
-//! Whole runs with network and disk faults on an ordinary Compose project. The slow ones need
-//! `ALL_FAULTS=1`.
+//! Whole runs with network and disk faults on an ordinary Compose project.
 
 use std::path::PathBuf;
 use std::process::Stdio;
+
+use test_needs::needs;
 
 use crate::project::{ComposeProject, engine};
 use crate::support::{LIGHT, assert_exit, harness, healed_faults, run, schedule, until};
@@ -25,13 +26,6 @@ torn = false
 target = { role = 'leader', partition = 0 }
 ";
 
-async fn slow_test(bug: &str) -> Option<ComposeProject> {
-    if crate::skipped::is_left_to_nightly("whole runs on a Compose project") {
-        return None;
-    }
-    ComposeProject::new(bug).await
-}
-
 /// The flags of a run with this schedule, and its results directory.
 fn flags(project: &ComposeProject, schedule: PathBuf) -> (String, PathBuf) {
     let (file, schedule) = (project.file(), schedule.display());
@@ -47,11 +41,10 @@ fn power_loss(project: &ComposeProject) -> (String, PathBuf) {
     (format!("{flags} {sole}"), out)
 }
 
+#[needs(docker, compose)]
 #[tokio::test]
 async fn a_killed_harness_leaves_no_rule_in_the_containers_that_a_dry_run_named() {
-    let Some(project) = ComposeProject::new("").await else {
-        return;
-    };
+    let project = ComposeProject::new("").await;
     project.compose("up --detach");
     let faults = schedule(project.dir.path(), &[("partition", "leader", 600_000)]);
     let (flags, out) = flags(&project, faults);
@@ -79,12 +72,11 @@ async fn a_killed_harness_leaves_no_rule_in_the_containers_that_a_dry_run_named(
     assert_exit(&run("heal", &out), 0, "killed during partition");
 }
 
+#[ignore = "nightly: whole runs on a Compose project"]
 #[tokio::test]
 async fn a_bug_that_needs_a_partition_is_caught() {
     for (bug, code) in [("zombie-self-isr", 1), ("", 0)] {
-        let Some(project) = slow_test(bug).await else {
-            return;
-        };
+        let project = ComposeProject::new(bug).await;
         project.compose("up --detach");
         let faults = schedule(project.dir.path(), &[("partition", "leader", 12_000)]);
         let (flags, out) = flags(&project, faults);
@@ -93,12 +85,11 @@ async fn a_bug_that_needs_a_partition_is_caught() {
     }
 }
 
+#[ignore = "nightly: whole runs on a Compose project"]
 #[tokio::test]
 async fn a_bug_that_needs_a_power_loss_is_caught_without_starting_the_project() {
     for (bug, code) in [("ack-before-fsync", 1), ("", 0)] {
-        let Some(project) = slow_test(bug).await else {
-            return;
-        };
+        let project = ComposeProject::new(bug).await;
         let (flags, out) = power_loss(&project);
         assert_exit(&run(&flags, &out), code, "");
         assert!(code == 1 || healed_faults(&out).len() == 2);
@@ -109,11 +100,10 @@ async fn a_bug_that_needs_a_power_loss_is_caught_without_starting_the_project() 
     }
 }
 
+#[ignore = "nightly: whole runs on a Compose project"]
 #[tokio::test]
 async fn heal_removes_the_copy_of_a_killed_harness() {
-    let Some(project) = slow_test("").await else {
-        return;
-    };
+    let project = ComposeProject::new("").await;
     let (flags, out) = power_loss(&project);
     let mut command = harness(&flags);
     let command = command.arg("--out").arg(&out).stderr(Stdio::null());
@@ -131,11 +121,10 @@ async fn heal_removes_the_copy_of_a_killed_harness() {
     assert!(!out.join("latest/data").exists());
 }
 
+#[ignore = "nightly: whole runs on a Compose project"]
 #[tokio::test]
 async fn a_broker_that_does_not_start_in_the_copy_is_reported_with_its_log() {
-    let Some(project) = slow_test("no-such-bug").await else {
-        return;
-    };
+    let project = ComposeProject::new("no-such-bug").await;
     let (flags, out) = power_loss(&project);
     assert_exit(&run(&flags, &out), 5, "no-such-bug");
 }

@@ -290,6 +290,7 @@ fn request_faults_need_neither_commands_nor_a_driver() {
     bootstrap.args(["--bootstrap", &addresses.join(",")]);
     bootstrap.arg("--out").arg(cluster.path("results"));
     for mut command in [cluster.harness(), bootstrap] {
+        command.args(["--no-restart", "--compare-replicas", "off"]);
         assert_runs(command.arg("--schedule").arg(&schedule), 0, "Valid");
         assert_eq!(healed_faults(&cluster.path("results")), ["wire"; 2]);
     }

@@ -1,28 +1,13 @@
 //! End-to-end runs on real clusters: the binary, a runtime, a fault and a verdict.
-//!
-//! An unavailable runtime is skipped, or fails with `REQUIRE_DOCKER=1` or `REQUIRE_NAMESPACES=1`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value as Json;
+use test_needs::needs;
 
 use crate::support::{LIGHT, assert_exit, harness, run, schedule, stored, stored_text, until};
-
-/// Whether `harness doctor` finds that a runtime works here. Reports a skip if not.
-fn works(runtime: &str) -> bool {
-    let doctor = harness("doctor --json").output().expect("the binary runs");
-    let found: Vec<Json> = serde_json::from_slice(&doctor.stdout).expect("a list");
-    let row = found
-        .iter()
-        .find(|row| row["what"] == runtime)
-        .expect("it is looked at");
-    if row["health"] != "good" {
-        crate::skipped::unless_required(runtime, &row.to_string());
-    }
-    row["health"] == "good"
-}
 
 /// Asserts that output, `run.json` and report agree on which broker ran. The binary next to the
 /// harness depends on the latest build.
@@ -107,22 +92,30 @@ fn a_partition_is_survived_and_everything_is_left_behind_but_the_cluster() {
     assert!(!said.contains(&name), "something was left: {said}");
 }
 
+fn a_watermark_that_lags_is_caught_without_any_fault(runtime: &str) {
+    let out = tempfile::tempdir().expect("temp dir");
+    let flags = "--nemesis none --seeded-bug hw-sync-5s --seed 2 --time 2 --members 0";
+    let output = run(&format!("--runtime {runtime} {flags} {LIGHT}"), out.path());
+    assert_exit(&output, 1, "Invalid");
+    let anomalies = &stored(out.path(), "verdict.json")["anomalies"];
+    assert!(anomalies.get("stale-watermark").is_some(), "{anomalies}");
+}
+
+#[needs(docker)]
 #[test]
-fn a_watermark_that_lags_is_caught_without_any_fault_on_every_runtime() {
-    for runtime in ["docker", "namespaces", "local"]
-        .into_iter()
-        .filter(|it| works(it))
-    {
-        let out = tempfile::tempdir().expect("temp dir");
-        let flags = "--nemesis none --seeded-bug hw-sync-5s --seed 2 --time 2 --members 0";
-        let output = run(&format!("--runtime {runtime} {flags} {LIGHT}"), out.path());
-        assert_exit(&output, 1, "Invalid");
-        let anomalies = &stored(out.path(), "verdict.json")["anomalies"];
-        assert!(
-            anomalies.get("stale-watermark").is_some(),
-            "{runtime}: {anomalies}"
-        );
-    }
+fn a_watermark_that_lags_is_caught_in_docker() {
+    a_watermark_that_lags_is_caught_without_any_fault("docker");
+}
+
+#[needs(namespaces)]
+#[test]
+fn a_watermark_that_lags_is_caught_in_namespaces() {
+    a_watermark_that_lags_is_caught_without_any_fault("namespaces");
+}
+
+#[test]
+fn a_watermark_that_lags_is_caught_between_plain_processes() {
+    a_watermark_that_lags_is_caught_without_any_fault("local");
 }
 
 #[test]
@@ -130,7 +123,7 @@ fn the_clock_of_faults_starts_when_every_producer_has_had_an_acknowledgement() {
     let out = tempfile::tempdir().expect("temp dir");
     let faults = schedule(out.path(), &[("kill", "leader", 6_000)]);
     let flags = format!(
-        "--schedule {} --seed 4 --members 0 {LIGHT}",
+        "--schedule {} --seed 4 --members 0 --no-restart {LIGHT}",
         faults.display()
     );
     assert_exit(&run(&flags, out.path()), 0, "Valid");
@@ -170,9 +163,6 @@ fn broker_of(harness: &Child, id: u32) -> Option<i32> {
 
 #[test]
 fn a_broker_that_exits_unexpectedly_is_reported_and_no_such_run_is_valid() {
-    if !works("local") {
-        return;
-    }
     let out = tempfile::tempdir().expect("temp dir");
     let run = harness(&format!(
         "--runtime local --nemesis none --seed 3 --time 6 {LIGHT}"

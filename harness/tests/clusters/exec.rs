@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use nemesis::agent::AgentReply;
+use test_needs::needs;
 
-use crate::skipped;
 use crate::support::{
     HARNESS, LIGHT, assert_exit, assert_runs, harness, healed_faults, run, until,
 };
@@ -37,23 +37,14 @@ fn example() -> Option<Example> {
     }
     let bin = Path::new(HARNESS).parent().expect("a folder").display();
     let path = std::env::var("PATH").unwrap_or_default();
-    let inside = || {
-        let mut command = harness("agent enter --");
-        command.env("PATH", format!("{bin}:{path}:/usr/sbin:/sbin"));
-        command
-    };
-    let script = "mount -t tmpfs tmpfs /run && ip netns add n && ip netns exec n unshare -pf \
-                  --mount-proc harness agent heal";
-    let trial = inside().args(["sh", "-c", script]).output();
-    if !trial.expect("it runs").status.success() {
-        skipped::unless_required("namespaces", "`ip netns` does not work in a user namespace");
-        return None;
-    }
     let test = std::thread::current().name().expect("a test").to_owned();
-    let mut again = inside();
+    let mut again = harness("agent enter --");
+    again.env("PATH", format!("{bin}:{path}:/usr/sbin:/sbin"));
     again.arg(std::env::current_exe().expect("a test knows its file"));
     assert_runs(
-        again.args(["--exact", &test]).env(INSIDE, "1"),
+        again
+            .args(["--exact", &test, "--include-ignored"])
+            .env(INSIDE, "1"),
         0,
         "1 passed",
     );
@@ -116,6 +107,7 @@ fn spawn_quietly(mut command: Command) -> Child {
     command.spawn().expect("it runs")
 }
 
+#[needs(namespaces, ip_netns)]
 #[test]
 fn an_agent_that_is_copied_to_the_nodes_applies_network_faults() {
     let Some(example) = example() else { return };
@@ -153,6 +145,7 @@ fn an_agent_that_is_copied_to_the_nodes_applies_network_faults() {
     assert_eq!((most, copies(), rules().len()), (3, 0, 0));
 }
 
+#[needs(namespaces, ip_netns)]
 #[test]
 fn a_partition_and_a_pause_end_when_the_harness_is_killed() {
     let Some(example) = example() else { return };
@@ -171,6 +164,7 @@ fn a_partition_and_a_pause_end_when_the_harness_is_killed() {
     assert!(rules().is_empty());
 }
 
+#[needs(namespaces, ip_netns)]
 #[test]
 fn rules_spare_ssh_and_end_without_heartbeats() {
     let Some(_example) = example() else { return };
@@ -188,6 +182,7 @@ fn rules_spare_ssh_and_end_without_heartbeats() {
     assert!(rules().is_empty());
 }
 
+#[needs(namespaces, ip_netns)]
 #[test]
 fn doctor_says_why_an_agent_does_not_work() {
     let Some(example) = example() else { return };

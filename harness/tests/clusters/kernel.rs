@@ -3,8 +3,8 @@
 use std::io;
 use std::os::unix::process::CommandExt as _;
 
-use harness_cluster::runtime::namespaces;
 use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W, sock_filter, sock_fprog};
+use test_needs::needs;
 
 use crate::support::{self, LIGHT, assert_exit};
 
@@ -43,13 +43,13 @@ fn forget_netfilter() -> io::Result<()> {
     }
 }
 
+#[needs(namespaces)]
 #[test]
 fn without_an_engine_and_without_nf_tables_a_run_goes_on_to_plain_processes() {
-    if let Err(why) = namespaces::allowed() {
-        return crate::skipped::unless_required("namespaces", &why);
-    }
     let dir = tempfile::tempdir().expect("temp dir");
-    let mut run = support::harness(&format!("--nemesis none --time 1 --members 0 {LIGHT}"));
+    let mut run = support::harness(&format!(
+        "--nemesis none --time 1 --members 0 --no-restart {LIGHT}"
+    ));
     run.env(
         "DOCKER_HOST",
         format!("unix://{}/absent", dir.path().display()),

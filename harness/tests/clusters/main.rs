@@ -1,12 +1,13 @@
-//! Tests of the harness binary on real clusters (its own, a driver's, a Compose project's, and
-//! pods), of the broker's image, and of the clients on mock clusters. They share one program so
-//! that they wait concurrently.
+//! Tests of the harness binary on real clusters (its own, a driver's, a Compose project's, pods
+//! and secured ones), of the broker's image, and of the clients on mock clusters. They share one
+//! program so that they wait concurrently.
 
 mod compose;
 mod compose_faults;
 mod driver;
 mod end_to_end;
 mod exec;
+mod external;
 mod hunt;
 mod image;
 mod kernel;
@@ -16,8 +17,6 @@ mod managed;
 mod programs;
 #[path = "../project/mod.rs"]
 mod project;
-#[path = "../skipped/mod.rs"]
-mod skipped;
 mod support;
 mod target;
 #[path = "../target_file/mod.rs"]

@@ -13,8 +13,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
 use tempfile::tempdir;
+use test_needs::needs;
 
-use crate::skipped;
 use crate::support::{assert_exit, harness, healed_faults, schedule, stored, stored_text, until};
 use crate::verdicts::Broker;
 
@@ -47,26 +47,13 @@ fn faults(dir: &Path, faults: &[(&str, u64, u64)]) -> String {
     format!("--schedule {}", path.display())
 }
 
-fn python() -> Option<String> {
-    let python = std::env::var("CLIENTS_PYTHON").unwrap_or("python3".to_owned());
-    let import = Command::new(&python)
-        .args(["-c", "import confluent_kafka"])
-        .output();
-    let works = import.is_ok_and(|it| it.status.success());
-    if !works {
-        skipped::unless_required("clients", "there is no Python with confluent-kafka");
-    }
-    works.then_some(python)
+fn python() -> String {
+    std::env::var("CLIENTS_PYTHON").unwrap_or("python3".to_owned())
 }
 
-fn java() -> Option<String> {
-    let Ok(libs) = std::env::var("KAFKA_LIBS") else {
-        skipped::unless_required("clients", "KAFKA_LIBS does not name Kafka's jars");
-        return None;
-    };
-    Some(format!(
-        "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp {libs}/*"
-    ))
+fn java() -> String {
+    let libs = std::env::var("KAFKA_LIBS").expect("KAFKA_LIBS names Kafka's jars");
+    format!("java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp {libs}/*")
 }
 
 /// The second kill comes while the service works off the backlog of the first.
@@ -75,11 +62,10 @@ const TWO_KILLS: [(&str, u64, u64); 2] = [
     ("application-kill", 6_500, 500),
 ];
 
+#[needs(confluent_kafka)]
 #[test]
 fn a_service_that_commits_first_is_blamed_for_lost_records() {
-    let (Some(python), dir) = (python(), tempdir().unwrap()) else {
-        return;
-    };
+    let (python, dir) = (python(), tempdir().unwrap());
     let faults = faults(dir.path(), &TWO_KILLS);
     let flags = format!("{faults} --guarantee at-least-once --input-rate 300 --recovery-limit 8");
     let service = format!("{EXAMPLES}/commits_first.py");
@@ -98,11 +84,10 @@ fn a_service_that_commits_first_is_blamed_for_lost_records() {
     );
 }
 
+#[needs(confluent_kafka)]
 #[test]
 fn the_corrected_service_delivers_at_least_once() {
-    let (Some(python), dir) = (python(), tempdir().unwrap()) else {
-        return;
-    };
+    let (python, dir) = (python(), tempdir().unwrap());
     let more = [
         ("application-pause", 8_500, 500),
         ("application-stop", 9_500, 500),
@@ -115,11 +100,10 @@ fn the_corrected_service_delivers_at_least_once() {
     assert_eq!(healed_faults(dir.path()).len(), 4);
 }
 
+#[needs(confluent_kafka)]
 #[test]
 fn the_group_of_a_static_member_is_removed_from_an_external_cluster() {
-    let Some(python) = python() else {
-        return;
-    };
+    let python = python();
     let broker = Broker::start("");
     let flags = "--nemesis none --time 1 --messages 100 --guarantee at-least-once";
     let mut command = harness(&format!(
@@ -159,11 +143,10 @@ fn a_bundle_has_the_log_of_a_failed_command_and_not_its_secrets() {
     assert!(!text.contains("hunter"));
 }
 
+#[needs(java)]
 #[test]
 fn kafka_streams_delivers_exactly_once_while_it_and_a_broker_are_killed() {
-    let (Some(java), dir) = (java(), tempdir().unwrap()) else {
-        return;
-    };
+    let (java, dir) = (java(), tempdir().unwrap());
     let faults = faults(
         dir.path(),
         &[("kill", 500, 4_000), ("application-kill", 6_500, 500)],
@@ -182,11 +165,10 @@ fn kafka_streams_delivers_exactly_once_while_it_and_a_broker_are_killed() {
 }
 
 /// `ci/nightly java` runs them on the correct broker.
+#[needs(java)]
 #[test]
 fn javas_clients_catch_a_seeded_bug() {
-    let (Some(java), dir) = (java(), tempdir().unwrap()) else {
-        return;
-    };
+    let (java, dir) = (java(), tempdir().unwrap());
     let faults = schedule(dir.path(), &[("partition", "leader", 4_000)]);
     let flags = "--runtime local --producers 1 --consumers 1 --partitions 3 --messages 2000";
     let mut command = harness(&format!("{flags} --seeded-bug acks-all-as-1"));

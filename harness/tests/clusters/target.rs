@@ -1,12 +1,12 @@
-//! Whole runs with `--target FILE`. The slow ones need `ALL_FAULTS=1`.
+//! Whole runs with `--target FILE`.
 
 use std::path::{Path, PathBuf};
 
 use harness_cluster::artifacts::{Artifacts, Executable};
-use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind, docker};
+use harness_cluster::runtime::{RuntimeKind, docker};
+use test_needs::needs;
 
 use crate::compose_faults::POWER_LOSS;
-use crate::skipped;
 use crate::support::{HARNESS, LIGHT, assert_exit, healed_faults, run, schedule, stored};
 
 const SOLE_REPLICA: &str = "--replication-factor 1 --min-insync-replicas 1 --no-idempotence";
@@ -18,11 +18,7 @@ struct Target {
 }
 
 impl Target {
-    async fn new(kind: RuntimeKind) -> Option<Self> {
-        if let Err(why) = runtime::select(RuntimeChoice::Only(kind)).await {
-            skipped::unless_required(kind.name(), &format!("target files: {why}"));
-            return None;
-        }
+    async fn new(kind: RuntimeKind) -> Self {
         let mut image = None;
         if kind == RuntimeKind::Docker {
             let harness = Executable::open(Path::new(HARNESS)).expect("it can be read");
@@ -31,14 +27,7 @@ impl Target {
         }
         let dir = tempfile::tempdir().expect("temp dir");
         let file = crate::target_file::write(dir.path(), Path::new(HARNESS), image.as_deref());
-        Some(Self { dir, file })
-    }
-
-    async fn slow(kind: RuntimeKind) -> Option<Self> {
-        if skipped::is_left_to_nightly("long runs on a target file") {
-            return None;
-        }
-        Self::new(kind).await
+        Self { dir, file }
     }
 
     fn out(&self) -> PathBuf {
@@ -68,31 +57,37 @@ impl Target {
     }
 }
 
-#[tokio::test]
-async fn what_does_not_start_is_reported_with_its_log() {
-    for kind in [RuntimeKind::Namespaces, RuntimeKind::Docker] {
-        let Some(target) = Target::new(kind).await else {
-            continue;
-        };
-        target.assert_edited(("--data-dir=", "--dta-dir="), 5, "--dta-dir");
-        assert_eq!(
-            stored(&target.out(), "run.json")["config"]["target"],
-            "reference"
-        );
-        target.assert_edited(
-            ("'echo'", "'ecko'"),
-            5,
-            "the service store exited with code",
-        );
-        assert!(!target.out().join("latest/data").exists());
-    }
+async fn what_does_not_start_is_reported_with_its_log(kind: RuntimeKind) {
+    let target = Target::new(kind).await;
+    target.assert_edited(("--data-dir=", "--dta-dir="), 5, "--dta-dir");
+    assert_eq!(
+        stored(&target.out(), "run.json")["config"]["target"],
+        "reference"
+    );
+    target.assert_edited(
+        ("'echo'", "'ecko'"),
+        5,
+        "the service store exited with code",
+    );
+    assert!(!target.out().join("latest/data").exists());
 }
 
+#[needs(namespaces)]
+#[tokio::test]
+async fn what_does_not_start_in_namespaces_is_reported_with_its_log() {
+    what_does_not_start_is_reported_with_its_log(RuntimeKind::Namespaces).await;
+}
+
+#[needs(docker)]
+#[tokio::test]
+async fn what_does_not_start_in_docker_is_reported_with_its_log() {
+    what_does_not_start_is_reported_with_its_log(RuntimeKind::Docker).await;
+}
+
+#[needs(namespaces)]
 #[tokio::test]
 async fn mistakes_are_reported_before_anything_starts() {
-    let Some(target) = Target::new(RuntimeKind::Namespaces).await else {
-        return;
-    };
+    let target = Target::new(RuntimeKind::Namespaces).await;
     let typo = ("{{ advertised }}", "{{ advertized }}");
     target.assert_edited(
         typo,
@@ -105,11 +100,10 @@ async fn mistakes_are_reported_before_anything_starts() {
     assert!(!target.out().exists());
 }
 
+#[ignore = "nightly: long runs on a target file"]
 #[tokio::test]
 async fn a_bug_that_needs_a_partition_is_caught() {
-    let Some(target) = Target::slow(RuntimeKind::Namespaces).await else {
-        return;
-    };
+    let target = Target::new(RuntimeKind::Namespaces).await;
     let faults = schedule(target.dir.path(), &[("partition", "leader", 12_000)]);
     let flags = format!("--schedule {}", faults.display());
     let bug = "--broker-config seeded-bug=zombie-self-isr";
@@ -118,11 +112,10 @@ async fn a_bug_that_needs_a_partition_is_caught() {
     assert_eq!(healed_faults(&target.out()), ["partition"]);
 }
 
+#[ignore = "nightly: long runs on a target file"]
 #[tokio::test]
 async fn a_bug_that_needs_a_power_loss_is_caught() {
-    let Some(target) = Target::slow(RuntimeKind::Namespaces).await else {
-        return;
-    };
+    let target = Target::new(RuntimeKind::Namespaces).await;
     let (flags, bug) = (
         target.power_loss(),
         "--broker-config seeded-bug=ack-before-fsync",
@@ -132,11 +125,10 @@ async fn a_bug_that_needs_a_power_loss_is_caught() {
     assert_eq!(healed_faults(&target.out()).len(), 2);
 }
 
+#[ignore = "nightly: long runs on a target file"]
 #[tokio::test]
 async fn a_cluster_is_kept_with_its_records_after_disk_faults() {
-    let Some(target) = Target::slow(RuntimeKind::Docker).await else {
-        return;
-    };
+    let target = Target::new(RuntimeKind::Docker).await;
     let flags = format!("{LIGHT} --target {} --keep", target.file.display());
     let output = run(&format!("{flags} {}", target.power_loss()), &target.out());
     let printed = String::from_utf8_lossy(&output.stderr);

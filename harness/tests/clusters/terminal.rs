@@ -3,9 +3,11 @@
 use std::process::Command;
 
 use serde_json::Value as Json;
+use test_needs::needs;
 
 use crate::support::{HARNESS, LIGHT, assert_exit, assert_runs, harness, run, schedule};
 
+#[needs(script)]
 #[test]
 fn a_terminal_keeps_one_line_for_each_phase_and_fault_and_nothing_else() {
     let dir = tempfile::tempdir().expect("temp dir");

@@ -1,7 +1,7 @@
 //! Clock faults on Apache Kafka with libfaketime, measured by the broker's own timestamps. The
 //! harness is killed during the last one.
 //!
-//! It needs the image of `targets/kafka/build-image.sh`, and runs only with `REQUIRE_KAFKA=1`.
+//! It needs the image of `targets/kafka/build-image.sh`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,14 +19,6 @@ const UP_WITHIN: Duration = Duration::from_secs(120);
 
 pub fn in_apache_kafka(test: &str) {
     let kind = RuntimeKind::Docker;
-    if !stage::available(kind, test) {
-        return;
-    }
-    if !std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1") {
-        return crate::skipped::report(&format!(
-            "{test}: it takes minutes; REQUIRE_KAFKA=1 runs it"
-        ));
-    }
     stage::block_on(clocks::examine()).expect("the image has libfaketime");
     if let Some(dir) = std::env::var_os(DIR) {
         return stage::block_on(each_and_hold_the_last(&PathBuf::from(dir)));

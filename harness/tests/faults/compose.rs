@@ -35,12 +35,7 @@ async fn attach(project: &ComposeProject, kind: FaultKind) -> (Stage, Arc<Driven
 }
 
 pub async fn running_containers(_: RuntimeKind) {
-    if crate::skipped::is_left_to_nightly("faults in a running Compose project") {
-        return;
-    }
-    let Some(project) = ComposeProject::new("").await else {
-        return;
-    };
+    let project = ComposeProject::new("").await;
     project.compose("up --detach");
     let begun = Instant::now();
     let (stage, driven) = attach(&project, FaultKind::Partition).await;
@@ -92,13 +87,8 @@ async fn a_cut_outlasts_restarts(project: &ComposeProject, cluster: &dyn Cluster
     assert!(!is_cut(two).await);
 }
 
-pub async fn disks_of_a_copy(kind: RuntimeKind) {
-    let Some(project) = ComposeProject::new("").await else {
-        return;
-    };
-    if !stage::fuse_available(kind, "disk faults in a copy of a project") {
-        return;
-    }
+pub async fn disks_of_a_copy(_: RuntimeKind) {
+    let project = ComposeProject::new("").await;
     project.compose("up --detach");
     let originals = project.compose("ps --quiet");
     let inspect = ["inspect", "--format={{.State.StartedAt}}"].into_iter();

@@ -111,9 +111,6 @@ pub async fn every_mechanism(kind: RuntimeKind) {
 }
 
 pub async fn every_disk_fault(kind: RuntimeKind) {
-    if !crate::stage::fuse_available(kind, "every fault of a disk") {
-        return;
-    }
     let begun = Instant::now();
     let stage = Stage::up_with(kind, true).await;
     each_in_turn(stage, begun, every_disk_action()).await;

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::effects::{Announce, schedule};
-use crate::stage::{Stage, Succession, every_action, every_disk_action, fuse_available, sample};
+use crate::stage::{Stage, Succession, every_action, every_disk_action, sample};
 
 const SERVICE: NodeId = NodeId(3);
 const PORT: u16 = Ports::REFERENCE.replication;
@@ -101,13 +101,12 @@ impl Cluster for Foreign {
 /// Aims each fault at a broker and at the service, as far as it fits them.
 pub async fn one_port_and_a_service(kind: RuntimeKind) {
     let all = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
-    let disks = all && fuse_available(kind, "disk faults of a service");
-    let stage = Stage::up_with(kind, disks).await;
+    let stage = Stage::up_with(kind, all).await;
     let mut actions = match all {
         true => every_action(kind),
         false => sample(every_action(kind), &SAMPLE),
     };
-    actions.extend(every_disk_action().into_iter().filter(|_| disks));
+    actions.extend(every_disk_action().into_iter().filter(|_| all));
     // These depend on neither ports nor services.
     actions.retain(|(_, action)| {
         let kind = action.kind();

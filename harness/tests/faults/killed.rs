@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use harness_cluster::artifacts::{Executable, Role};
 use harness_cluster::runtime::local::ledger::ProcessId;
 use harness_cluster::runtime::{self, RuntimeKind, namespaces};
+use nemesis::Action;
 
 use crate::clients;
 use crate::effects::{EFFECTIVE, UNTIL_KILLED_MS, execute};
@@ -114,26 +115,18 @@ const SAMPLE: [&str; 7] = [
     "slow disk",
 ];
 
-/// The faults' names, and whether each needs FUSE disks.
-fn every_fault(kind: RuntimeKind, test: &str) -> Vec<(&'static str, bool)> {
-    let mut all = every_action(kind);
-    if stage::fuse_available(kind, &format!("{test}, every fault of a disk")) {
-        all.extend(every_disk_action());
-    }
-    let faults = stage::sample(all, &SAMPLE).into_iter();
-    faults
-        .map(|(name, action)| (name, action.kind().is_of_disks()))
-        .collect()
-}
+/// The faults that a test takes its sample from.
+type Faults = fn(RuntimeKind) -> Vec<(&'static str, Action)>;
 
-pub fn in_docker(test: &str) {
+pub fn in_docker(faults: Faults, test: &str) {
     let kind = RuntimeKind::Docker;
-    if !stage::available(kind, test) || be_victim(kind) {
+    if be_victim(kind) {
         return;
     }
     stage::agent();
     let parent = tempfile::tempdir().unwrap();
-    for (at, (fault, of_disks)) in every_fault(kind, test).into_iter().enumerate() {
+    for (at, (fault, action)) in (1..).zip(stage::sample(faults(kind), &SAMPLE)) {
+        let of_disks = action.kind().is_of_disks();
         let dir = folder(parent.path(), kind);
         let run = run_of(&dir);
         let victim = until_effective(stage::rerun(test), fault, &dir);
@@ -197,9 +190,9 @@ pub fn left_in_docker(run: &str) -> Vec<String> {
     left
 }
 
-pub fn in_namespaces(test: &str) {
+pub fn in_namespaces(faults: Faults, test: &str) {
     let kind = RuntimeKind::Namespaces;
-    if !stage::available(kind, test) || be_victim(kind) {
+    if be_victim(kind) {
         return;
     }
     let parent = tempfile::tempdir().unwrap();
@@ -208,10 +201,10 @@ pub fn in_namespaces(test: &str) {
     stage::copy_program(stage::harness().path(), &agent);
     let copied = Executable::open(&agent).expect("it was copied");
     let copied = copied.playing(Role::Agent);
-    for (fault, _) in every_fault(kind, test) {
+    for (fault, _) in stage::sample(faults(kind), &SAMPLE) {
         let dir = folder(parent.path(), kind);
         let exe = std::env::current_exe().unwrap();
-        let mut command = namespaces::reentry(&copied, &exe, ["--exact", test, "--nocapture"]);
+        let mut command = namespaces::reentry(&copied, &exe, stage::only(test));
         command.env(stage::HARNESS, &agent);
         let victim = until_effective(command, fault, &dir);
         let running = processes_of(&agent);
@@ -246,7 +239,7 @@ pub fn in_namespaces(test: &str) {
 
 pub fn in_local(test: &str) {
     let kind = RuntimeKind::Local;
-    if !stage::available(kind, test) || be_victim(kind) {
+    if be_victim(kind) {
         return;
     }
     stage::agent();

@@ -1,4 +1,4 @@
-//! The test fixture: probes for a runtime, enters namespaces if needed, and starts a cluster.
+//! The test fixture: enters namespaces if needed, and starts a cluster.
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -9,11 +9,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use harness_cluster::artifacts::{self, Artifacts, Executable, Role, Wanted};
-use harness_cluster::runtime::{
-    self, ClusterSpec, Program, Runtime, RuntimeChoice, RuntimeKind, disks, namespaces,
-};
+use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime, RuntimeKind, namespaces};
 use harness_kafka::kafka::{Brokers, CreateTopic};
-use nemesis::agent::disk::DiskSpec;
 use nemesis::journal::Owner;
 use nemesis::{
     Action, ClientControl, Impairment, Journal, Leadership, Listener, NodeId, NodeState,
@@ -50,12 +47,9 @@ const PUBLISH: &str = "HARNESS_DOCKER_PUBLISH";
 /// The user without any privilege, on any Linux.
 const NOBODY: u32 = 65_534;
 
-/// Runs a test in its runtime, or reports a skip.
+/// Runs a test in its runtime.
 pub fn on<T: Future<Output = ()>>(place: Where, body: impl FnOnce(RuntimeKind) -> T, test: &str) {
     let kind = place.kind();
-    if !available(kind, test) {
-        return;
-    }
     if kind == RuntimeKind::Namespaces && !namespaces::inside() {
         return again_inside(place, test);
     }
@@ -71,8 +65,13 @@ pub fn on<T: Future<Output = ()>>(place: Where, body: impl FnOnce(RuntimeKind) -
 /// A command that runs one test of this program in a process of its own.
 pub fn rerun(test: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("a test knows its file"));
-    command.args(["--exact", test, "--nocapture"]);
+    command.args(only(test));
     command
+}
+
+/// The arguments that run one test of this program.
+pub fn only(test: &str) -> [&str; 4] {
+    ["--exact", test, "--include-ignored", "--nocapture"]
 }
 
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -81,51 +80,6 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
         .enable_all()
         .build();
     runtime.expect("tokio starts").block_on(future)
-}
-
-/// Whether a runtime works here. If not, reports a skip, or fails with `REQUIRE_<RUNTIME>=1`.
-pub fn available(kind: RuntimeKind, test: &str) -> bool {
-    let found = block_on(runtime::select(RuntimeChoice::Only(kind)));
-    let Err(why) = found else { return true };
-    crate::skipped::unless_required(kind.name(), &format!("{test}: {why}"));
-    false
-}
-
-/// Whether this runtime can mount a FUSE disk. If not, reports a skip, or fails with
-/// `REQUIRE_FUSE=1`.
-pub fn fuse_available(kind: RuntimeKind, test: &str) -> bool {
-    let result = disks::possible_on(kind.platform()).and_then(|()| try_mount(kind));
-    let skip = |why| crate::skipped::unless_required("fuse", &format!("{test}: {why}"));
-    result.map_err(skip).is_ok()
-}
-
-/// Mounts a disk as the runtime would: opening `/dev/fuse` does not prove the right to mount.
-fn try_mount(kind: RuntimeKind) -> Result<(), String> {
-    let dir = tempfile::tempdir().unwrap();
-    let spec = DiskSpec {
-        at: dir.path().join("at"),
-        backing: dir.path().join("backing"),
-        ordered: false,
-        seed: 0,
-    };
-    std::fs::create_dir(&spec.at).unwrap();
-    std::fs::create_dir(&spec.backing).unwrap();
-    let agent = agent().agent;
-    let mut command = match kind == RuntimeKind::Namespaces && !namespaces::inside() {
-        true => namespaces::reentry(&agent, agent.path(), [Role::Agent.word()]),
-        false => agent.command_alone(),
-    };
-    // Its standard input is empty, so the disk unmounts at once.
-    succeeds(command.args(spec.arguments()))
-}
-
-fn succeeds(command: &mut Command) -> Result<(), String> {
-    let output = command.output().expect("the agent runs");
-    let text = [output.stdout, output.stderr].concat();
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(String::from_utf8_lossy(&text).trim().to_owned()),
-    }
 }
 
 /// The faults with these names, or all of them with `ALL_FAULTS=1`, as in the nightly job.
@@ -168,7 +122,7 @@ pub fn copy_program(from: &Path, to: &Path) {
 fn again_inside(place: Where, test: &str) {
     let harness = harness();
     let exe = std::env::current_exe().expect("a test knows its file");
-    let arguments = ["--exact", test, "--nocapture"];
+    let arguments = only(test);
     let is_root = nix::unistd::geteuid().is_root();
     let status = if place == Where::NamespacesAsNobody && is_root {
         // Root's files may be unreadable for other users, so copy them to a shared directory.
@@ -184,18 +138,11 @@ fn again_inside(place: Where, test: &str) {
         let exe = copy(&exe, "test");
         let harness = copy(harness.path(), "harness");
         let agent = Executable::open(&harness).expect("it was copied");
-        let as_nobody = |program: &Path, arguments: &[&str]| {
-            let mut command = namespaces::reentry(&agent.playing(Role::Agent), program, arguments);
-            // Setting the user as root also drops the supplementary groups.
-            command.env(HARNESS, &harness).uid(NOBODY).gid(NOBODY);
-            command.current_dir(&shared).env("TMPDIR", shared.path());
-            command
-        };
-        // Root passed the probe, but AppArmor on Ubuntu 24.04 restricts only ordinary users.
-        if let Err(why) = succeeds(&mut as_nobody(Path::new("true"), &[])) {
-            return crate::skipped::unless_required("namespaces", &format!("{test}: {why}"));
-        }
-        as_nobody(&exe, &arguments).status()
+        let mut command = namespaces::reentry(&agent.playing(Role::Agent), &exe, arguments);
+        // Setting the user as root also drops the supplementary groups.
+        command.env(HARNESS, &harness).uid(NOBODY).gid(NOBODY);
+        command.current_dir(&shared).env("TMPDIR", shared.path());
+        command.status()
     } else {
         namespaces::reentry(&harness.playing(Role::Agent), &exe, arguments).status()
     };

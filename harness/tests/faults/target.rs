@@ -11,11 +11,6 @@ use crate::stage::{self, Stage};
 use crate::wire::Traffic;
 
 pub async fn every_fault_on_a_target(kind: RuntimeKind) {
-    let is_skipped = kind == RuntimeKind::Docker
-        && crate::skipped::is_left_to_nightly("faults on a target file in Docker");
-    if is_skipped || !stage::fuse_available(kind, "faults of a target file") {
-        return;
-    }
     let (dir, harness) = (tempfile::tempdir().unwrap(), stage::harness());
     let image = match kind {
         RuntimeKind::Docker => Some(docker::broker_image(&stage::agent()).await.unwrap()),

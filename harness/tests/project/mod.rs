@@ -1,7 +1,4 @@
 //! The reference broker in an ordinary Compose project.
-//!
-//! Without Docker or Compose a test is skipped, or fails with `REQUIRE_DOCKER=1` or
-//! `REQUIRE_COMPOSE=1`.
 
 #![allow(dead_code, reason = "each test program uses a part")]
 
@@ -35,21 +32,15 @@ fn output_of(command: &mut Command) -> String {
 }
 
 impl ComposeProject {
-    /// Writes the project, with a seeded bug unless `bug` is empty. `None` after a skip.
-    pub async fn new(bug: &str) -> Option<Self> {
-        if let Err(why) = docker::probe_engine().await {
-            crate::skipped::unless_required("docker", &why);
-            return None;
-        }
+    /// Writes the project, with a seeded bug unless `bug` is empty.
+    pub async fn new(bug: &str) -> Self {
         let works = |program: &&[&str]| {
             let mut command = Command::new(program[0]);
             let output = command.args(&program[1..]).args(["ls", "--quiet"]).output();
             output.is_ok_and(|it| it.status.success())
         };
-        let Some(program) = PROGRAMS.into_iter().find(works) else {
-            crate::skipped::unless_required("compose", "Compose 2 or later is not installed");
-            return None;
-        };
+        let program = PROGRAMS.into_iter().find(works);
+        let program = program.expect("Compose 2 or later is installed");
         let harness = Executable::open(Path::new(env!("CARGO_BIN_EXE_harness"))).unwrap();
         let image = docker::broker_image(&Artifacts::of_agent_alone(&harness)).await;
         let (image, name) = (image.unwrap(), uuid::Uuid::new_v4().simple());
@@ -66,7 +57,7 @@ impl ComposeProject {
         fs::write(at("compose.yaml"), include_str!("compose.yaml")).unwrap();
         fs::create_dir(at("store")).unwrap();
         fs::set_permissions(at("store"), fs::Permissions::from_mode(0o777)).unwrap();
-        Some(Self { dir, program })
+        Self { dir, program }
     }
 
     pub fn file(&self) -> PathBuf {

@@ -1,43 +1,52 @@
 //! A verdict follows from the history alone: for the rows of the seeded-bug matrix, the run,
-//! `harness check` and `checker check` agree. `ALL_FAULTS=1` takes every row, as the nightly job
-//! does.
+//! `harness check` and `checker check` agree.
 
 use std::path::Path;
 
+use broker::chaos::catalogue;
 use serde_json::Value as Json;
 
 use super::run_for_json;
 
-const MATRIX: &str = include_str!("../../../docs/seeded-bugs.md");
-/// Bugs that only a test bed observation reveals, with the anomaly that each causes on seed 1.
+/// Bugs that only a test bed observation reveals: each with its flags, and the anomaly that it
+/// causes on seed 1.
 const SAMPLE: [(&str, &str); 4] = [
-    ("hardcoded-assignment", "not-whole"),
-    ("dedupe-window-1", "sequence-refused"),
-    ("response-out-of-order", "answers-mixed-up"),
-    ("fsync-error-ignored", "goes-on-after-failed-sync"),
+    (
+        "hardcoded-assignment --nemesis none --brokers 2 --min-insync-replicas 1",
+        "not-whole",
+    ),
+    (
+        "dedupe-window-1 --nemesis delay-watermark,kill --overlap --request-timeout 500 --pipeline 4",
+        "sequence-refused",
+    ),
+    (
+        "response-out-of-order --nemesis none --pipeline 4 --partitions 9 --batch 40",
+        "answers-mixed-up",
+    ),
+    (
+        "fsync-error-ignored --nemesis sync-error",
+        "goes-on-after-failed-sync",
+    ),
 ];
 
-/// The flags of each row that has runs: seeded bugs, their controls, and odd brokers.
+/// The flags of a row for each bug in the catalogue, for each control and for each odd broker.
 fn rows() -> Vec<String> {
-    let mut rows = Vec::new();
-    for line in MATRIX.lines() {
-        let cells: Vec<&str> = line.split(" | ").collect();
-        let flags = cells.iter().rev().find(|cell| cell.starts_with("`--"));
-        let Some(flags) = flags.map(|cell| cell.trim_matches(['`', '|', ' '])) else {
-            continue;
-        };
-        match cells[0].trim_start_matches("| ") {
-            id if id.starts_with('M') => {
-                rows.extend([
-                    format!("{flags} --seeded-bug {}", cells[1]),
-                    flags.to_owned(),
-                ]);
-            }
-            odd => rows.push(format!("{flags} --odd {}", odd.replace(' ', ""))),
-        }
+    let entries = catalogue::entries().into_iter();
+    let bugs = Vec::from_iter(entries.filter_map(|entry| Some((entry.id(), entry.bug?.name()))));
+    let names = Vec::from_iter(bugs.iter().map(|(_, name)| *name)).join(",");
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path().display();
+    let (_, matrix) = run_for_json(&format!(
+        "matrix --bugs {names} --odd all --seeds 1 --out {out}"
+    ));
+    let part = |name: &str| matrix[name].as_array().expect(name).iter();
+    let text = |row: &Json, field: &str| row[field].as_str().expect(field).to_owned();
+    let mut rows = Vec::from_iter(part("controls").map(|row| text(row, "flags")));
+    rows.extend(part("odd").map(|row| format!("{} --odd {}", text(row, "flags"), text(row, "id"))));
+    for (id, name) in bugs {
+        let row = part("bugs").find(|row| row["id"] == id).expect(name);
+        rows.push(format!("{} --seeded-bug {name}", text(row, "flags")));
     }
-    rows.sort();
-    rows.dedup();
     rows
 }
 
@@ -62,23 +71,19 @@ fn agreed(row: &str) -> Json {
 }
 
 #[test]
-fn the_run_and_both_checks_agree_on_the_rows_of_the_matrix() {
-    let rows = rows();
-    let bugs = rows.iter().filter(|row| row.contains("--seeded-bug"));
-    assert!(
-        bugs.count() >= 39 && rows.iter().any(|row| row.contains("--odd")),
-        "{rows:#?}"
-    );
+fn the_run_and_both_checks_agree_on_what_only_the_test_bed_observes() {
     for (bug, anomaly) in SAMPLE {
-        let row = rows.iter().find(|row| row.ends_with(bug)).expect("a row");
-        let verdict = agreed(row);
+        let verdict = agreed(&format!("--members 0 --seeded-bug {bug}"));
         assert!(
             verdict["totals"][anomaly].is_u64(),
-            "{row}: {}",
+            "{bug}: {}",
             verdict["sentence"]
         );
     }
-    if std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1") {
-        rows.iter().for_each(|row| drop(agreed(row)));
-    }
+}
+
+#[ignore = "nightly: two runs for each row of the matrix"]
+#[test]
+fn the_run_and_both_checks_agree_on_the_rows_of_the_matrix() {
+    rows().iter().for_each(|row| drop(agreed(row)));
 }

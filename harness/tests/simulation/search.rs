@@ -85,12 +85,9 @@ fn shrinking_removes_faults_that_the_bug_does_not_need() {
     assert!(code == 64 && errors.contains("give a run that is invalid or stalled"));
 }
 
-/// It takes a few thousand simulations, so it needs a release build.
+#[ignore = "nightly: a few thousand simulations, which need a release build"]
 #[test]
 fn a_hunt_finds_a_bug_and_its_cause_names_the_fault_and_the_moment() {
-    if std::env::var("ALL_FAULTS").as_deref() != Ok("1") || cfg!(debug_assertions) {
-        return crate::skipped::report("a hunt with its cause: `ci/nightly simulation` runs it");
-    }
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
     let hunt = format!("{HUNT} --runs 500 --fail-fast --seeded-bug zombie-self-isr --out out");

@@ -23,19 +23,10 @@ pub enum Client {
 }
 
 impl Client {
-    /// kcat, if it is installed.
-    pub fn kcat() -> Option<Self> {
-        let there = succeeds("kcat".into(), &["-V"]);
-        found(there, "kcat (Debian: apt install kcat)").then_some(Self::Kcat)
-    }
-
-    /// Python with confluent-kafka, if it is installed.
-    pub fn python() -> Option<Self> {
+    /// The Python that `CLIENTS_PYTHON` names.
+    pub fn python() -> Self {
         let python = std::env::var_os("CLIENTS_PYTHON").unwrap_or_else(|| "python3".into());
-        let python = PathBuf::from(python);
-        let there = succeeds(python.clone(), &["-c", "import confluent_kafka"]);
-        let what = "confluent-kafka for Python (CLIENTS_PYTHON names the interpreter)";
-        found(there, what).then_some(Self::Python(python))
+        Self::Python(python.into())
     }
 
     /// The client's listing of the cluster's metadata.
@@ -78,20 +69,6 @@ impl Client {
             }
         }
     }
-}
-
-fn succeeds(program: PathBuf, arguments: &[&str]) -> bool {
-    let mut command = std::process::Command::new(program);
-    let command = command.args(arguments);
-    let quiet = command.stdout(Stdio::null()).stderr(Stdio::null());
-    quiet.status().is_ok_and(|status| status.success())
-}
-
-fn found(there: bool, what: &str) -> bool {
-    if !there {
-        crate::skipped::unless_required("clients", &format!("no {what}"));
-    }
-    there
 }
 
 /// Runs a client, which must succeed, and returns its output.

@@ -1,60 +1,44 @@
-//! Containers of the broker's image, by testcontainers, which removes them whatever happens.
+//! Containers of the broker's image.
 
-use std::collections::HashMap;
 use std::fs::Permissions;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use bollard::models::PortBinding;
 use harness_cluster::artifacts::{self, Executable, Wanted};
 use harness_cluster::runtime::docker;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
-use testcontainers::core::wait::ExitWaitStrategy;
-use testcontainers::core::{Mount, WaitFor};
-use testcontainers::runners::AsyncRunner;
-use testcontainers::{ContainerAsync, GenericImage, ImageExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::project::engine;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const CLIENT: u16 = 9092;
 const ADMIN: u16 = 9095;
 
-/// The image's name, after building it if necessary. Reports a skip if there is no Docker.
-pub async fn docker_works() -> Option<String> {
-    if let Err(why) = docker::probe_engine().await {
-        crate::skipped::unless_required("docker", &why);
-        return None;
-    }
+/// The image's name, after building it if necessary.
+pub async fn broker_image() -> String {
     let harness = Executable::open(Path::new(env!("CARGO_BIN_EXE_harness")));
     let found = artifacts::find(&harness.expect("it is built"), Wanted::default());
     let image = docker::broker_image(&found.expect("the harness is a broker")).await;
-    Some(image.expect("the image is built"))
-}
-
-fn image_of(name: &str) -> GenericImage {
-    let (name, tag) = name.split_once(':').expect("a name and a tag");
-    GenericImage::new(name, tag)
+    image.expect("the image is built")
 }
 
 /// Runs the image, and returns its exit code and output.
-pub async fn run_to_end(image: &str, arguments: &[&str]) -> (i64, String) {
-    let image = image_of(image).with_wait_for(WaitFor::exit(ExitWaitStrategy::new()));
-    let started = image.with_cmd(arguments.iter().copied()).start().await;
-    let container = started.expect("the container runs");
-    let status = container.exit_code().await.expect("it is known");
-    let out = container.stdout_to_vec().await.expect("output");
-    let err = container.stderr_to_vec().await.expect("errors");
-    let told = [out, err].concat();
-    let told = String::from_utf8_lossy(&told).into_owned();
-    (status.expect("it has ended"), told)
+pub fn run_to_end(image: &str, arguments: &[&str]) -> (i32, String) {
+    let mut docker = Command::new("docker");
+    let output = docker.args(["run", "--rm", image]).args(arguments).output();
+    let output = output.expect("docker runs");
+    let told = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (output.status.code().expect("no signal"), told)
 }
 
 /// Ports of this machine that reach one broker.
@@ -65,8 +49,8 @@ struct Ports {
 }
 
 /// Brokers on a network of their own, reached by published ports of the loopback interface.
+/// They are removed on drop.
 pub struct Brokers {
-    containers: Vec<ContainerAsync<GenericImage>>,
     ports: Vec<Ports>,
     /// Every broker's data, removed on drop.
     data: tempfile::TempDir,
@@ -88,21 +72,24 @@ impl Brokers {
             client: free_port(),
             admin: free_port(),
         });
-        let mut brokers = Self {
-            containers: Vec::new(),
+        let brokers = Self {
             ports: ports.collect(),
             network: format!("image-test-{}-{}", std::process::id(), free_port()),
             data,
             image: image.to_owned(),
         };
+        engine(&["network", "create", &brokers.network]);
         brokers.start().await;
         brokers
     }
 
-    async fn start(&mut self) {
+    fn container(&self, number: usize) -> String {
+        format!("{}-{number}", self.network)
+    }
+
+    async fn start(&self) {
         let count = self.ports.len();
-        let starting = (1..=count).map(|number| self.start_one(number));
-        self.containers = futures_util::future::join_all(starting).await;
+        (1..=count).for_each(|number| self.start_one(number));
         let deadline = Instant::now() + TIMEOUT;
         for number in 1..=count {
             while !self
@@ -116,12 +103,19 @@ impl Brokers {
         }
     }
 
-    async fn start_one(&self, number: usize) -> ContainerAsync<GenericImage> {
+    fn start_one(&self, number: usize) {
         let ports = self.ports[number - 1];
-        let name = |number: usize| format!("{}-{number}", self.network);
+        let name = |number| self.container(number);
         let voters = (1..=self.ports.len()).map(|n| format!("{n}@{}:9094", name(n)));
         let voters = voters.collect::<Vec<_>>().join(",");
+        let data = self.data.path().join(number.to_string());
         let arguments = [
+            format!("--name={}", name(number)),
+            format!("--network={}", self.network),
+            format!("--volume={}:/data", data.display()),
+            format!("--publish=127.0.0.1:{}:{CLIENT}", ports.client),
+            format!("--publish=127.0.0.1:{}:{ADMIN}", ports.admin),
+            self.image.clone(),
             format!("--id={number}"),
             format!("--voters={voters}"),
             "--data-dir=/data".to_owned(),
@@ -133,29 +127,18 @@ impl Brokers {
             format!("--admin-listen=0.0.0.0:{ADMIN}"),
             format!("--min-insync-replicas={}", self.ports.len().min(2)),
         ];
-        let data = self.data.path().join(number.to_string());
-        let data = data.to_str().expect("a plain path");
-        let published = HashMap::from([
-            (format!("{CLIENT}/tcp"), Some(vec![loopback(ports.client)])),
-            (format!("{ADMIN}/tcp"), Some(vec![loopback(ports.admin)])),
-        ]);
-        let request = image_of(&self.image)
-            .with_cmd(arguments)
-            .with_network(&self.network)
-            .with_container_name(name(number))
-            .with_mount(Mount::bind_mount(data, "/data"))
-            .with_host_config_modifier(move |host| host.port_bindings = Some(published.clone()));
-        request.start().await.expect("the container starts")
+        let arguments = arguments.each_ref().map(String::as_str);
+        engine(&[&["run", "--detach"], &arguments[..]].concat());
     }
 
     /// Stops all brokers with SIGTERM, checks that they exit cleanly, and starts new containers on
     /// the same data.
-    pub async fn stopped_and_started(mut self) -> Self {
-        for container in self.containers.drain(..) {
-            container.stop_with_timeout(Some(30)).await.expect("stops");
-            let status = container.exit_code().await.expect("it is known");
-            assert_eq!(status, Some(0), "SIGTERM ends a broker well");
-            container.rm().await.expect("it is removed");
+    pub async fn stopped_and_started(self) -> Self {
+        for container in (1..=self.ports.len()).map(|number| self.container(number)) {
+            engine(&["stop", "-t", "30", &container]);
+            let status = engine(&["wait", &container]);
+            assert_eq!(status, "0", "SIGTERM ends a broker well");
+            engine(&["rm", &container]);
         }
         self.start().await;
         self
@@ -196,10 +179,17 @@ impl Brokers {
     }
 }
 
-fn loopback(port: u16) -> PortBinding {
-    PortBinding {
-        host_ip: Some("127.0.0.1".to_owned()),
-        host_port: Some(port.to_string()),
+impl Drop for Brokers {
+    fn drop(&mut self) {
+        // Removal fails for what was never created.
+        let containers = (1..=self.ports.len()).map(|number| self.container(number));
+        let _ = Command::new("docker")
+            .args(["rm", "-f"])
+            .args(containers)
+            .output();
+        let _ = Command::new("docker")
+            .args(["network", "rm", &self.network])
+            .output();
     }
 }
 

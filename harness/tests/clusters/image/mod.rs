@@ -1,44 +1,38 @@
 //! Tests of the broker's image with third-party clients (kcat and Python's confluent-kafka), on one
 //! broker and on three.
-//!
-//! Without Docker the tests are skipped, or fail with `REQUIRE_DOCKER=1`. The same holds for the
-//! clients and `REQUIRE_CLIENTS=1`; `CLIENTS_PYTHON` names a Python that has confluent-kafka.
 
 mod clients;
 pub mod containers;
 
 use clients::Client;
-use containers::{Brokers, docker_works};
+use containers::{Brokers, broker_image};
+use test_needs::needs;
 
 /// The batch size of the scenario that motivates this project.
 const MESSAGES: usize = 5_000;
 
+#[needs(docker)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_image_explains_itself_and_refuses_what_it_does_not_know() {
-    let Some(image) = docker_works().await else {
-        return;
-    };
-    let (status, told) = containers::run_to_end(&image, &["--help"]).await;
+    let image = broker_image().await;
+    let (status, told) = containers::run_to_end(&image, &["--help"]);
     assert_eq!(status, 0, "{told}");
     for word in ["--data-dir", "--min-insync-replicas", "--client-advertised"] {
         assert!(told.contains(word), "no {word} in {told}");
     }
-    let (status, told) = containers::run_to_end(&image, &["--data-dri=/data"]).await;
+    let (status, told) = containers::run_to_end(&image, &["--data-dri=/data"]);
     assert_eq!(status, 64, "{told}");
     assert!(told.contains("--data-dir"), "no advice in {told}");
 }
 
+#[needs(docker, kcat)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_outlives_its_container() {
-    let Some(image) = docker_works().await else {
-        return;
-    };
+    let image = broker_image().await;
     let brokers = Brokers::up(&image, 1).await;
     let health = brokers.get(1, "/healthz").await;
     assert!(health.starts_with("HTTP/1.1 200"), "{health}");
-    let Some(kcat) = Client::kcat() else {
-        return;
-    };
+    let kcat = Client::Kcat;
     let topic = "kept";
     brokers.create_topic(topic, 1).await;
     let sent = clients::lines(MESSAGES);
@@ -53,14 +47,11 @@ async fn what_was_acknowledged_outlives_its_container() {
     }
 }
 
+#[needs(docker, kcat, confluent_kafka)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kcat_and_python_read_what_the_other_one_wrote_from_three_brokers() {
-    let Some(image) = docker_works().await else {
-        return;
-    };
-    let (Some(kcat), Some(python)) = (Client::kcat(), Client::python()) else {
-        return;
-    };
+    let image = broker_image().await;
+    let (kcat, python) = (Client::Kcat, Client::python());
     let brokers = Brokers::up(&image, 3).await;
     let bootstrap = brokers.bootstrap();
     let listing = kcat.list(&bootstrap).await;

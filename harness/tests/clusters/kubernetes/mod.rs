@@ -8,6 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use harness_cluster::artifacts::{Executable, Role};
 use harness_cluster::runtime::namespaces;
+use test_needs::needs;
 use toml::{Table, Value};
 
 use crate::support::{
@@ -17,9 +18,6 @@ use crate::support::{
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../targets/kubernetes");
 /// The real Python binary for the inner test, which avoids a wrapper's startup time.
 const PYTHON: &str = "TEST_PYTHON";
-const NEEDS: &str = "for tool in ip ss iptables-restore nsenter unshare; do command -v $tool \
-    >/dev/null || exit; done; python3 -c 'import sys; assert sys.version_info >= (3, 10); \
-    print(sys.executable)'";
 
 struct Pods {
     dir: PathBuf,
@@ -32,22 +30,16 @@ fn with_pods(options: &[&str], test: fn(&mut Pods)) {
     if namespaces::inside() {
         return test(&mut Pods::up(options));
     }
-    if let Err(why) = namespaces::allowed() {
-        return crate::skipped::unless_required("namespaces", &why);
-    }
     let path = std::env::var("PATH").expect("it is set") + ":/usr/sbin:/sbin";
-    let python = Command::new("sh")
-        .args(["-c", NEEDS])
-        .env("PATH", &path)
+    let python = Command::new("python3")
+        .args(["-c", "import sys; print(sys.executable)"])
         .output();
-    let python = String::from_utf8(python.expect("sh runs").stdout).expect("a path");
-    if python.is_empty() {
-        return crate::skipped::report("pods need Python 3.10, iproute2 and iptables");
-    }
+    let python = String::from_utf8(python.expect("Python runs").stdout).expect("a path");
     let dir = tempfile::tempdir().expect("temp dir");
     let harness = Executable::open(Path::new(HARNESS)).expect("it is built");
     let (exe, thread) = (std::env::current_exe(), std::thread::current());
-    let arguments = ["--exact", thread.name().expect("the test's name")];
+    let name = thread.name().expect("the test's name");
+    let arguments = ["--exact", name, "--include-ignored"];
     let exe = exe.expect("a test knows its file");
     let mut inside = namespaces::reentry(&harness.playing(Role::Agent), &exe, arguments);
     inside.env(PYTHON, python.trim()).env("PATH", path);
@@ -121,6 +113,7 @@ impl Pods {
     }
 }
 
+#[needs(namespaces, pod_tools)]
 #[test]
 fn pods_are_cut_off_paused_killed_and_restarted() {
     with_pods(&[], |pods| {
@@ -148,6 +141,7 @@ fn pods_are_cut_off_paused_killed_and_restarted() {
     });
 }
 
+#[needs(namespaces, pod_tools)]
 #[test]
 fn the_policies_of_a_killed_harness_are_removed_by_the_next_one() {
     with_pods(&[], |pods| {
@@ -162,6 +156,7 @@ fn the_policies_of_a_killed_harness_are_removed_by_the_next_one() {
     });
 }
 
+#[needs(namespaces, pod_tools)]
 #[test]
 fn a_fault_that_would_have_no_effect_is_refused_with_the_fix() {
     with_pods(&["lenient", "no-init"], |pods| {
@@ -172,14 +167,15 @@ fn a_fault_that_would_have_no_effect_is_refused_with_the_fix() {
         until("the replication port", replicates);
         assert_exit(&pods.command("cut"), 1, "spares established connections");
         assert_exit(&pods.command("heal"), 0, "");
+    });
+}
 
-        let own = TcpStream::connect(address(1)).expect("a connection");
-        let ended = Command::new("ss")
-            .args(["-Kt", "dst", &address(1)])
-            .output();
-        if ended.is_ok() && own.peer_addr().is_ok() {
-            return crate::skipped::report("this kernel does not let ss end connections");
-        }
+#[needs(namespaces, pod_tools, socket_destroy)]
+#[test]
+fn connections_that_a_policy_spares_are_ended_with_ss() {
+    with_pods(&["lenient", "no-init"], |pods| {
+        let replicates = || TcpStream::connect("10.88.0.12:9091").is_ok();
+        until("the replication port", replicates);
         pods.set("SEVER_IMAGE", "iproute2");
         assert_exit(&pods.command("cut"), 0, "");
     });

@@ -1,27 +1,19 @@
 //! A whole run against an external cluster: librdkafka's mock, in this process. It needs no
 //! runtime, and shows that clients, recorder, drain, checker and report work together.
 
-use std::ffi::OsString;
 use std::path::Path;
+use std::process::Output;
 use std::time::Duration;
 
-use harness::cli;
-use harness_base::exit::Exit;
 use harness_kafka::kafka::Coordinator;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use serde_json::Value as Json;
 
-fn run(arguments: &[&str]) -> Exit {
-    let arguments = std::iter::once("harness").chain(arguments.iter().copied());
-    cli::main(arguments.map(OsString::from))
-}
+use crate::support::{assert_exit, assert_runs, harness, run};
 
-fn run_against(bootstrap: &str, out: &Path, flags: &str) -> Exit {
-    let out = out.to_str().expect("a plain path");
-    let mut arguments = vec!["--bootstrap", bootstrap, "--out", out];
-    arguments.extend(flags.split_whitespace());
-    run(&arguments)
+fn run_against(bootstrap: &str, out: &Path, flags: &str) -> Output {
+    run(&format!("--bootstrap {bootstrap} {flags}"), out)
 }
 
 fn is_sample(event: &Json) -> bool {
@@ -41,9 +33,9 @@ fn a_run_against_the_mock_is_valid_and_leaves_everything_behind() {
     let cluster = MockCluster::new(3).expect("mock cluster");
     let out = tempfile::tempdir().expect("temp dir");
     let flags = "--nemesis none --messages 4000 --batch 500 --time 2 --seed 5 --size 100..300";
-    let exit = run_against(&cluster.bootstrap_servers(), out.path(), flags);
+    let output = run_against(&cluster.bootstrap_servers(), out.path(), flags);
+    assert_exit(&output, 0, "Valid");
     let events = history(out.path());
-    assert_eq!(exit, Exit::Valid);
 
     assert_eq!(events[0]["f"], "config");
     assert_eq!(events[0]["value"]["seed"], 5);
@@ -67,16 +59,15 @@ fn a_run_against_the_mock_is_valid_and_leaves_everything_behind() {
 
     // What is stored is enough to reach the same verdict, and to draw the report, again.
     let latest = out.path().join("latest");
-    let latest = latest.to_str().expect("a plain path");
-    assert_eq!(run(&["check", latest]), Exit::Valid);
-    assert_eq!(run(&["report", latest]), Exit::Valid);
+    assert_runs(harness("check").arg(&latest), 0, "Valid");
+    assert_runs(harness("report").arg(&latest), 0, "");
 }
 
 #[test]
 fn no_cluster_at_the_address_is_infrastructure() {
     let out = tempfile::tempdir().expect("temp dir");
-    let exit = run_against("127.0.0.1:1", out.path(), "--nemesis none");
-    assert_eq!(exit, Exit::Infrastructure);
+    let output = run_against("127.0.0.1:1", out.path(), "--nemesis none");
+    assert_exit(&output, 5, "");
 }
 
 #[test]
@@ -84,8 +75,8 @@ fn the_storys_own_test_runs_on_fresh_topics() {
     let cluster = MockCluster::new(3).expect("mock cluster");
     let out = tempfile::tempdir().expect("temp dir");
     let flags = "--workload large-batch --repeat 3 --nemesis none --size 100";
-    let exit = run_against(&cluster.bootstrap_servers(), out.path(), flags);
-    assert_eq!(exit, Exit::Valid);
+    let output = run_against(&cluster.bootstrap_servers(), out.path(), flags);
+    assert_exit(&output, 0, "Valid");
     let text = std::fs::read_to_string(out.path().join("latest/run.json")).expect("run.json");
     let run: Json = serde_json::from_str(&text).expect("JSON");
     let passes = run["notes"]["large-batch"].as_array().expect("passes");
@@ -106,8 +97,8 @@ fn old_versions_of_metadata_and_list_offsets_are_spoken() {
         let out = tempfile::tempdir().expect("temp dir");
         let flags = "--seed 1 --time 1 --messages 200 --batch 100 --size 100 \
                      --producers 1 --trickles 0";
-        let exit = run_against(&cluster.bootstrap_servers(), out.path(), flags);
-        assert_eq!(exit, Exit::Valid, "Metadata v{newest}");
+        let output = run_against(&cluster.bootstrap_servers(), out.path(), flags);
+        assert!(output.status.success(), "Metadata v{newest}: {output:?}");
         assert!(history(out.path()).iter().any(is_sample));
     }
 }

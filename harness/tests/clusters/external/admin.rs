@@ -43,11 +43,8 @@ fn client(node: &Node) -> ClientConfig {
 async fn earliest(node: &Node, topic: &'static str) -> (i64, i64) {
     let consumer: BaseConsumer = client(node).create().expect("a consumer");
     let asked = move || consumer.fetch_watermarks(topic, 0, TIMEOUT);
-    let thread = std::thread::spawn(asked);
-    while !thread.is_finished() {
-        tokio::task::yield_now().await;
-    }
-    thread.join().expect("it ends").expect("watermarks")
+    let watermarks = tokio::task::spawn_blocking(asked).await;
+    watermarks.expect("it ends").expect("watermarks")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,14 +1,13 @@
-//! Apache Kafka as the independent check of our TLS and SASL (REQUIRE_KAFKA=1).
+//! Apache Kafka as the independent check of our TLS and SASL.
 
 use std::process::Command;
 
 use harness_cluster::runtime::KAFKA_IMAGE;
 
-use crate::kafka::is_wanted;
-use crate::secured::{
+use super::secured::{
     CLIENT, assert_nothing_stays, assert_rejections_are_reported, create_unrelated_topic,
 };
-use crate::watched::{SHORT, Watched, assert_contains, until};
+use super::watched::{SHORT, Watched, assert_contains, until};
 
 /// One broker with every mechanism. It requires client certificates, and a login every 3 s.
 const SERVER: &str = r#"process.roles=broker,controller
@@ -98,11 +97,9 @@ fn start(user: &mut Watched) -> (String, Container) {
     (address, container)
 }
 
+#[ignore = "starts Apache Kafka"]
 #[test]
 fn every_mechanism_gets_in_and_stays_in() {
-    if !is_wanted() {
-        return;
-    }
     let mut user = Watched::new();
     let (address, _container) = start(&mut user);
     assert_rejections_are_reported(&mut user, &address);
@@ -143,11 +140,9 @@ fn every_mechanism_gets_in_and_stays_in() {
     assert_nothing_stays(&mut user, &address);
 }
 
+#[ignore = "starts Apache Kafka"]
 #[test]
 fn the_main_job_leaves_no_secret_with_either_broker() {
-    if !is_wanted() {
-        return;
-    }
     for (target, settings) in [
         (
             // Three cold JVMs with TLS are slow on a busy machine.

@@ -6,6 +6,4 @@ mod kafka;
 mod mock;
 mod secured;
 mod secured_kafka;
-#[path = "../skipped/mod.rs"]
-mod skipped;
 mod watched;

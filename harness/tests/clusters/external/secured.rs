@@ -7,7 +7,7 @@ use harness_kafka::kafka::{Conn, CreateTopic, create_topic};
 use harness_kafka::secure::Source;
 use kafka_protocol::messages::{ListGroupsRequest, MetadataRequest};
 
-use crate::watched::{SHORT, Watched, assert_contains, own_address, until};
+use super::watched::{SHORT, Watched, assert_contains, own_address, until};
 
 const WITHIN: Duration = Duration::from_secs(30);
 

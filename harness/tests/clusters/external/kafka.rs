@@ -1,13 +1,13 @@
 //! Apache Kafka under the harness, as a user starts it.
 //!
-//! It needs Docker and the image of `targets/kafka/build-image.sh`, and REQUIRE_KAFKA=1.
+//! It needs Docker and the image of `targets/kafka/build-image.sh`.
 
 use std::process::Command;
 
 use serde_json::Value as Json;
+use test_needs::needs;
 
-use crate::skipped;
-use crate::watched::assert_contains;
+use super::watched::assert_contains;
 
 /// A kill that lasts longer than Kafka needs to detect it (a session of 2 s) and elect a leader, on
 /// any machine. It begins after many acknowledgements.
@@ -19,20 +19,9 @@ kind = "kill"
 target = { role = "leader", partition = 0 }
 "#;
 
-/// Whether to run the tests that start Apache Kafka.
-pub fn is_wanted() -> bool {
-    let wanted = std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1");
-    if !wanted {
-        skipped::report("Apache Kafka takes minutes; REQUIRE_KAFKA=1 asks for it");
-    }
-    wanted
-}
-
+#[ignore = "starts Apache Kafka"]
 #[test]
 fn apache_kafka_survives_a_killed_node_and_the_history_names_the_target() {
-    if !is_wanted() {
-        return;
-    }
     let out = tempfile::tempdir().expect("temp dir");
     let folder = out.path().to_str().expect("a plain path");
     let schedule = out.path().join("death.toml");
@@ -58,13 +47,9 @@ fn apache_kafka_survives_a_killed_node_and_the_history_names_the_target() {
     assert!(command.contains("harness -- replay "), "{command}");
 }
 
+#[needs(docker)]
 #[test]
 fn a_missing_image_is_named_with_the_fix() {
-    let docker = Command::new("docker").arg("version").output();
-    if !docker.is_ok_and(|output| output.status.success()) {
-        skipped::report("no Docker");
-        return;
-    }
     let out = tempfile::tempdir().expect("temp dir");
     let folder = out.path().to_str().expect("a plain path");
     let output = Command::new(env!("CARGO_BIN_EXE_harness"))
