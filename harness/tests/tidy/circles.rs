@@ -36,7 +36,7 @@ fn paths(text: &str) -> Vec<String> {
     all
 }
 
-/// Code by module, such as `nemesis/src/faults/disk`.
+/// Code by module, such as `nemesis/core/src/faults/disk`.
 struct Modules(BTreeMap<String, String>);
 
 impl Modules {

@@ -72,7 +72,8 @@ pub const CRATES: &[Crate] = &[
     layer("checker/report", &["checker/draw", "checker/verdict"]),
     layer("checker", &["checker/explain", "checker/report"]),
     layer("nemesis/agent", &[]),
-    layer("nemesis", &["nemesis/agent"]),
+    layer("nemesis/core", &["nemesis/agent"]),
+    layer("nemesis", &["nemesis/core"]),
     layer("harness/security", &[]),
     layer("harness/base", &["checker", "nemesis"]),
     layer(

@@ -7,9 +7,9 @@ use crate::source::Source;
 const PURE_FILES: &[&str] = &[
     "broker/meta/src/sessions.rs",
     "broker/meta/src/voter_recovery.rs",
-    "nemesis/src/draw.rs",
-    "nemesis/src/schedule.rs",
-    "nemesis/src/schedule/timeline.rs",
+    "nemesis/core/src/draw.rs",
+    "nemesis/core/src/schedule.rs",
+    "nemesis/core/src/schedule/timeline.rs",
 ];
 
 fn is_broker(source: &Source) -> bool {

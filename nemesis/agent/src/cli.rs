@@ -1,65 +1,32 @@
-//! The agent's command line: [`AgentCommand::arguments`] builds it, and [`Cli`] parses it.
+//! The agent's command line: [`AgentRequest::arguments`] builds it, and `Invocation` parses it.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser};
 
 use super::disk::DiskSpec;
-use super::intercept::Intercept;
-use super::{AgentCommand, Cut, Delay, Flood, Impair, Manner, PortsOf, Press, Probe, Silence};
+use super::{AgentCommand, AgentRequest, Impair};
 
-/// Acts inside a node's network namespace: cuts, delays, probes. Prints one line of JSON.
+/// What the agent's program is started to do.
 #[derive(Debug, Parser)]
 #[command(name = "nemesis-agent", version, about, disable_help_subcommand = true)]
 #[command(after_help = "`nemesis-agent serve` stays on a node, and reads these commands.")]
-pub struct Cli {
-    /// What to do.
-    #[command(subcommand)]
-    pub order: Order,
-}
-
-/// What the agent can do.
-#[derive(Debug, Subcommand)]
-pub enum Order {
-    /// Own the network namespace: run the delayer, reap, wait for SIGTERM
+pub(crate) enum Invocation {
+    /// Owns the network namespace: runs the delayer, reaps, and waits for SIGTERM.
     Hold(HoldArgs),
-    /// Drop what arrives from some addresses
-    Cut(CutArgs),
-    /// Drop all that arrives from some peers and all that goes to them
-    Silence(SilenceArgs),
-    /// Hold back the packets of some ports of this node
-    Delay(DelayArgs),
-    /// Remove the rules and delays of one fault, or all
-    Heal(TagArg),
-    /// Print the rules with their counters
-    Status,
-    /// Connect to addresses and measure how that goes
-    Probe(ProbeArgs),
-    /// Delay, reorder, lose or slow down all packets between this node and some peers
-    Impair(ImpairArgs),
-    /// Answer what arrives at some ports of this node with a TCP reset
-    Reset(PortsArgs),
-    /// Drop what arrives over the connections that some ports of this node have now
-    Strand(PortsArgs),
-    /// Connect, send so many bytes, and measure how long that takes
-    Flood(FloodArgs),
-    /// Take processors and memory until healed
-    Press(PressArgs),
-    /// Measure how long a busy thread waits for a processor
-    Strain,
-    /// Set up a link of this network namespace
+    #[command(flatten)]
+    Request(AgentRequest),
+    /// Sets up a link of this network namespace.
     Link(LinkArgs),
-    /// Run a command inside fresh user, network, mount and process namespaces
+    /// Runs a command inside fresh user, network, mount and process namespaces.
     Enter(EnterArgs),
-    /// Be a disk that loses, tears, fills up, fails and slows down on request
-    Disk(DiskArgs),
-    /// Send back what is sent (stands in for a broker in tests)
+    /// Serves a disk that loses writes, tears them, fills up, fails and slows down on request.
+    Disk(DiskSpec),
+    /// Sends back what it receives, in place of a broker in tests.
     Echo(EchoArgs),
-    /// Pass connections on to other addresses
+    /// Forwards connections to other addresses.
     Relay(RelayArgs),
-    /// Inject a fault into the Kafka requests that other nodes send to a port of this node
-    Intercept(Intercept),
 }
 
 /// `relay`
@@ -81,166 +48,12 @@ pub struct HoldArgs {
     pub new_network: bool,
 }
 
-/// `cut`
-#[derive(Debug, Args)]
-pub struct CutArgs {
-    /// The fault's name
-    #[arg(long)]
-    tag: String,
-    /// Senders that are no longer heard
-    #[arg(long, value_delimiter = ',', required = true)]
-    from: Vec<Ipv4Addr>,
-    /// TCP ports whose connections are left alone
-    #[arg(long, value_delimiter = ',')]
-    spare: Vec<u16>,
-    /// Cut only connections with one of these TCP ports
-    #[arg(long, value_delimiter = ',')]
-    only: Vec<u16>,
-}
-
-/// `silence`
-#[derive(Debug, Args)]
-pub struct SilenceArgs {
-    /// The fault's name
-    #[arg(long)]
-    tag: String,
-    /// With whom
-    #[arg(long, value_delimiter = ',', required = true)]
-    peer: Vec<Ipv4Addr>,
-}
-
-/// `delay`
-#[derive(Debug, Args)]
-pub struct DelayArgs {
-    /// The fault's name
-    #[arg(long)]
-    tag: String,
-    /// TCP ports of this node
-    #[arg(long, value_delimiter = ',', required = true)]
-    port: Vec<u16>,
-    /// Peers concerned (default: all)
-    #[arg(long, value_delimiter = ',')]
-    peer: Vec<Ipv4Addr>,
-    /// Delay of what arrives, in milliseconds
-    #[arg(long, default_value_t = 0)]
-    inbound_ms: u32,
-    /// Delay of what leaves, in milliseconds
-    #[arg(long, default_value_t = 0)]
-    outbound_ms: u32,
-}
-
-/// `impair`
-#[derive(Debug, Args)]
-pub struct ImpairArgs {
-    /// The fault's name
-    #[arg(long)]
-    tag: String,
-    /// With whom
-    #[arg(long, value_delimiter = ',', required = true)]
-    peer: Vec<Ipv4Addr>,
-    /// TCP ports whose connections are left alone
-    #[arg(long, value_delimiter = ',')]
-    spare: Vec<u16>,
-    /// Each packet is held this long, in milliseconds
-    #[arg(long, default_value_t = 0)]
-    delay_ms: u32,
-    /// And up to this much longer
-    #[arg(long, default_value_t = 0)]
-    jitter_ms: u32,
-    /// So many of a hundred packets are overtaken
-    #[arg(long, default_value_t = 0)]
-    reorder_percent: u32,
-    /// For which they are held this long
-    #[arg(long, default_value_t = 0)]
-    reorder_ms: u32,
-    /// So many of a hundred packets are lost
-    #[arg(long, default_value_t = 0)]
-    loss_percent: u32,
-    /// So many bytes a second pass (0: all)
-    #[arg(long, default_value_t = 0)]
-    bytes_per_second: u32,
-}
-
-/// `reset`, `strand`
-#[derive(Debug, Args)]
-pub struct PortsArgs {
-    /// The fault's name
-    #[arg(long)]
-    tag: String,
-    /// TCP ports of this node
-    #[arg(long, value_delimiter = ',', required = true)]
-    port: Vec<u16>,
-    /// Peers concerned
-    #[arg(long, value_delimiter = ',', required = true)]
-    peer: Vec<Ipv4Addr>,
-}
-
-impl From<PortsArgs> for PortsOf {
-    fn from(args: PortsArgs) -> Self {
-        Self {
-            tag: args.tag,
-            ports: args.port,
-            peers: args.peer,
-        }
-    }
-}
-
-/// `flood`
-#[derive(Debug, Args)]
-pub struct FloodArgs {
-    /// Where to connect
-    #[arg(long)]
-    to: SocketAddrV4,
-    /// How many bytes
-    #[arg(long)]
-    bytes: u32,
-    /// How long to wait, in milliseconds
-    #[arg(long, default_value_t = 5_000)]
-    timeout_ms: u32,
-}
-
-/// `press`
-#[derive(Debug, Args)]
-pub struct PressArgs {
-    /// The fault's name
-    #[arg(long)]
-    tag: String,
-    /// Busy threads for each processor
-    #[arg(long, default_value_t = 0)]
-    threads_per_cpu: u32,
-    /// MiB that are written to again and again
-    #[arg(long, default_value_t = 0)]
-    mib: u32,
-}
-
-/// `heal`
-#[derive(Debug, Args)]
-pub struct TagArg {
-    /// The fault's name (default: everything)
-    #[arg(long)]
-    tag: Option<String>,
-}
-
-/// `probe`
-#[derive(Debug, Args)]
-pub struct ProbeArgs {
-    /// Where to connect
-    #[arg(long, value_delimiter = ',', required = true)]
-    to: Vec<SocketAddrV4>,
-    /// How long to wait, in milliseconds
-    #[arg(long, default_value_t = 500)]
-    timeout_ms: u32,
-    /// Send this, and wait for an answer (`\0` is a zero byte, `\\` a backslash)
-    #[arg(long, value_parser = unescaped)]
-    say: Option<String>,
-}
-
 /// Process arguments cannot contain zero bytes, but Kafka requests do.
 fn escaped(say: &str) -> String {
     say.replace('\\', r"\\").replace('\0', r"\0")
 }
 
-fn unescaped(text: &str) -> Result<String, String> {
+pub(crate) fn unescaped(text: &str) -> Result<String, String> {
     let mut said = String::with_capacity(text.len());
     let mut rest = text.chars();
     while let Some(c) = rest.next() {
@@ -282,34 +95,6 @@ pub struct EnterArgs {
     pub command: Vec<String>,
 }
 
-/// `disk`
-#[derive(Debug, Args)]
-pub struct DiskArgs {
-    /// Where to mount it: an empty directory
-    #[arg(long)]
-    at: PathBuf,
-    /// Where its bytes are: another one
-    #[arg(long)]
-    backing: PathBuf,
-    /// Names become durable in order with any sync, as on ext4 and XFS
-    #[arg(long)]
-    ordered: bool,
-    /// For what is left to chance
-    #[arg(long, default_value_t = 0)]
-    seed: u64,
-}
-
-impl From<DiskArgs> for DiskSpec {
-    fn from(args: DiskArgs) -> Self {
-        Self {
-            at: args.at,
-            backing: args.backing,
-            ordered: args.ordered,
-            seed: args.seed,
-        }
-    }
-}
-
 impl DiskSpec {
     /// The arguments that make `nemesis-agent` serve this disk.
     #[must_use]
@@ -349,130 +134,73 @@ pub struct EchoArgs {
     pub data: Option<PathBuf>,
 }
 
-impl Order {
-    /// Converts to an [`AgentCommand`] if this is one that a cluster's runtime sends.
-    pub fn command(self) -> Result<AgentCommand, Self> {
-        Ok(match self {
-            Self::Cut(CutArgs {
-                tag,
-                from,
-                spare,
-                only,
-            }) => AgentCommand::Cut(Cut {
-                tag,
-                from,
-                spare,
-                only,
-            }),
-            Self::Silence(args) => AgentCommand::Silence(Silence {
-                tag: args.tag,
-                peers: args.peer,
-            }),
-            Self::Delay(args) => AgentCommand::Delay(Delay {
-                tag: args.tag,
-                ports: args.port,
-                peers: args.peer,
-                inbound_ms: args.inbound_ms,
-                outbound_ms: args.outbound_ms,
-            }),
-            Self::Heal(TagArg { tag }) => AgentCommand::Heal { tag },
-            Self::Status => AgentCommand::Status,
-            Self::Probe(ProbeArgs {
-                to,
-                timeout_ms,
-                say,
-            }) => AgentCommand::Probe(Probe {
-                to,
-                timeout_ms,
-                say,
-            }),
-            Self::Impair(args) => AgentCommand::Impair(Impair {
-                tag: args.tag,
-                peers: args.peer,
-                spare: args.spare,
-                manner: Manner {
-                    delay_ms: args.delay_ms,
-                    jitter_ms: args.jitter_ms,
-                    reorder_percent: args.reorder_percent,
-                    reorder_ms: args.reorder_ms,
-                    loss_percent: args.loss_percent,
-                    bytes_per_second: args.bytes_per_second,
-                },
-            }),
-            Self::Reset(args) => AgentCommand::Reset(args.into()),
-            Self::Strand(args) => AgentCommand::Strand(args.into()),
-            Self::Flood(args) => AgentCommand::Flood(Flood {
-                to: args.to,
-                bytes: args.bytes,
-                timeout_ms: args.timeout_ms,
-            }),
-            Self::Press(args) => AgentCommand::Press(Press {
-                tag: args.tag,
-                threads_per_cpu: args.threads_per_cpu,
-                mib: args.mib,
-            }),
-            Self::Strain => AgentCommand::Strain,
-            Self::Intercept(args) => AgentCommand::Intercept(args),
-            other => return Err(other),
-        })
+impl AgentRequest {
+    /// The arguments that make `nemesis-agent` execute this request.
+    pub fn arguments(&self) -> Vec<String> {
+        match self {
+            Self::Command(command) => command.arguments(),
+        }
+    }
+
+    /// The request's name in messages.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Command(command) => command.name(),
+        }
     }
 }
 
 impl AgentCommand {
     /// The arguments that make `nemesis-agent` execute this command.
     pub fn arguments(&self) -> Vec<String> {
-        let mut words = Words::default();
+        let mut words = Words::of(self.name());
         match self {
             Self::Cut(cut) => {
-                words.word("cut").option("--tag", &cut.tag);
+                words.option("--tag", &cut.tag);
                 words.list("--from", &cut.from);
                 words.list("--spare", &cut.spare).list("--only", &cut.only);
             }
             Self::Silence(silence) => {
-                words.word("silence").option("--tag", &silence.tag);
+                words.option("--tag", &silence.tag);
                 words.list("--peer", &silence.peers);
             }
             Self::Delay(delay) => {
-                words.word("delay").option("--tag", &delay.tag);
+                words.option("--tag", &delay.tag);
                 words.list("--port", &delay.ports);
                 words.list("--peer", &delay.peers);
                 words.option("--inbound-ms", delay.inbound_ms);
                 words.option("--outbound-ms", delay.outbound_ms);
             }
             Self::Heal { tag } => {
-                words.word("heal");
                 if let Some(tag) = tag {
                     words.option("--tag", tag);
                 }
             }
-            Self::Status => {
-                words.word("status");
-            }
+            Self::Status | Self::Strain => {}
             Self::Probe(probe) => {
-                words.word("probe").list("--to", &probe.to);
+                words.list("--to", &probe.to);
                 words.option("--timeout-ms", probe.timeout_ms);
                 if let Some(say) = &probe.say {
                     words.option("--say", escaped(say));
                 }
             }
             Self::Impair(impair) => words.impair(impair),
-            Self::Reset(order) => words.ports("reset", order),
-            Self::Strand(order) => words.ports("strand", order),
+            Self::Reset(it) | Self::Strand(it) => {
+                words.option("--tag", &it.tag);
+                words.list("--port", &it.ports).list("--peer", &it.peers);
+            }
             Self::Flood(flood) => {
-                words.word("flood").option("--to", flood.to);
+                words.option("--to", flood.to);
                 words.option("--bytes", flood.bytes);
                 words.option("--timeout-ms", flood.timeout_ms);
             }
             Self::Press(press) => {
-                words.word("press").option("--tag", &press.tag);
+                words.option("--tag", &press.tag);
                 words.option("--threads-per-cpu", press.threads_per_cpu);
                 words.option("--mib", press.mib);
             }
-            Self::Strain => {
-                words.word("strain");
-            }
             Self::Intercept(it) => {
-                words.word("intercept").option("--tag", &it.tag);
+                words.option("--tag", &it.tag);
                 words.option("--at", it.at).list("--peer", &it.peers);
                 words.option("--fault", &it.fault);
             }
@@ -500,13 +228,12 @@ impl AgentCommand {
     }
 }
 
-#[derive(Default)]
+/// A subcommand and its options.
 struct Words(Vec<String>);
 
 impl Words {
-    fn word(&mut self, word: &str) -> &mut Self {
-        self.0.push(word.to_owned());
-        self
+    fn of(subcommand: &str) -> Self {
+        Self(vec![subcommand.to_owned()])
     }
 
     /// Uses one argument, so that a value that begins with `-` is not parsed as a flag.
@@ -523,23 +250,17 @@ impl Words {
         self.option(name, values.join(","))
     }
 
-    fn impair(&mut self, order: &Impair) {
-        let manner = &order.manner;
-        self.word("impair").option("--tag", &order.tag);
-        self.list("--peer", &order.peers)
-            .list("--spare", &order.spare);
+    fn impair(&mut self, command: &Impair) {
+        let manner = &command.manner;
+        self.option("--tag", &command.tag);
+        self.list("--peer", &command.peers)
+            .list("--spare", &command.spare);
         self.option("--delay-ms", manner.delay_ms);
         self.option("--jitter-ms", manner.jitter_ms);
         self.option("--reorder-percent", manner.reorder_percent);
         self.option("--reorder-ms", manner.reorder_ms);
         self.option("--loss-percent", manner.loss_percent);
         self.option("--bytes-per-second", manner.bytes_per_second);
-    }
-
-    fn ports(&mut self, word: &str, order: &PortsOf) {
-        self.word(word).option("--tag", &order.tag);
-        self.list("--port", &order.ports)
-            .list("--peer", &order.peers);
     }
 }
 
@@ -548,6 +269,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::{Cut, Delay, Flood, Manner, PortsOf, Press, Probe, Silence};
 
     fn ips() -> impl Strategy<Value = Vec<Ipv4Addr>> {
         prop::collection::vec(any::<u32>().prop_map(Ipv4Addr::from), 0..4)
@@ -608,7 +330,7 @@ mod tests {
         let numbers = any::<[u32; 6]>();
         let address = || any::<(u32, u16)>();
         (0..7, tag(), address(), numbers).prop_map(|(which, tag, (ip, port), numbers)| {
-            let order = PortsOf {
+            let command = PortsOf {
                 tag: tag.clone(),
                 ports: vec![port],
                 peers: vec![ip.into()],
@@ -616,8 +338,8 @@ mod tests {
             match which {
                 0 => AgentCommand::Impair(Impair {
                     tag,
-                    peers: order.peers,
-                    spare: order.ports,
+                    peers: command.peers,
+                    spare: command.ports,
                     manner: Manner {
                         delay_ms: numbers[0],
                         jitter_ms: numbers[1],
@@ -627,8 +349,8 @@ mod tests {
                         bytes_per_second: numbers[5],
                     },
                 }),
-                1 => AgentCommand::Reset(order),
-                2 => AgentCommand::Strand(order),
+                1 => AgentCommand::Reset(command),
+                2 => AgentCommand::Strand(command),
                 3 => AgentCommand::Flood(Flood {
                     to: SocketAddrV4::new(ip.into(), port),
                     bytes: numbers[0],
@@ -641,7 +363,7 @@ mod tests {
                 }),
                 5 => AgentCommand::Silence(Silence {
                     tag,
-                    peers: order.peers,
+                    peers: command.peers,
                 }),
                 _ => AgentCommand::Strain,
             }
@@ -654,14 +376,16 @@ mod tests {
             let mut words = vec!["nemesis-agent".to_owned()];
             words.extend(command.arguments());
             prop_assert!(words.iter().all(|word| !word.contains('\0')), "exec takes none");
-            let cli = Cli::try_parse_from(&words).expect("our own arguments parse");
-            prop_assert_eq!(cli.order.command().ok(), Some(command));
+            let Ok(Invocation::Request(parsed)) = Invocation::try_parse_from(&words) else {
+                panic!("{words:?} is no request");
+            };
+            prop_assert_eq!(parsed, command.into());
         }
     }
 
     #[test]
     fn the_command_line_is_consistent() {
         use clap::CommandFactory;
-        Cli::command().debug_assert();
+        Invocation::command().debug_assert();
     }
 }

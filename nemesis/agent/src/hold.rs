@@ -19,7 +19,7 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use super::delayer::{Delayer, Direction};
-use super::press::Pressed;
+use super::pressure::Pressure;
 use super::{LineStatus, Manner};
 
 const NAME: &[u8] = b"nemesis-agent.hold";
@@ -94,7 +94,7 @@ pub struct Response {
 #[derive(Default)]
 struct Held {
     delayer: Delayer,
-    pressed: Vec<Pressed>,
+    pressures: Vec<Pressure>,
 }
 
 /// Runs until SIGTERM or SIGINT. `on_ready` is called when the holder can be reached.
@@ -188,7 +188,7 @@ fn serve(stream: &UnixStream, held: &mut Held) -> io::Result<()> {
     };
     response.held = held.delayer.held();
     response.lines = held.delayer.lines();
-    for (threads, mib) in held.pressed.iter().map(Pressed::taken) {
+    for (threads, mib) in held.pressures.iter().map(Pressure::taken) {
         response.threads += threads;
         response.mib += mib;
     }
@@ -228,13 +228,13 @@ fn execute(request: Request, held: &mut Held) -> io::Result<Response> {
             threads_per_cpu,
             mib,
         } => {
-            held.pressed.retain(|pressed| pressed.tag != tag);
-            let pressed = Pressed::begin(&tag, threads_per_cpu, mib)?;
-            held.pressed.push(pressed);
+            held.pressures.retain(|pressure| pressure.tag != tag);
+            let pressure = Pressure::begin(&tag, threads_per_cpu, mib)?;
+            held.pressures.push(pressure);
         }
         Request::Release { tag } => {
-            let other = |pressed: &Pressed| tag.as_ref().is_some_and(|tag| *tag != pressed.tag);
-            held.pressed.retain(other);
+            let other = |pressure: &Pressure| tag.as_ref().is_some_and(|tag| *tag != pressure.tag);
+            held.pressures.retain(other);
             delayer.release(tag.as_deref())?;
         }
         Request::Close { tag } => delayer.close(tag.as_deref())?,

@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::nft::{Hook, Rule, Rules, Test, Verdict};
-use super::{RuleStatus, strand};
+use super::{RuleStatus, connections};
 
 /// The [`RuleStatus::what`] of the counter of requests that a fault could have affected.
 pub const SEEN: &str = "requests seen";
@@ -180,7 +180,7 @@ pub(crate) fn begin(command: &Intercept) -> io::Result<()> {
     if kernel.status()?.iter().any(|rule| rule.tag == command.tag) {
         return Ok(());
     }
-    let established = strand::connections(&[command.at.port()], &command.peers)?;
+    let established = connections::connections(&[command.at.port()], &command.peers)?;
     let Some(response) = ask(&Request::Begin(command.clone()))? else {
         let why = "this node's agent has no Kafka proxy; use the harness binary as the agent";
         return Err(io::Error::other(why));

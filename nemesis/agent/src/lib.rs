@@ -6,6 +6,7 @@
 //! loses none. On a node that is reached by a driver's `exec`, one process does both: [`serve`].
 
 pub mod cli;
+mod connections;
 mod delayer;
 pub mod disk;
 pub mod echo;
@@ -18,24 +19,48 @@ pub mod link;
 mod netlink;
 mod nfqueue;
 mod nft;
-pub mod press;
+pub mod pressure;
 mod probe;
 pub mod process;
 mod relay;
 pub mod serve;
 #[doc(hidden)]
 pub mod sidecar;
-mod strand;
 pub mod work;
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
+use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 
-/// A command to the agent. Commands are idempotent. `tag` identifies the fault that a rule belongs
-/// to, so that it can be healed separately.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Anything that the agent can be asked to do. Requests are idempotent. A `tag` identifies the
+/// fault that a rule belongs to, so that it can be healed separately.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
+#[non_exhaustive]
+pub enum AgentRequest {
+    /// A command that every runtime understands.
+    #[command(flatten)]
+    Command(AgentCommand),
+}
+
+impl AgentRequest {
+    /// Returns the command, if it is one that every runtime understands.
+    pub fn command(&self) -> Option<&AgentCommand> {
+        match self {
+            Self::Command(command) => Some(command),
+        }
+    }
+}
+
+impl From<AgentCommand> for AgentRequest {
+    fn from(command: AgentCommand) -> Self {
+        Self::Command(command)
+    }
+}
+
+/// The commands that every runtime understands. Further ones are variants of [`AgentRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum AgentCommand {
     /// Drops packets from these addresses.
     Cut(Cut),
@@ -45,7 +70,8 @@ pub enum AgentCommand {
     Delay(Delay),
     /// Removes the rules and delays of one tag, or everything the agent ever installed.
     Heal {
-        /// The fault's tag, or `None` for all faults.
+        /// The fault's tag. Without one, all faults are healed.
+        #[arg(long)]
         tag: Option<String>,
     },
     /// Reports rules with their counters, and delays.
@@ -56,128 +82,187 @@ pub enum AgentCommand {
     Impair(Impair),
     /// Responds to packets for some ports with a TCP reset.
     Reset(PortsOf),
-    /// Drops inbound packets on the connections that currently exist at some ports.
+    /// Leaves the current connections at some ports half-open: drops their inbound packets.
     Strand(PortsOf),
     /// Connects, and measures how long it takes to send a number of bytes.
     Flood(Flood),
     /// Applies CPU and memory pressure.
     Press(Press),
-    /// Measures CPU contention: [`AgentReply::strain`].
+    /// Measures how long a busy thread waits for the CPU.
     Strain,
     /// Injects a fault into the requests that other nodes send to a port.
     Intercept(intercept::Intercept),
 }
 
 /// See [`AgentCommand::Cut`]: one-way, at the receiver.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Cut {
     /// The fault it belongs to.
+    #[arg(long)]
     pub tag: String,
     /// The senders whose packets are dropped.
+    #[arg(long, value_delimiter = ',', required = true)]
     pub from: Vec<Ipv4Addr>,
     /// Connections with one of these TCP ports at either end are exempt.
+    #[arg(long, value_delimiter = ',')]
     pub spare: Vec<u16>,
     /// If not empty: only connections with one of these TCP ports at either end are cut.
+    #[arg(long, value_delimiter = ',')]
     pub only: Vec<u16>,
 }
 
 /// See [`AgentCommand::Silence`]: both ways, at this node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Silence {
     /// The fault it belongs to.
+    #[arg(long)]
     pub tag: String,
     /// The peers to cut off. This node can still reach itself.
+    #[arg(
+        long = "peer",
+        value_name = "PEER",
+        value_delimiter = ',',
+        required = true
+    )]
     pub peers: Vec<Ipv4Addr>,
 }
 
 /// See [`AgentCommand::Delay`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Delay {
     /// The fault it belongs to.
+    #[arg(long)]
     pub tag: String,
     /// TCP ports of this node whose traffic is delayed.
+    #[arg(
+        long = "port",
+        value_name = "PORT",
+        value_delimiter = ',',
+        required = true
+    )]
     pub ports: Vec<u16>,
     /// The affected peers; empty for all.
+    #[arg(long = "peer", value_name = "PEER", value_delimiter = ',')]
     pub peers: Vec<Ipv4Addr>,
     /// The delay of packets to these ports, in milliseconds.
+    #[arg(long, default_value_t = 0)]
     pub inbound_ms: u32,
     /// The delay of packets from these ports, in milliseconds.
+    #[arg(long, default_value_t = 0)]
     pub outbound_ms: u32,
 }
 
 /// See [`AgentCommand::Impair`]: packets to and from `peers`, over any TCP port but those spared.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Impair {
     /// The fault it belongs to.
+    #[arg(long)]
     pub tag: String,
     /// The affected peers. Other traffic, including this node's to itself, is unaffected.
+    #[arg(
+        long = "peer",
+        value_name = "PEER",
+        value_delimiter = ',',
+        required = true
+    )]
     pub peers: Vec<Ipv4Addr>,
     /// Connections with one of these TCP ports at either end are exempt.
+    #[arg(long, value_delimiter = ',')]
     pub spare: Vec<u16>,
     /// The impairment, in each direction.
+    #[command(flatten)]
     pub manner: Manner,
 }
 
 /// The delay, reordering, loss and rate limit of a packet queue. The default is none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Manner {
     /// The delay of each packet, in milliseconds.
+    #[arg(long, default_value_t = 0)]
     pub delay_ms: u32,
     /// The maximum random extra delay, in milliseconds. It does not reorder packets.
+    #[arg(long, default_value_t = 0)]
     pub jitter_ms: u32,
-    /// The percentage of packets that are held `reorder_ms` longer, so that others overtake them.
+    /// The percentage of packets that are held longer, so that others overtake them.
+    #[arg(long, default_value_t = 0)]
     pub reorder_percent: u32,
-    /// See `reorder_percent`, in milliseconds.
+    /// How much longer the overtaken packets are held, in milliseconds.
+    #[arg(long, default_value_t = 0)]
     pub reorder_ms: u32,
     /// The percentage of packets that are dropped.
+    #[arg(long, default_value_t = 0)]
     pub loss_percent: u32,
     /// The rate limit; 0 for none.
+    #[arg(long, default_value_t = 0)]
     pub bytes_per_second: u32,
 }
 
 /// Selects the traffic from some peers to some ports of this node. See [`AgentCommand::Reset`] and
 /// [`AgentCommand::Strand`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct PortsOf {
     /// The fault it belongs to.
+    #[arg(long)]
     pub tag: String,
     /// TCP ports of this node.
+    #[arg(
+        long = "port",
+        value_name = "PORT",
+        value_delimiter = ',',
+        required = true
+    )]
     pub ports: Vec<u16>,
     /// The affected peers.
+    #[arg(
+        long = "peer",
+        value_name = "PEER",
+        value_delimiter = ',',
+        required = true
+    )]
     pub peers: Vec<Ipv4Addr>,
 }
 
 /// See [`AgentCommand::Flood`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Flood {
     /// Where to connect.
+    #[arg(long)]
     pub to: SocketAddrV4,
     /// The number of bytes to send. They begin a Kafka request that is never completed.
+    #[arg(long)]
     pub bytes: u32,
     /// The timeout for the remote kernel to acknowledge them, in milliseconds.
+    #[arg(long, default_value_t = 5_000)]
     pub timeout_ms: u32,
 }
 
-/// See [`AgentCommand::Press`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The CPU and memory pressure of [`AgentCommand::Press`].
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Press {
     /// The fault it belongs to.
+    #[arg(long)]
     pub tag: String,
     /// Busy threads for each processor.
+    #[arg(long, default_value_t = 0)]
     pub threads_per_cpu: u32,
     /// The memory to allocate and rewrite continually, in MiB.
+    #[arg(long, default_value_t = 0)]
     pub mib: u32,
 }
 
 /// See [`AgentCommand::Probe`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct Probe {
     /// The addresses, which are probed concurrently.
+    #[arg(long, value_delimiter = ',', required = true)]
     pub to: Vec<SocketAddrV4>,
     /// How long to wait for each, in milliseconds.
+    #[arg(long, default_value_t = 500)]
     pub timeout_ms: u32,
-    /// Sent once connected; the probe then succeeds only when at least one byte comes back.
+    /// Sent once connected; the probe then succeeds only when at least one byte comes back. In an
+    /// argument, `\0` is a zero byte and `\\` a backslash.
+    #[arg(long, value_parser = cli::unescaped)]
     pub say: Option<String>,
 }
 

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use nix::sched::{CloneFlags, unshare};
 
-use super::cli::{Cli, EnterArgs, HoldArgs, LinkArgs, Order};
+use super::cli::{EnterArgs, HoldArgs, Invocation, LinkArgs};
 use super::link::Links;
 use super::serve::ServeArgs;
 use super::{AgentReply, disk, echo, enter, hold, relay, serve, work};
@@ -33,13 +33,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Some(code) = super::sidecar::main(&arguments) {
         return code;
     }
-    let cli = match Cli::try_parse_from(arguments) {
-        Ok(cli) => cli,
+    let reply = match Invocation::try_parse_from(arguments) {
+        Ok(invocation) => run(invocation).unwrap_or_else(|error| reply(Err(error))),
         Err(error) => return usage(&error),
-    };
-    let reply = match cli.order.command() {
-        Ok(command) => work::execute(&command),
-        Err(order) => reply(run(order)),
     };
     println!("{}", serde_json::json!(reply));
     ExitCode::from(u8::from(!reply.ok))
@@ -50,16 +46,17 @@ fn usage(error: &clap::Error) -> ExitCode {
     ExitCode::from(if error.use_stderr() { USAGE } else { 0 })
 }
 
-fn run(order: Order) -> io::Result<()> {
-    match order {
-        Order::Hold(HoldArgs { new_network }) => {
+fn run(invocation: Invocation) -> io::Result<AgentReply> {
+    let done = match invocation {
+        Invocation::Request(request) => return Ok(work::respond(&request)),
+        Invocation::Hold(HoldArgs { new_network }) => {
             if new_network {
                 unshare(CloneFlags::CLONE_NEWNET)?;
             }
             Links::open()?.up("lo")?;
             hold::run(|| println!("{}", serde_json::json!(reply(Ok(())))))
         }
-        Order::Link(LinkArgs {
+        Invocation::Link(LinkArgs {
             name,
             address,
             prefix,
@@ -68,7 +65,7 @@ fn run(order: Order) -> io::Result<()> {
             links.add_address(&name, address, prefix)?;
             links.up(&name)
         }
-        Order::Enter(EnterArgs {
+        Invocation::Enter(EnterArgs {
             check,
             no_process_namespace,
             command,
@@ -80,24 +77,13 @@ fn run(order: Order) -> io::Result<()> {
                 enter::run(&command, processes).map(|never| match never {})
             }
         }
-        Order::Disk(args) => disk::run(&args.into()),
-        Order::Echo(args) => echo::run(args.address, &args.port, &args.peer, args.data.as_deref()),
-        Order::Relay(args) => relay::run(args.first_port, &args.to),
-        // `Order::command` handles these.
-        Order::Cut(_)
-        | Order::Silence(_)
-        | Order::Delay(_)
-        | Order::Heal(_)
-        | Order::Status
-        | Order::Probe(_)
-        | Order::Impair(_)
-        | Order::Reset(_)
-        | Order::Strand(_)
-        | Order::Flood(_)
-        | Order::Press(_)
-        | Order::Intercept(_)
-        | Order::Strain => Err(io::Error::other("not a command of the agent itself")),
-    }
+        Invocation::Disk(args) => disk::run(&args),
+        Invocation::Echo(args) => {
+            echo::run(args.address, &args.port, &args.peer, args.data.as_deref())
+        }
+        Invocation::Relay(args) => relay::run(args.first_port, &args.to),
+    };
+    Ok(reply(done))
 }
 
 fn reply(done: io::Result<()>) -> AgentReply {

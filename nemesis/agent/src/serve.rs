@@ -16,14 +16,14 @@ use clap::Parser;
 use nix::sys::signal::{SigSet, Signal};
 use serde::{Deserialize, Serialize};
 
-use super::cli::Cli;
-use super::{AgentCommand, AgentReply, hold, host, work};
+use super::cli::Invocation;
+use super::{AgentCommand, AgentReply, AgentRequest, hold, host, work};
 
 /// The subcommand.
 pub const COMMAND: &str = "serve";
 /// Changes with every incompatible change of the messages.
 pub const PROTOCOL: u32 = 1;
-/// The controller sends a line, which may be empty, at least this often.
+/// The harness sends a line, which may be empty, at least this often.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Faults end when no line has arrived for this long.
 pub const LEASE: Duration = Duration::from_secs(10);
@@ -58,7 +58,7 @@ pub struct Greeting {
     pub addresses: Vec<Ipv4Addr>,
 }
 
-/// A request's id, and the result of [`AgentCommand::arguments`].
+/// A request's id, and the result of [`AgentRequest::arguments`].
 pub type Request = (u64, Vec<String>);
 /// A request's id, and its result. Responses can overtake each other.
 pub type Response = (u64, AgentReply);
@@ -150,16 +150,16 @@ fn next_line(events: &Receiver<Event>) -> Option<String> {
 
 fn respond((id, arguments): Request, spare: &[u16], is_leased: &Mutex<bool>) {
     let response = match parse(arguments, spare) {
-        Ok(command @ (AgentCommand::Probe(_) | AgentCommand::Flood(_) | AgentCommand::Strain)) => {
-            work::execute(&command)
-        }
-        Ok(command) => {
+        Ok(AgentRequest::Command(
+            command @ (AgentCommand::Probe(_) | AgentCommand::Flood(_) | AgentCommand::Strain),
+        )) => work::execute(&command),
+        Ok(request) => {
             // The lock keeps a rule from being installed after the final healing.
             let is_leased = is_leased.lock().unwrap_or_else(PoisonError::into_inner);
             if !*is_leased {
                 return;
             }
-            work::execute(&command)
+            work::respond(&request)
         }
         Err(why) => AgentReply {
             error: Some(why),
@@ -172,18 +172,21 @@ fn respond((id, arguments): Request, spare: &[u16], is_leased: &Mutex<bool>) {
 
 /// Parses a command, and exempts the ports that control the node from it. The other commands
 /// affect only the broker's ports.
-fn parse(arguments: Vec<String>, spare: &[u16]) -> Result<AgentCommand, String> {
+fn parse(arguments: Vec<String>, spare: &[u16]) -> Result<AgentRequest, String> {
     let words = [OsString::from("nemesis-agent")].into_iter();
-    let cli = Cli::try_parse_from(words.chain(arguments.into_iter().map(Into::into)));
-    let command = cli.map_err(|error| error.to_string())?.order.command();
-    let mut command = command.map_err(|_| "a resident agent has no such command")?;
-    match &mut command {
-        AgentCommand::Cut(cut) => cut.spare.extend(spare),
-        AgentCommand::Impair(impair) => impair.spare.extend(spare),
-        AgentCommand::Silence(_) => return Err("it would cut the agent off".to_owned()),
-        _ => {}
+    let parsed = Invocation::try_parse_from(words.chain(arguments.into_iter().map(Into::into)));
+    let Invocation::Request(mut request) = parsed.map_err(|error| error.to_string())? else {
+        return Err("a resident agent has no such command".to_owned());
+    };
+    match &mut request {
+        AgentRequest::Command(AgentCommand::Cut(cut)) => cut.spare.extend(spare),
+        AgentRequest::Command(AgentCommand::Impair(impair)) => impair.spare.extend(spare),
+        AgentRequest::Command(AgentCommand::Silence(_)) => {
+            return Err("it would cut the agent off".to_owned());
+        }
+        AgentRequest::Command(_) => {}
     }
-    Ok(command)
+    Ok(request)
 }
 
 fn heal_all() -> AgentReply {

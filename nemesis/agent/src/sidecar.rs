@@ -14,7 +14,7 @@ use std::{fs, thread};
 use serde::{Deserialize, Serialize};
 
 use super::nft::Rules;
-use super::{hold, strand};
+use super::{connections, hold};
 
 /// The line that `sidecar` prints when it accepts commands.
 pub const READY: &str = "ready";
@@ -71,7 +71,7 @@ fn hold_until_end_of_input() -> io::Result<()> {
 fn survey(ask: bool) -> io::Result<()> {
     let mut table = fs::read_to_string("/proc/self/net/tcp")?;
     table += &fs::read_to_string("/proc/self/net/tcp6").unwrap_or_default();
-    let sockets = strand::in_state(&table, LISTEN).into_iter();
+    let sockets = connections::in_state(&table, LISTEN).into_iter();
     let mut addresses = Vec::from_iter(sockets.map(|(local, _)| local));
     addresses.retain(|at| !at.ip().is_loopback() && *at.ip() != Ipv4Addr::new(0, 0, 0, 1));
     addresses.sort_unstable_by_key(SocketAddrV4::port);
@@ -82,7 +82,7 @@ fn survey(ask: bool) -> io::Result<()> {
         let asked = Vec::from_iter(addresses.iter().map(each));
         asked.into_iter().filter_map(|it| it.join().ok()).collect()
     });
-    let mut connections = strand::parse(&table);
+    let mut connections = connections::parse(&table);
     connections.retain(|(_, remote)| !remote.ip().is_loopback());
     let survey = Survey {
         listeners,

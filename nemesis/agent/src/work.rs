@@ -1,4 +1,4 @@
-//! Executes one [`AgentCommand`] in this process's network namespace.
+//! Executes one [`AgentRequest`] in this process's network namespace.
 //!
 //! Healing must follow this order: set delays to zero, drain the queues, delete the rules, close
 //! the queues.
@@ -9,36 +9,43 @@ use std::net::Ipv4Addr;
 use super::hold::{self, Request};
 use super::nft::{Hook, Rule, Rules, Test, Verdict};
 use super::{
-    AgentCommand, AgentReply, Cut, Delay, Impair, PortsOf, Press, RuleStatus, Silence, Strain,
-    intercept, press, probe, strand,
+    AgentCommand, AgentReply, AgentRequest, Cut, Delay, Impair, PortsOf, Press, RuleStatus,
+    Silence, Strain, connections, intercept, pressure, probe,
 };
 
 #[doc(hidden)]
 pub use execute as obey;
 
+/// Executes the request. Any failure is reported in the response.
+pub(crate) fn respond(request: &AgentRequest) -> AgentReply {
+    match request {
+        AgentRequest::Command(command) => execute(command),
+    }
+}
+
 /// Executes the command. Any failure is reported in the response.
 pub fn execute(command: &AgentCommand) -> AgentReply {
     let done = match command {
-        AgentCommand::Cut(order) => cut(order),
-        AgentCommand::Silence(order) => silence(order),
-        AgentCommand::Delay(order) => delay(order),
+        AgentCommand::Cut(command) => cut(command),
+        AgentCommand::Silence(command) => silence(command),
+        AgentCommand::Delay(command) => delay(command),
         AgentCommand::Heal { tag } => heal(tag.as_deref()),
         AgentCommand::Status => status(None),
-        AgentCommand::Probe(order) => Ok(AgentReply {
+        AgentCommand::Probe(command) => Ok(AgentReply {
             ok: true,
-            probes: probe::run(order),
+            probes: probe::run(command),
             ..AgentReply::default()
         }),
-        AgentCommand::Impair(order) => impair(order),
-        AgentCommand::Reset(order) => reset(order),
-        AgentCommand::Strand(order) => strand(order),
-        AgentCommand::Flood(order) => Ok(AgentReply {
+        AgentCommand::Impair(command) => impair(command),
+        AgentCommand::Reset(command) => reset(command),
+        AgentCommand::Strand(command) => half_open(command),
+        AgentCommand::Flood(command) => Ok(AgentReply {
             ok: true,
-            probes: vec![probe::flood(order)],
+            probes: vec![probe::flood(command)],
             ..AgentReply::default()
         }),
-        AgentCommand::Press(order) => press(order),
-        AgentCommand::Strain => strain(),
+        AgentCommand::Press(command) => apply_pressure(command),
+        AgentCommand::Strain => measure_cpu_wait(),
         AgentCommand::Intercept(command) => {
             intercept::begin(command).and_then(|()| status(Some(&command.tag)))
         }
@@ -49,35 +56,35 @@ pub fn execute(command: &AgentCommand) -> AgentReply {
     })
 }
 
-fn cut(order: &Cut) -> io::Result<AgentReply> {
-    let rules: Vec<Rule> = order
+fn cut(command: &Cut) -> io::Result<AgentReply> {
+    let rules: Vec<Rule> = command
         .from
         .iter()
-        .flat_map(|ip| rules_of(order, *ip))
+        .flat_map(|ip| rules_of(command, *ip))
         .collect();
-    Rules::open()?.install(&order.tag, &rules)?;
-    status(Some(&order.tag))
+    Rules::open()?.install(&command.tag, &rules)?;
+    status(Some(&command.tag))
 }
 
-fn rules_of(order: &Cut, from: Ipv4Addr) -> Vec<Rule> {
+fn rules_of(command: &Cut, from: Ipv4Addr) -> Vec<Rule> {
     let rule = |what: String, more: Vec<Test>| {
         let mut tests = vec![Test::Source(from)];
         tests.extend(more);
-        tests.extend(order.spare.iter().map(|port| Test::NotPort(*port)));
+        tests.extend(command.spare.iter().map(|port| Test::NotPort(*port)));
         Rule {
-            tag: order.tag.clone(),
+            tag: command.tag.clone(),
             what,
             hook: Hook::Input,
             tests,
             verdict: Verdict::Drop,
         }
     };
-    let spare = if order.spare.is_empty() {
+    let spare = if command.spare.is_empty() {
         String::new()
     } else {
-        format!(" but ports {:?}", order.spare)
+        format!(" but ports {:?}", command.spare)
     };
-    if order.only.is_empty() {
+    if command.only.is_empty() {
         return vec![rule(format!("drop from {from}{spare}"), Vec::new())];
     }
     let both_ends = |port: &u16| {
@@ -92,48 +99,48 @@ fn rules_of(order: &Cut, from: Ipv4Addr) -> Vec<Rule> {
             ),
         ]
     };
-    order.only.iter().flat_map(both_ends).collect()
+    command.only.iter().flat_map(both_ends).collect()
 }
 
-fn silence(order: &Silence) -> io::Result<AgentReply> {
+fn silence(command: &Silence) -> io::Result<AgentReply> {
     let mut rules = Vec::new();
-    for peer in &order.peers {
+    for peer in &command.peers {
         let ways = [
             (Hook::Input, Test::Source(*peer), "from"),
             (Hook::Output, Test::Destination(*peer), "to"),
         ];
         rules.extend(ways.map(|(hook, test, word)| Rule {
-            tag: order.tag.clone(),
+            tag: command.tag.clone(),
             what: format!("drop {word} {peer}"),
             hook,
             tests: vec![test],
             verdict: Verdict::Drop,
         }));
     }
-    Rules::open()?.install(&order.tag, &rules)?;
-    status(Some(&order.tag))
+    Rules::open()?.install(&command.tag, &rules)?;
+    status(Some(&command.tag))
 }
 
-fn delay(order: &Delay) -> io::Result<AgentReply> {
+fn delay(command: &Delay) -> io::Result<AgentReply> {
     let lines = hold::ask(&Request::Open {
-        tag: order.tag.clone(),
-        inbound_ms: order.inbound_ms,
-        outbound_ms: order.outbound_ms,
+        tag: command.tag.clone(),
+        inbound_ms: command.inbound_ms,
+        outbound_ms: command.outbound_ms,
     })
     .map_err(no_holder)?;
-    let peers: Vec<Option<Ipv4Addr>> = if order.peers.is_empty() {
+    let peers: Vec<Option<Ipv4Addr>> = if command.peers.is_empty() {
         vec![None]
     } else {
-        order.peers.iter().copied().map(Some).collect()
+        command.peers.iter().copied().map(Some).collect()
     };
     let mut rules = Vec::new();
-    for port in &order.ports {
+    for port in &command.ports {
         for peer in &peers {
             if let Some(queue) = lines.inbound {
                 let tests = vec![peer.map(Test::Source), Some(Test::DestinationPort(*port))];
-                let ms = order.inbound_ms;
+                let ms = command.inbound_ms;
                 rules.push(delay_rule(
-                    order,
+                    command,
                     Hook::Input,
                     tests,
                     queue,
@@ -144,9 +151,9 @@ fn delay(order: &Delay) -> io::Result<AgentReply> {
             }
             if let Some(queue) = lines.outbound {
                 let tests = vec![peer.map(Test::Destination), Some(Test::SourcePort(*port))];
-                let ms = order.outbound_ms;
+                let ms = command.outbound_ms;
                 rules.push(delay_rule(
-                    order,
+                    command,
                     Hook::Output,
                     tests,
                     queue,
@@ -157,12 +164,12 @@ fn delay(order: &Delay) -> io::Result<AgentReply> {
             }
         }
     }
-    Rules::open()?.install(&order.tag, &rules)?;
-    status(Some(&order.tag))
+    Rules::open()?.install(&command.tag, &rules)?;
+    status(Some(&command.tag))
 }
 
 fn delay_rule(
-    order: &Delay,
+    command: &Delay,
     hook: Hook,
     tests: Vec<Option<Test>>,
     queue: u16,
@@ -176,7 +183,7 @@ fn delay_rule(
         Hook::Output => format!("from port {port} to {peer}"),
     };
     Rule {
-        tag: order.tag.clone(),
+        tag: command.tag.clone(),
         what: format!("delay {way} by {ms} ms"),
         hook,
         tests: tests.into_iter().flatten().collect(),
@@ -184,14 +191,14 @@ fn delay_rule(
     }
 }
 
-fn impair(order: &Impair) -> io::Result<AgentReply> {
+fn impair(command: &Impair) -> io::Result<AgentReply> {
     let lines = hold::ask(&Request::Impair {
-        tag: order.tag.clone(),
-        manner: order.manner,
+        tag: command.tag.clone(),
+        manner: command.manner,
     })
     .map_err(no_holder)?;
     let mut rules = Vec::new();
-    for peer in &order.peers {
+    for peer in &command.peers {
         let ways = [
             (Hook::Input, Test::Source(*peer), lines.inbound, "from"),
             (Hook::Output, Test::Destination(*peer), lines.outbound, "to"),
@@ -199,9 +206,9 @@ fn impair(order: &Impair) -> io::Result<AgentReply> {
         for (hook, test, queue, word) in ways {
             let queue = queue.ok_or_else(|| io::Error::other("the holder opened no line"))?;
             let mut tests = vec![test];
-            tests.extend(order.spare.iter().map(|port| Test::NotPort(*port)));
+            tests.extend(command.spare.iter().map(|port| Test::NotPort(*port)));
             rules.push(Rule {
-                tag: order.tag.clone(),
+                tag: command.tag.clone(),
                 what: format!("impair what goes {word} {peer}"),
                 hook,
                 tests,
@@ -209,29 +216,29 @@ fn impair(order: &Impair) -> io::Result<AgentReply> {
             });
         }
     }
-    Rules::open()?.install(&order.tag, &rules)?;
-    status(Some(&order.tag))
+    Rules::open()?.install(&command.tag, &rules)?;
+    status(Some(&command.tag))
 }
 
-fn reset(order: &PortsOf) -> io::Result<AgentReply> {
+fn reset(command: &PortsOf) -> io::Result<AgentReply> {
     let mut rules = Vec::new();
-    for port in &order.ports {
-        rules.extend(order.peers.iter().map(|peer| Rule {
-            tag: order.tag.clone(),
+    for port in &command.ports {
+        rules.extend(command.peers.iter().map(|peer| Rule {
+            tag: command.tag.clone(),
             what: format!("reset what comes from {peer} to port {port}"),
             hook: Hook::Input,
             tests: vec![Test::Source(*peer), Test::DestinationPort(*port)],
             verdict: Verdict::Reset,
         }));
     }
-    Rules::open()?.install(&order.tag, &rules)?;
-    status(Some(&order.tag))
+    Rules::open()?.install(&command.tag, &rules)?;
+    status(Some(&command.tag))
 }
 
-fn strand(order: &PortsOf) -> io::Result<AgentReply> {
-    let connections = strand::connections(&order.ports, &order.peers)?;
+fn half_open(command: &PortsOf) -> io::Result<AgentReply> {
+    let connections = connections::connections(&command.ports, &command.peers)?;
     let rule = |(ours, theirs): &(std::net::SocketAddrV4, std::net::SocketAddrV4)| Rule {
-        tag: order.tag.clone(),
+        tag: command.tag.clone(),
         what: format!("drop from {theirs} to port {}", ours.port()),
         hook: Hook::Input,
         tests: vec![
@@ -243,25 +250,25 @@ fn strand(order: &PortsOf) -> io::Result<AgentReply> {
     };
     let rules: Vec<Rule> = connections.iter().map(rule).collect();
     if !rules.is_empty() {
-        Rules::open()?.install(&order.tag, &rules)?;
+        Rules::open()?.install(&command.tag, &rules)?;
     }
-    status(Some(&order.tag))
+    status(Some(&command.tag))
 }
 
-fn press(order: &Press) -> io::Result<AgentReply> {
+fn apply_pressure(command: &Press) -> io::Result<AgentReply> {
     hold::ask(&Request::Press {
-        tag: order.tag.clone(),
-        threads_per_cpu: order.threads_per_cpu,
-        mib: order.mib,
+        tag: command.tag.clone(),
+        threads_per_cpu: command.threads_per_cpu,
+        mib: command.mib,
     })
     .map_err(no_holder)?;
-    status(Some(&order.tag))
+    status(Some(&command.tag))
 }
 
-fn strain() -> io::Result<AgentReply> {
+fn measure_cpu_wait() -> io::Result<AgentReply> {
     let held = hold::ask(&Request::Count).unwrap_or_default();
     let strain = Strain {
-        stretch: press::stretch()?,
+        stretch: pressure::stretch()?,
         threads: held.threads,
         mib: held.mib,
     };

@@ -57,16 +57,20 @@ pub struct DiskReply {
 }
 
 /// The configuration of a disk.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct DiskSpec {
     /// The mount point: an empty directory.
+    #[arg(long)]
     pub at: PathBuf,
     /// Another empty directory, which stores the data.
+    #[arg(long)]
     pub backing: PathBuf,
     /// If set, any fsync makes all directory entries durable, as on ext4 and XFS. Otherwise each
     /// directory needs its own fsync, which is all that POSIX guarantees.
+    #[arg(long)]
     pub ordered: bool,
     /// The seed for torn writes and bit flips.
+    #[arg(long, default_value_t = 0)]
     pub seed: u64,
 }
 
@@ -136,11 +140,12 @@ pub fn unmount(at: &Path) -> io::Result<()> {
         .args(["-u", "-z", "--"])
         .arg(at)
         .output()?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(io::Error::other(
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(io::Error::other(
             String::from_utf8_lossy(&output.stderr).trim(),
-        )),
+        ))
     }
 }
 

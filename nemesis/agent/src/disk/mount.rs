@@ -313,9 +313,10 @@ impl Filesystem for Mounted {
         entries.retain(|(place, ..)| *place >= offset);
         entries.sort_unstable();
         for (place, number, name) in entries {
-            let kind = match directory(number) {
-                true => FileType::Directory,
-                false => FileType::RegularFile,
+            let kind = if directory(number) {
+                FileType::Directory
+            } else {
+                FileType::RegularFile
             };
             if reply.add(INodeNo(number), place + 1, kind, name) {
                 break;

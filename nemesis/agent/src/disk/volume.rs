@@ -173,9 +173,10 @@ impl Volume {
     pub fn room(&self) -> io::Result<(u64, u64)> {
         let stat = nix::sys::statvfs::statvfs(&self.backing)?;
         let unit = stat.fragment_size();
-        let free = match locked(&self.wrong).full {
-            true => 0,
-            false => stat.blocks_available() * unit,
+        let free = if locked(&self.wrong).full {
+            0
+        } else {
+            stat.blocks_available() * unit
         };
         Ok((stat.blocks() * unit, free))
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use nemesis_agent::disk::{DiskOrder, DiskReply, DiskReport, DiskRequest, DiskSpec};
 
-use crate::require::AGENT;
+use crate::lab::AGENT;
 
 struct Disk {
     process: Child,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::require::{self, AGENT, NAMESPACES};
+use crate::lab::AGENT;
 
 /// With and without a PID namespace.
 const WAYS: [&[&str]; 2] = [&["enter"], &["enter", "--no-process-namespace"]];
@@ -28,9 +28,6 @@ fn line(child: &mut Child) -> String {
 }
 
 pub fn keeps_exit_codes_and_passes_signals_on() {
-    if !require::namespaces("keeps_exit_codes_and_passes_signals_on", &[NAMESPACES]) {
-        return;
-    }
     for way in WAYS {
         let status = enter(way, "exit 7").status().unwrap();
         assert_eq!(status.code(), Some(7), "{way:?}");
@@ -61,9 +58,6 @@ pub fn keeps_exit_codes_and_passes_signals_on() {
 }
 
 pub fn takes_everybody_along_when_killed() {
-    if !require::namespaces("takes_everybody_along_when_killed", &[NAMESPACES]) {
-        return;
-    }
     // Every process holds the pipe to this test, so it closes when the last one exits. With a PID
     // namespace all processes inside are killed. Without one only the command is, and it must make
     // its children die with it, as the harness does with brokers.

@@ -14,8 +14,7 @@ use nemesis_agent::link::Links;
 use nemesis_agent::{AgentCommand, AgentReply, Probe, ProbeResult};
 use nix::sched::{CloneFlags, setns};
 
-use crate::require::{self, AGENT, FUSE, NAMESPACES, SKIPPED};
-
+pub const AGENT: &str = env!("CARGO_BIN_EXE_nemesis-agent");
 const INSIDE: &str = "NEMESIS_TEST_INSIDE";
 pub const PORTS: [u16; 3] = [9092, 9093, 9094];
 const SILENCE_MS: u32 = 250;
@@ -24,35 +23,18 @@ const SILENCE_MS: u32 = 250;
 pub fn inside(test: &str, body: fn()) {
     if std::env::var_os(INSIDE).is_some() {
         body();
-    } else if require::namespaces(test, &[NAMESPACES]) {
-        run_again_inside(test);
+        return;
     }
-}
-
-/// Like [`inside`], for a test that mounts a FUSE file system.
-pub fn inside_with_fuse(test: &str, body: fn()) {
-    if std::env::var_os(INSIDE).is_some() {
-        if require::fuse(test) {
-            body();
-        }
-    } else if require::namespaces(test, &[NAMESPACES, FUSE]) {
-        run_again_inside(test);
-    }
-}
-
-fn run_again_inside(test: &str) {
     let exe = std::env::current_exe().expect("a test knows its file");
     let output = Command::new(AGENT)
         .args(["enter", "--"])
         .arg(exe)
-        .args(["--exact", test, "--nocapture"])
+        .args(["--exact", test, "--include-ignored", "--nocapture"])
         .env(INSIDE, "1")
         .output()
         .expect("the agent runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     eprintln!("{said}");
-    let skips = said.lines().filter(|line| line.starts_with(SKIPPED));
-    skips.for_each(require::print_uncaptured);
     assert!(output.status.success(), "{test} failed inside:\n{said}");
 }
 

@@ -1,20 +1,22 @@
 //! Tests the agent's rules, delays and namespaces against a real kernel, in private network
-//! namespaces. They need no privileges, and print `SKIPPED` if user namespaces are forbidden.
+//! namespaces. They need no privileges, and are ignored if user namespaces are forbidden.
 
 mod delays;
 mod disks;
 mod entering;
 mod lab;
-mod require;
 mod rules;
 
-use lab::{inside, inside_with_fuse};
+use lab::inside;
+use test_needs::needs;
 
+#[needs(namespaces)]
 #[test]
 fn a_cut_is_one_way() {
     inside("a_cut_is_one_way", rules::a_cut_is_one_way);
 }
 
+#[needs(namespaces)]
 #[test]
 fn ports_are_spared_or_hit_alone() {
     inside(
@@ -23,24 +25,28 @@ fn ports_are_spared_or_hit_alone() {
     );
 }
 
+#[needs(namespaces)]
 #[test]
 fn orders_can_be_repeated_and_healed_one_by_one() {
     let name = "orders_can_be_repeated_and_healed_one_by_one";
     inside(name, rules::orders_can_be_repeated_and_healed_one_by_one);
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_delay_holds_established_connections_too() {
     let name = "a_delay_holds_established_connections_too";
     inside(name, delays::a_delay_holds_established_connections_too);
 }
 
+#[needs(namespaces)]
 #[test]
 fn healing_lets_go_what_is_held_and_loses_nothing() {
     let name = "healing_lets_go_what_is_held_and_loses_nothing";
     inside(name, delays::healing_lets_go_what_is_held_and_loses_nothing);
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_dead_agent_is_no_partition() {
     inside(
@@ -49,34 +55,40 @@ fn a_dead_agent_is_no_partition() {
     );
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_delay_without_a_holder_is_refused() {
     let name = "a_delay_without_a_holder_is_refused";
     inside(name, delays::a_delay_without_a_holder_is_refused);
 }
 
+#[needs(namespaces, fuse)]
 #[test]
 fn a_power_loss_takes_what_was_not_synced() {
     let name = "a_power_loss_takes_what_was_not_synced";
-    inside_with_fuse(name, disks::a_power_loss_takes_what_was_not_synced);
+    inside(name, disks::a_power_loss_takes_what_was_not_synced);
 }
 
+#[needs(namespaces, fuse)]
 #[test]
 fn files_on_a_disk_of_ours_are_files() {
-    inside_with_fuse("files_on_a_disk_of_ours_are_files", disks::files_are_files);
+    inside("files_on_a_disk_of_ours_are_files", disks::files_are_files);
 }
 
+#[needs(namespaces, fuse)]
 #[test]
 fn a_disk_fills_up_fails_and_slows_down() {
     let name = "a_disk_fills_up_fails_and_slows_down";
-    inside_with_fuse(name, disks::a_disk_fills_up_fails_and_slows_down);
+    inside(name, disks::a_disk_fills_up_fails_and_slows_down);
 }
 
+#[needs(namespaces)]
 #[test]
 fn entering_keeps_exit_codes_and_passes_signals_on() {
     entering::keeps_exit_codes_and_passes_signals_on();
 }
 
+#[needs(namespaces)]
 #[test]
 fn whoever_enters_takes_everybody_along_when_killed() {
     entering::takes_everybody_along_when_killed();

@@ -1,0 +1,46 @@
+//! What a fault kind needs of a cluster.
+//!
+//! A kind lists its capabilities, and a cluster says why it lacks one. Neither names the other, so
+//! a new kind is offered wherever its needs are met.
+
+use crate::node::ProcessCommand;
+
+/// Something that a cluster, or the run on it, may offer to faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Capability {
+    /// These commands can be applied to a broker's process.
+    Commands(&'static [ProcessCommand]),
+    /// Each node has an agent.
+    Agent,
+    /// Links can be cut in both directions, by agents or by a [`Firewall`](crate::Firewall).
+    Cuts,
+    /// There are links between nodes: two brokers, or a broker and a supporting service.
+    Links,
+    /// There are at least two brokers.
+    TwoBrokers,
+    /// The port of replication is known.
+    ReplicationPort,
+    /// Replication and the controller can be cut off separately.
+    SeparatePorts,
+    /// A node can tell the clients from other nodes by their addresses.
+    ClientAddresses,
+    /// The data directories are on fault-injecting disks.
+    FaultyDisks,
+    /// A data directory can be replaced by an empty one.
+    ReplaceableDisks,
+    /// Each partition has more than one replica.
+    Replicas,
+    /// A broker syncs a write before it acknowledges it.
+    SyncedWrites,
+    /// Requests pass through the Kafka proxy.
+    KafkaProxy,
+    /// The workload's clients run as processes.
+    ClientProcesses,
+    /// Each workload client has a distinct id.
+    ClientIds,
+    /// The run has an application of the user's.
+    Application,
+    /// A broker's wall clock can be set.
+    Clocks,
+}

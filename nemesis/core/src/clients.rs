@@ -1,0 +1,218 @@
+//! Workload clients as fault targets, identified by role and number. Each client has a slot, in
+//! which a replacement starts when the client is killed or frozen.
+//!
+//! The workload implements [`ClientControl`] to inject these faults.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use rand::Rng;
+use serde::{Deserialize, Serialize};
+
+use crate::node::{NodeState, ProcessCommand};
+
+/// A workload client. Numbers start at 0 and wrap around: of four producers, number 5 is the
+/// second. So a schedule does not depend on the number of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(tag = "role", rename_all = "kebab-case")]
+pub enum Client {
+    /// A producer.
+    Producer {
+        /// Its number among the producers.
+        number: u32,
+    },
+    /// A consumer.
+    Consumer {
+        /// Its number among the consumers.
+        number: u32,
+    },
+}
+
+/// Upper bounds for drawn numbers: the client counts of a default run.
+const PRODUCERS: u32 = 10;
+const CONSUMERS: u32 = 2;
+
+impl Client {
+    /// Draws a client. Producers are more likely, because their in-flight writes can be lost.
+    #[must_use]
+    pub fn draw(rng: &mut impl Rng) -> Self {
+        if rng.random_ratio(3, 4) {
+            Self::draw_producer(rng)
+        } else {
+            Self::Consumer {
+                number: rng.random_range(0..CONSUMERS),
+            }
+        }
+    }
+
+    /// Like [`Client::draw`], for a workload with a consumer group.
+    pub(crate) fn draw_in_group(rng: &mut impl Rng) -> Self {
+        let mut client = Self::draw(rng);
+        if let Self::Consumer { number } = &mut client {
+            // Group members are numbered after the consumers with manual assignments.
+            *number += CONSUMERS;
+        }
+        client
+    }
+
+    pub(crate) fn draw_producer(rng: &mut impl Rng) -> Self {
+        Self::Producer {
+            number: rng.random_range(0..PRODUCERS),
+        }
+    }
+
+    fn parts(self) -> (&'static str, u32) {
+        match self {
+            Self::Producer { number } => ("producer", number),
+            Self::Consumer { number } => ("consumer", number),
+        }
+    }
+
+    /// Resolves this client to one of `all`. Returns `None` if none has its role.
+    #[must_use]
+    pub fn among(self, all: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let (role, number) = self.parts();
+        let alike = all.into_iter().filter(|client| client.parts().0 == role);
+        let mut alike: Vec<Self> = alike.collect();
+        alike.sort_unstable();
+        let at = number as usize % alike.len().max(1);
+        alike.get(at).copied()
+    }
+}
+
+/// `producer-3`: the name in histories, and the `client.id`.
+impl fmt::Display for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (role, number) = self.parts();
+        write!(f, "{role}-{number}")
+    }
+}
+
+/// The error for a string that is not a client's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoClient;
+
+impl FromStr for Client {
+    type Err = NoClient;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        let (role, number) = name.rsplit_once('-').ok_or(NoClient)?;
+        let number = number.parse().map_err(|_| NoClient)?;
+        match role {
+            "producer" => Ok(Self::Producer { number }),
+            "consumer" => Ok(Self::Consumer { number }),
+            _ => Err(NoClient),
+        }
+    }
+}
+
+/// A fault that interrupts a client in the middle of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientFault {
+    /// The client is killed without closing anything.
+    Crash,
+    /// The client is frozen until it is released.
+    Freeze,
+}
+
+/// The current state of a client that was killed or frozen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FaultedClient {
+    /// The client.
+    pub client: Client,
+    /// The state of its process.
+    pub state: NodeState,
+    /// Whether the interrupted operation has completed since.
+    pub answered: bool,
+    /// The number of successful operations by its replacements.
+    pub successes: u64,
+}
+
+/// Kills, freezes and resumes the workload's clients.
+#[async_trait]
+pub trait ClientControl: Send + Sync {
+    /// Kills or freezes a client `after_ms` into an operation, or sooner if none lasts that long. A
+    /// replacement starts immediately. Returns false if the client began no operation for several
+    /// seconds, or if no client has that role.
+    ///
+    /// # Errors
+    /// If its process cannot be killed or frozen.
+    async fn strike(
+        &self,
+        tag: &str,
+        client: Client,
+        fault: ClientFault,
+        after_ms: u32,
+    ) -> Result<bool, String>;
+
+    /// Resumes the client that was frozen under this tag, if any.
+    ///
+    /// # Errors
+    /// If the kernel refuses.
+    async fn release(&self, tag: &str) -> Result<(), String>;
+
+    /// Returns the client that was killed or frozen under this tag.
+    async fn struck(&self, tag: &str) -> Option<FaultedClient>;
+
+    /// The time that a replacement may need to start, such as a JVM's.
+    fn startup_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// The user's application, if the run has one.
+    fn application(&self) -> Option<&dyn ApplicationControl> {
+        None
+    }
+}
+
+/// Signals and restarts the user's application, with all its processes.
+#[async_trait]
+pub trait ApplicationControl: Send + Sync {
+    /// Returns when the command has taken effect. It must be idempotent.
+    ///
+    /// # Errors
+    /// If the kernel refuses.
+    async fn apply(&self, command: ProcessCommand) -> Result<(), String>;
+
+    /// The state of its processes; `None` once it has ended by itself.
+    fn state(&self) -> Option<NodeState>;
+}
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ClientControl`"]
+pub use ClientControl as Clientele;
+#[doc(hidden)]
+#[deprecated = "renamed to `ClientFault`"]
+pub use ClientFault as Blow;
+#[doc(hidden)]
+#[deprecated = "renamed to `FaultedClient`"]
+pub use FaultedClient as Struck;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_names_parse_and_numbers_wrap_around() {
+        let all = [
+            Client::Producer { number: 0 },
+            Client::Consumer { number: 1 },
+            Client::Producer { number: 10 },
+            Client::Producer { number: 2 },
+        ];
+        for client in all {
+            assert_eq!(client.to_string().parse(), Ok(client));
+        }
+        for foreign in ["harness", "producer", "producer-x", "sampler-1", ""] {
+            assert_eq!(foreign.parse::<Client>(), Err(NoClient), "{foreign}");
+        }
+        let producer = |number| Client::Producer { number }.among(all);
+        assert_eq!(producer(2), Some(Client::Producer { number: 10 }));
+        assert_eq!(producer(4), Some(Client::Producer { number: 2 }));
+        let consumer = Client::Consumer { number: 7 };
+        assert_eq!(consumer.among(all), Some(Client::Consumer { number: 1 }));
+        assert_eq!(consumer.among(all.into_iter().take(1)), None);
+    }
+}

@@ -1,0 +1,219 @@
+//! The interface that a runtime implements for the nemesis: control of broker processes, an agent
+//! in each node's network namespace, and probes from the clients' side.
+//!
+//! A runtime executes commands and reports measurements. The executor decides whether a fault took
+//! effect.
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+pub use crate::agent::disk::{DiskOrder, DiskReport};
+use crate::agent::{AgentCommand, AgentReply, AgentRequest};
+use crate::clock::{ClockReading, Skew};
+use crate::node::{Listener, NodeId, Ports};
+pub use crate::node::{NodeState, ProcessCommand};
+use crate::service::Service;
+use crate::wire::{WireCommand, WireStatus};
+
+/// A failed operation of a runtime.
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterError {
+    /// The container engine or the kernel returned an error.
+    #[error("{what} on {node:#} failed: {why}")]
+    Refused {
+        /// The operation.
+        what: String,
+        /// The node.
+        node: NodeId,
+        /// The error message.
+        why: String,
+    },
+    /// The operation timed out.
+    #[error("{what} on {node:#} did not finish within {} s", limit.as_secs())]
+    TimedOut {
+        /// The operation.
+        what: String,
+        /// The node.
+        node: NodeId,
+        /// The timeout.
+        limit: Duration,
+    },
+    /// No such node in this cluster.
+    #[error("there is no {0:#} in this cluster")]
+    NoSuchNode(NodeId),
+}
+
+/// Cuts links in an external cluster, which has its own rules or policies instead of agents.
+#[async_trait]
+pub trait Firewall: Send + Sync {
+    /// Blocks traffic from `node` to `peers` on new and established connections, except to the
+    /// spared listeners.
+    async fn cut(
+        &self,
+        node: NodeId,
+        peers: &[NodeId],
+        spares: &[Listener],
+    ) -> Result<(), ClusterError>;
+
+    /// Removes a node's cut, if it has one.
+    async fn heal(&self, node: NodeId) -> Result<(), ClusterError>;
+
+    /// Whether the machine of `to` responds when `from` connects to its replication listener.
+    async fn reaches(&self, from: NodeId, to: NodeId) -> Result<bool, ClusterError>;
+}
+
+/// A runtime, as the nemesis uses it. Every method is idempotent: killing a dead broker and
+/// resuming a running one both succeed.
+#[async_trait]
+pub trait Cluster: Send + Sync {
+    /// All nodes, in order.
+    fn nodes(&self) -> Vec<NodeId>;
+
+    /// The instances of supporting services, in order.
+    fn services(&self) -> Vec<Service> {
+        Vec::new()
+    }
+
+    /// Returns the address at which other nodes reach this one.
+    fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError>;
+
+    /// The ports of the listeners on each node.
+    fn ports(&self) -> Ports;
+
+    /// Returns the address of a node's listener. The port is the same on every node, unless all
+    /// nodes share an IP address.
+    fn endpoint(&self, node: NodeId, listener: Listener) -> Result<SocketAddrV4, ClusterError> {
+        let ip = self.address(node)?;
+        Ok(SocketAddrV4::new(ip, self.ports().of(listener)))
+    }
+
+    /// The time allowed for a healthy broker to respond after its start, and for any other fault to
+    /// wear off.
+    fn healing_limit(&self) -> Duration {
+        Duration::from_secs(15)
+    }
+
+    /// Whether the brokers must survive a full disk. A broker that exits instead, as Apache Kafka
+    /// does, is restarted when there is space again.
+    fn outlives_full_disk(&self) -> bool {
+        true
+    }
+
+    /// Returns a health check request (`GET /healthz`) and the listener to send it to. It
+    /// distinguishes a running broker from a paused one, whose kernel still accepts connections.
+    fn question(&self) -> (Listener, String);
+
+    /// Returns the source addresses of client connections, as a node sees them.
+    fn client_addresses(&self) -> Vec<Ipv4Addr>;
+
+    /// Returns the firewall that cuts links, if no agent does.
+    fn firewall(&self) -> Option<&dyn Firewall> {
+        None
+    }
+
+    /// Runs one command of the agent inside a node's network namespace.
+    async fn agent(&self, node: NodeId, command: &AgentCommand)
+    -> Result<AgentReply, ClusterError>;
+
+    /// Like [`Cluster::agent`], for any request. A runtime that runs the agent's program overrides
+    /// it, and passes on [`AgentRequest::arguments`].
+    async fn agent_request(
+        &self,
+        node: NodeId,
+        request: &AgentRequest,
+    ) -> Result<AgentReply, ClusterError> {
+        let command = request.command().ok_or_else(|| ClusterError::Refused {
+            what: format!("the agent's `{}`", request.name()),
+            node,
+            why: "this cluster does not support that command".to_owned(),
+        })?;
+        self.agent(node, command).await
+    }
+
+    /// Connects from the clients' side without sending anything. Returns the time to connect, or
+    /// `None` if there was no connection within `limit`.
+    async fn reach(
+        &self,
+        node: NodeId,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError>;
+
+    /// Sends SIGKILL to the broker and waits until the process is gone. Its address, data and
+    /// network namespace, including the rules, are kept.
+    async fn kill(&self, node: NodeId) -> Result<(), ClusterError>;
+
+    /// Sends SIGTERM to the broker and waits up to `grace` for it to exit, then kills it.
+    async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError>;
+
+    /// Starts the broker on its existing data. Returns when the process exists.
+    async fn start(&self, node: NodeId) -> Result<(), ClusterError>;
+
+    /// Freezes the broker's process.
+    async fn pause(&self, node: NodeId) -> Result<(), ClusterError>;
+
+    /// Unfreezes the broker's process.
+    async fn resume(&self, node: NodeId) -> Result<(), ClusterError>;
+
+    /// Sends a command to a node's fault-injecting disk.
+    async fn disk(&self, node: NodeId, command: DiskOrder) -> Result<(), ClusterError> {
+        Err(ClusterError::Refused {
+            what: format!("{command:?}"),
+            node,
+            why: "this cluster does not support disk faults".to_owned(),
+        })
+    }
+
+    /// Gives a stopped broker an empty data directory, and returns the bytes that the old one held.
+    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
+        Err(ClusterError::Refused {
+            what: "replacing the disk".to_owned(),
+            node,
+            why: "the harness does not own this cluster's data".to_owned(),
+        })
+    }
+
+    /// Returns the counters of a node's disk, or `None` if it keeps none.
+    async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
+        let _ = node;
+        Ok(None)
+    }
+
+    /// Sends a command to the Kafka proxy in front of a node, and returns its active faults.
+    async fn wire(
+        &self,
+        node: NodeId,
+        command: &WireCommand,
+    ) -> Result<Vec<WireStatus>, ClusterError> {
+        let _ = command;
+        Err(ClusterError::Refused {
+            what: "a request fault".to_owned(),
+            node,
+            why: "its clients use no proxy".to_owned(),
+        })
+    }
+
+    /// Skews the wall clock of a node's broker, also across restarts. [`Skew::NONE`] resets it.
+    async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {
+        let _ = skew;
+        Err(ClusterError::Refused {
+            what: "setting the clock".to_owned(),
+            node,
+            why: "the clocks of this cluster cannot be changed".to_owned(),
+        })
+    }
+
+    /// Reads the wall clock of a node's broker.
+    async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
+        Err(ClusterError::Refused {
+            what: "reading the clock".to_owned(),
+            node,
+            why: "the clocks of this cluster cannot be read".to_owned(),
+        })
+    }
+
+    /// Measures the state of the broker's process.
+    async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError>;
+}

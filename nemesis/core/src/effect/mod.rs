@@ -1,0 +1,279 @@
+//! The interface between the executor and a running fault ([`Effect`]), and the cluster operations
+//! and measurements that fault kinds share.
+
+pub(crate) mod process;
+pub(crate) mod resolve;
+mod topology;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::agent::{AgentCommand, AgentReply, AgentRequest, Probe, ProbeResult};
+use crate::clients::ClientControl;
+use crate::cluster::{Cluster, ClusterError, NodeState};
+use crate::node::{Listener, NodeId};
+use crate::roles::Roles;
+
+/// No single runtime command takes longer on a healthy machine.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Links are local, so a packet without a response after this time was dropped.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+/// The `requires` value of a fault that has no requirement.
+pub(crate) const NOTHING: &str = "nothing";
+const HEALING_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The result of a measurement, as recorded in the history.
+pub(crate) type Measured = Result<Value, Failure>;
+
+/// The reason why a step of a fault failed.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// A runtime command failed.
+    Cluster(ClusterError),
+    /// The measurement does not show the expected state.
+    Measured(String),
+    /// This node's broker is down or does not respond.
+    Unavailable(NodeId, String),
+    /// There was nothing for the fault to act on, such as no request or no fsync. It is skipped.
+    NoTarget(String),
+}
+
+impl From<ClusterError> for Failure {
+    fn from(error: ClusterError) -> Self {
+        Self::Cluster(error)
+    }
+}
+
+/// A fault that has been resolved to nodes, and can be applied.
+#[async_trait]
+pub(crate) trait Effect: Send + Sync {
+    /// Returns the nodes that it changes, for the journal.
+    fn nodes(&self) -> Vec<NodeId>;
+
+    /// Whether it shows only in traffic that may be rare, or caused by a nested fault. It then
+    /// lasts for its full time before it is skipped, and [`Effect::verify_active`] must not wait.
+    fn waits_for_traffic(&self) -> bool {
+        false
+    }
+
+    /// How much longer than the cluster's healing limit the fault may take to wear off.
+    fn extra_healing_time(&self, _: &Context) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Applies the fault. It must be idempotent.
+    async fn apply(&self, context: &Context) -> Result<(), Failure>;
+
+    /// Verifies by measurement that the fault has taken effect.
+    async fn verify_active(&self, context: &Context) -> Measured;
+
+    /// Reverts the fault. It must be idempotent, and work even if the fault was never applied.
+    async fn heal(&self, context: &Context) -> Result<(), Failure>;
+
+    /// Verifies by one measurement that the fault is gone. The executor retries it.
+    async fn verify_healed(&self, context: &Context) -> Measured;
+}
+
+/// A fault that makes no sense for its target, and is skipped for this reason.
+pub(crate) struct Inapplicable(pub String);
+
+#[async_trait]
+impl Effect for Inapplicable {
+    fn nodes(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
+    async fn apply(&self, _: &Context) -> Result<(), Failure> {
+        Err(Failure::NoTarget(self.0.clone()))
+    }
+
+    async fn verify_active(&self, _: &Context) -> Measured {
+        Err(Failure::NoTarget(self.0.clone()))
+    }
+
+    async fn heal(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn verify_healed(&self, _: &Context) -> Measured {
+        Ok(json!({}))
+    }
+}
+
+/// The cluster and clients that faults act on.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub cluster: Arc<dyn Cluster>,
+    pub roles: Arc<dyn Roles>,
+    pub clients: Option<Arc<dyn ClientControl>>,
+    /// The brokers are not the reference broker, so nothing is assumed about when they exit.
+    pub foreign: bool,
+}
+
+impl Context {
+    /// Removes whatever a node's agent installed for one fault.
+    pub async fn remove_rules(&self, node: NodeId, tag: &str) -> Result<(), Failure> {
+        let tag = Some(tag.to_owned());
+        let command = AgentCommand::Heal { tag };
+        self.agent(node, command).await.map(|_| ())
+    }
+
+    /// Counts the packets that one fault's rules have matched on a node.
+    pub async fn packets(&self, node: NodeId, tag: &str) -> Result<u64, Failure> {
+        let response = self.agent(node, AgentCommand::Status).await?;
+        let own = response.rules.iter().filter(|rule| rule.tag == tag);
+        Ok(own.map(|rule| rule.packets).sum())
+    }
+
+    /// Sends a command to a node's agent.
+    pub async fn agent(
+        &self,
+        node: NodeId,
+        request: impl Into<AgentRequest>,
+    ) -> Result<AgentReply, Failure> {
+        let request = request.into();
+        let sent = self.cluster.agent_request(node, &request);
+        let response = with_timeout(node, request.name(), sent).await?;
+        if response.ok {
+            return Ok(response);
+        }
+        Err(Failure::Cluster(ClusterError::Refused {
+            what: format!("the agent's `{}`", request.name()),
+            node,
+            why: response
+                .error
+                .unwrap_or_else(|| "it gave no reason".to_owned()),
+        }))
+    }
+
+    /// Connects from one node to listeners of others, and optionally sends a request.
+    pub async fn probe(
+        &self,
+        from: NodeId,
+        to: &[(NodeId, Listener)],
+        limit: Duration,
+        say: Option<String>,
+    ) -> Result<Vec<ProbeResult>, Failure> {
+        let mut addresses = Vec::with_capacity(to.len());
+        for (node, listener) in to {
+            addresses.push(self.endpoint(*node, *listener)?);
+        }
+        let command = AgentCommand::Probe(Probe {
+            to: addresses,
+            timeout_ms: limit.as_millis() as u32,
+            say,
+        });
+        let response = self.agent(from, command).await?;
+        if response.probes.len() == to.len() {
+            return Ok(response.probes);
+        }
+        Err(Failure::Measured(format!(
+            "the agent of {from:#} probed {} of {} addresses",
+            response.probes.len(),
+            to.len()
+        )))
+    }
+
+    /// Like [`Context::until_healed`], for a fault that was healed during another one. The outer
+    /// fault may have made a restarted broker exit, as Kafka does without ZooKeeper, so it is
+    /// started once more.
+    pub async fn until_healed_nested(&self, effect: &dyn Effect) -> Measured {
+        // Without an exit code, a broker that is down looks like one that is starting.
+        let surely_down = Instant::now() + self.cluster.healing_limit() / 2;
+        loop {
+            let node = match effect.verify_healed(self).await {
+                Ok(measured) => return Ok(measured),
+                Err(Failure::Unavailable(node, _)) => Some(node),
+                Err(_) => None,
+            };
+            let late = Instant::now() >= surely_down;
+            if let Some(node) = node
+                && let NodeState::Stopped { code } = process::state(self, node).await?
+                && (code.is_some() || late)
+            {
+                effect.heal(self).await?;
+                let mut measured = self.until_healed(effect).await?;
+                measured["started-again"] = self.label(node);
+                return Ok(measured);
+            }
+            if late {
+                return self.until_healed(effect).await;
+            }
+            sleep(HEALING_BACKOFF).await;
+        }
+    }
+
+    /// Repeats the measurement until the fault is gone or the healing limit has passed.
+    pub async fn until_healed(&self, effect: &dyn Effect) -> Measured {
+        let limit = self.cluster.healing_limit() + effect.extra_healing_time(self);
+        retry(limit, || effect.verify_healed(self)).await
+    }
+
+    /// Repeats a measurement until it succeeds or the healing limit has passed.
+    pub async fn until_measured<F>(&self, measure: impl Fn() -> F) -> Measured
+    where
+        F: Future<Output = Measured>,
+    {
+        retry(self.cluster.healing_limit(), measure).await
+    }
+}
+
+async fn retry<F>(limit: Duration, measure: impl Fn() -> F) -> Measured
+where
+    F: Future<Output = Measured>,
+{
+    let deadline = Instant::now() + limit;
+    loop {
+        let measured = measure().await;
+        if measured.is_ok() || Instant::now() >= deadline {
+            return measured;
+        }
+        sleep(HEALING_BACKOFF).await;
+    }
+}
+
+/// Verifies that none of a fault's rules is left on a node.
+pub(crate) async fn no_rule_left(
+    context: &Context,
+    node: NodeId,
+    tag: &str,
+) -> Result<(), Failure> {
+    let response = context.agent(node, AgentCommand::Status).await?;
+    match response.rules.iter().find(|rule| rule.tag == tag) {
+        None => Ok(()),
+        Some(rule) => Err(Failure::Measured(format!(
+            "{node:#} still has the rule `{}`",
+            rule.what
+        ))),
+    }
+}
+
+/// Runs a runtime command with the standard timeout.
+pub(crate) async fn with_timeout<T>(
+    node: NodeId,
+    what: &str,
+    command: impl Future<Output = Result<T, ClusterError>>,
+) -> Result<T, Failure> {
+    match timeout(COMMAND_TIMEOUT, command).await {
+        Ok(done) => Ok(done?),
+        Err(_) => Err(Failure::Cluster(ClusterError::TimedOut {
+            what: what.to_owned(),
+            node,
+            limit: COMMAND_TIMEOUT,
+        })),
+    }
+}
+
+/// Whether packets passed both ways: the connection was accepted or refused.
+pub(crate) fn path_is_open(probe: &ProbeResult) -> bool {
+    probe.connect_us.is_some() || probe.error.as_deref() == Some("refused")
+}
+
+/// Whether the probe timed out without any response.
+pub(crate) fn path_is_cut(probe: &ProbeResult) -> bool {
+    probe.connect_us.is_none() && probe.error.as_deref() == Some("timeout")
+}

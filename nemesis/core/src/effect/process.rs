@@ -1,0 +1,102 @@
+//! Operations on the processes of brokers and services, shared by several fault kinds.
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use serde_json::json;
+
+use super::{Context, Failure, Measured, with_timeout};
+use crate::cluster::NodeState;
+use crate::node::{Listener, NodeId};
+
+/// A healthy broker responds within this time, even on a busy machine.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) async fn state(context: &Context, node: NodeId) -> Result<NodeState, Failure> {
+    with_timeout(node, "state", context.cluster.state(node)).await
+}
+
+pub(crate) async fn verify_stopped(context: &Context, node: NodeId) -> Result<(), Failure> {
+    match state(context, node).await? {
+        NodeState::Stopped { .. } => Ok(()),
+        other => Err(Failure::Measured(format!("{node:#} is {other:?}"))),
+    }
+}
+
+pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measured {
+    let state = state(context, node).await?;
+    if state != NodeState::Running {
+        let why = match state {
+            NodeState::Stopped { code: Some(code) } => {
+                format!("{node:#} exited again, with exit code {code}; see its log")
+            }
+            NodeState::Stopped { code: None } => format!("{node:#} is still down"),
+            _ => format!("{node:#} accepts connections and does not respond"),
+        };
+        return Err(Failure::Unavailable(node, why));
+    }
+    if let Some(service) = context.service(node) {
+        return verify_listening(context, node, service.port).await;
+    }
+    let (listener, question) = context.cluster.question();
+    let to = [(node, listener)];
+    let probe = &context
+        .probe(node, &to, RESPONSE_TIMEOUT, Some(question))
+        .await?[0];
+    match probe.answer_us {
+        Some(us) => Ok(json!({"process": "running", "answer-us": us})),
+        None => Err(Failure::Unavailable(
+            node,
+            format!(
+                "{node:#} is running, but its {listener} port does not respond: {}",
+                probe.error.as_deref().unwrap_or("no response")
+            ),
+        )),
+    }
+}
+
+/// A service does not speak Kafka's protocol, so it counts as up when its port is open.
+async fn verify_listening(context: &Context, node: NodeId, port: Option<u16>) -> Measured {
+    let Some(port) = port else {
+        return Ok(json!({"process": "running"}));
+    };
+    let to = [(node, Listener::Client)];
+    match context.probe(node, &to, RESPONSE_TIMEOUT, None).await?[0].connect_us {
+        Some(us) => Ok(json!({"process": "running", "connect-us": us})),
+        None => {
+            let why =
+                format!("{node:#} is running, but does not accept connections on port {port}");
+            Err(Failure::Unavailable(node, why))
+        }
+    }
+}
+
+/// Starts the brokers that have exited, and returns them once they respond. A broker may exit when
+/// it loses a service that it depends on.
+pub(crate) async fn restart_exited(context: &Context) -> Result<Vec<NodeId>, Failure> {
+    let mut exited = Vec::new();
+    for node in context.cluster.nodes() {
+        if matches!(state(context, node).await?, NodeState::Stopped { .. }) {
+            exited.push(node);
+        }
+    }
+    start_all(context, &exited).await?;
+    let respond = || verify_all_responsive(context, &exited);
+    context.until_measured(respond).await?;
+    Ok(exited)
+}
+
+pub(crate) async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {
+    with_timeout(node, "start", context.cluster.start(node)).await
+}
+
+pub(crate) async fn start_all(context: &Context, nodes: &[NodeId]) -> Result<(), Failure> {
+    // A broker that fails to start must not keep the others down.
+    let started = join_all(nodes.iter().map(|node| start(context, *node))).await;
+    started.into_iter().collect()
+}
+
+pub(crate) async fn verify_all_responsive(context: &Context, nodes: &[NodeId]) -> Measured {
+    let each = nodes.iter().map(|node| verify_responsive(context, *node));
+    Ok(json!(try_join_all(each).await?))
+}

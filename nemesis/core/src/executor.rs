@@ -1,0 +1,605 @@
+//! Executes a schedule. For each fault it resolves the target, applies the fault, verifies its
+//! effect, waits, heals it and verifies the healing. An [`Observer`] is notified of each step.
+//!
+//! An effect that cannot be verified is an error: the fault is healed and the run ends as an
+//! infrastructure failure. A fault whose target role is vacant is reported as `skipped`.
+
+mod chained;
+#[cfg(test)]
+mod foreign_test;
+mod halt;
+mod hold;
+mod observed;
+mod order;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::chain::Chain;
+use crate::clients::ClientControl;
+use crate::cluster::{Cluster, ClusterError};
+use crate::effect::process::restart_exited;
+use crate::effect::{Context, Effect, Failure, Measured, NOTHING};
+use crate::fault::{Fault, Resolved};
+use crate::journal::{Journal, Lease, unix_ms};
+use crate::kind::FaultKind;
+use crate::node::NodeId;
+use crate::roles::Roles;
+use crate::schedule::Schedule;
+use halt::Halt;
+use order::{Order, Progress};
+
+/// A fault is skipped if its target role stays vacant for this long.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
+const RESOLVE_BACKOFF: Duration = Duration::from_millis(200);
+/// A lease outlasts its fault by this much, to cover applying, verifying and healing.
+const LEASE_MARGIN: Duration = Duration::from_secs(60);
+
+/// The steps of one fault. `healed` and `verified` always follow `effective`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StepKind {
+    /// The fault is due, and its target has been resolved.
+    Asked,
+    /// A measurement has shown that it took effect.
+    Effective,
+    /// Everything that it installed has been removed.
+    Healed,
+    /// A measurement has shown that it is gone.
+    Verified,
+    /// The target role was vacant, or there was nothing for the fault to act on.
+    Skipped,
+}
+
+/// A notification of one step.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Step {
+    /// The fault.
+    pub fault: Fault,
+    /// The step.
+    pub kind: StepKind,
+    /// The nodes that had the target role when the fault started.
+    pub targets: Vec<NodeId>,
+    /// The value of the operation in the history: `fault`, `id`, `step`, `targets` and, where they
+    /// apply, `role`, `service`, `partition`, `epoch`, `spares`, `requires` and `measured`.
+    pub value: Value,
+}
+
+impl Step {
+    /// Describes a step.
+    #[must_use]
+    pub fn new(fault: Fault, kind: StepKind, targets: Vec<NodeId>, value: Value) -> Self {
+        Self {
+            fault,
+            kind,
+            targets,
+            value,
+        }
+    }
+}
+
+/// Receives each step as it happens. It must not block.
+pub trait Observer: Send + Sync {
+    /// Called after each step.
+    fn step(&self, step: &Step);
+}
+
+/// The reason why a schedule could not be executed.
+#[derive(Debug, thiserror::Error)]
+pub enum NemesisError {
+    /// A runtime command failed.
+    #[error("fault {id} ({}): {reason}", title(.fault))]
+    Cluster {
+        /// The fault's id.
+        id: u32,
+        /// Its kind.
+        fault: String,
+        /// The runtime's error.
+        reason: ClusterError,
+    },
+    /// The fault was applied, but the measurement shows no effect.
+    #[error("fault {id} ({}) was applied, but did not take effect: {why}", title(.fault))]
+    NoEffect {
+        /// The fault's id.
+        id: u32,
+        /// Its kind.
+        fault: String,
+        /// The measurement.
+        why: String,
+    },
+    /// The fault was reverted, but the measurement shows that it is still active.
+    #[error("fault {id} ({}) could not be healed: {why}", title(.fault))]
+    NotHealed {
+        /// The fault's id.
+        id: u32,
+        /// Its kind.
+        fault: String,
+        /// The measurement.
+        why: String,
+    },
+    /// The journal of leases could not be written.
+    #[error("the fault journal {path:?} cannot be written: {reason}")]
+    Journal {
+        /// The journal's path.
+        path: PathBuf,
+        /// The I/O error.
+        reason: std::io::Error,
+    },
+}
+
+fn title(name: &str) -> &str {
+    name.parse().map_or(name, |kind: FaultKind| kind.title())
+}
+
+/// The field of [`ExecutedFault::measured`] that [`ExecutedFault::unavailable`] reads.
+const UNAVAILABLE: &str = "unavailable";
+
+impl ExecutedFault {
+    /// Returns the node whose broker did not respond again after the fault was healed.
+    #[must_use]
+    pub fn unavailable(&self) -> Option<NodeId> {
+        NodeId::deserialize(self.measured.get(UNAVAILABLE)?).ok()
+    }
+}
+
+/// The record of an executed fault. Times are milliseconds since the main phase began.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct ExecutedFault {
+    /// As scheduled.
+    #[serde(flatten)]
+    pub fault: Fault,
+    /// The nodes that had the target role.
+    pub targets: Vec<NodeId>,
+    /// When it was invoked.
+    pub asked_ms: Option<u64>,
+    /// When its effect was verified.
+    pub effective_ms: Option<u64>,
+    /// When it was healed.
+    pub healed_ms: Option<u64>,
+    /// When its healing was verified.
+    pub verified_ms: Option<u64>,
+    /// The reason why it was skipped, if it was.
+    pub skipped: Option<String>,
+    /// The measurements of each step.
+    pub measured: Value,
+}
+
+/// The result of executing a schedule.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Execution {
+    /// The faults that were invoked, in order.
+    pub faults: Vec<ExecutedFault>,
+    /// The first error. Every applied fault has still been healed, unless the error says otherwise.
+    pub error: Option<NemesisError>,
+}
+
+/// Executes schedules against a cluster.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Executor {
+    /// The runtime.
+    pub cluster: Arc<dyn Cluster>,
+    /// Resolves roles to nodes.
+    pub roles: Arc<dyn Roles>,
+    /// The workload's clients, if they can be killed and frozen.
+    pub clients: Option<Arc<dyn ClientControl>>,
+    /// Receives the steps.
+    pub observer: Arc<dyn Observer>,
+    /// Records active faults on disk.
+    pub journal: Arc<Journal>,
+}
+
+impl Executor {
+    /// Creates an executor without [`Executor::clients`].
+    pub fn new(
+        cluster: Arc<dyn Cluster>,
+        roles: Arc<dyn Roles>,
+        observer: Arc<dyn Observer>,
+        journal: Arc<Journal>,
+    ) -> Self {
+        Self {
+            cluster,
+            roles,
+            clients: None,
+            observer,
+            journal,
+        }
+    }
+
+    /// Executes a schedule whose main phase began at `start`. When `stop` becomes true, active
+    /// faults are healed immediately and no more start. Returns after the last healing has been
+    /// verified.
+    ///
+    /// A fault waits for those that should have ended before it. So on a slow machine faults run
+    /// late, but overlap only if the schedule says so. A nested fault starts once the outer one has
+    /// taken effect, and is healed first. Its healing is verified after both are healed.
+    pub async fn run(
+        &self,
+        schedule: &Schedule,
+        start: Instant,
+        stop: watch::Receiver<bool>,
+    ) -> Execution {
+        self.run_chains(schedule, &[], start, stop, false).await
+    }
+
+    /// Like [`Executor::run`], for brokers that need not keep the reference broker's promises. They
+    /// may exit after any disk error, continue after a failed fsync, and shut down with any exit
+    /// code. What they do is recorded, and a broker that has exited is started again.
+    pub async fn run_foreign(
+        &self,
+        schedule: &Schedule,
+        start: Instant,
+        stop: watch::Receiver<bool>,
+    ) -> Execution {
+        self.run_chains(schedule, &[], start, stop, true).await
+    }
+
+    /// Like [`Executor::run`], or [`Executor::run_foreign`] if `foreign`, for a schedule in which
+    /// some faults form `chains`. Nothing overlaps a chain.
+    pub async fn run_chains(
+        &self,
+        schedule: &Schedule,
+        chains: &[Chain],
+        start: Instant,
+        stop: watch::Receiver<bool>,
+        foreign: bool,
+    ) -> Execution {
+        let context = Context {
+            cluster: self.cluster.clone(),
+            roles: self.roles.clone(),
+            clients: self.clients.clone(),
+            foreign,
+        };
+        let (halt, halted) = watch::channel(false);
+        let halt = Arc::new(halt);
+        let marks = Arc::new(watch::Sender::new(BTreeSet::new()));
+        let task = |fault: &Fault| FaultTask {
+            executor: self.clone(),
+            context: context.clone(),
+            fault: fault.clone(),
+            tag: format!("f{}", fault.id),
+            start,
+            halt: Halt {
+                asked: stop.clone(),
+                failed: halted.clone(),
+            },
+            order: Order::of(fault, &schedule.faults, chains),
+            marks: marks.clone(),
+            times_ms: BTreeMap::new(),
+            measured: Map::new(),
+        };
+        let mut tasks = JoinSet::new();
+        for fault in &schedule.faults {
+            if !order::is_chained(fault, chains) {
+                let task = task(fault);
+                tasks.spawn(async move { vec![task.run().await] });
+            }
+        }
+        for chain in chains {
+            let find = |id| schedule.faults.iter().find(|fault| fault.id == id);
+            let mut chain = chain.clone();
+            chain.faults.retain(|timing| find(timing.fault).is_some());
+            let faults = chain.faults.iter().filter_map(|it| find(it.fault));
+            let faults = faults.map(task).collect();
+            tasks.spawn(chained::run(chain, faults, halt.clone()));
+        }
+        let mut execution = Execution::default();
+        while let Some(ended) = tasks.join_next().await {
+            let outcomes = match ended {
+                Ok(outcomes) => outcomes,
+                Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
+            };
+            for (executed, error) in outcomes {
+                execution.faults.extend(executed);
+                if let Some(error) = error {
+                    // Makes the other faults heal and end.
+                    let _ = halt.send(true);
+                    execution.error.get_or_insert(error);
+                }
+            }
+        }
+        execution.faults.sort_by_key(|executed| executed.fault.id);
+        execution
+    }
+}
+
+/// The task that takes one fault through its steps.
+struct FaultTask {
+    executor: Executor,
+    context: Context,
+    fault: Fault,
+    tag: String,
+    start: Instant,
+    halt: Halt,
+    order: Order,
+    marks: Arc<watch::Sender<BTreeSet<(Progress, u32)>>>,
+    times_ms: BTreeMap<StepKind, u64>,
+    measured: Map<String, Value>,
+}
+
+/// The result of one fault. Both are `None` if it was never invoked.
+type Outcome = (Option<ExecutedFault>, Option<NemesisError>);
+
+impl FaultTask {
+    async fn run(mut self) -> Outcome {
+        let outcome = self.steps().await;
+        for mark in [Progress::Active, Progress::Healed, Progress::Done] {
+            self.mark(mark);
+        }
+        outcome
+    }
+
+    async fn steps(&mut self) -> Outcome {
+        if !self.due().await {
+            return (None, None);
+        }
+        let context = self.context.clone();
+        let Some(resolved) = self.resolve(&context).await else {
+            if self.halt.now() {
+                return (None, None);
+            }
+            let why = format!(
+                "no {} within {} s",
+                self.fault.action.describe(),
+                RESOLVE_TIMEOUT.as_secs()
+            );
+            self.report_skipped(&why);
+            return (Some(self.executed(Vec::new(), Some(why))), None);
+        };
+        let (skipped, error) = match self.execute(&context, &resolved).await {
+            Ok(skipped) => (skipped, None),
+            Err(error) => (None, Some(error)),
+        };
+        (Some(self.executed(resolved.targets, skipped)), error)
+    }
+
+    fn mark(&self, mark: Progress) {
+        self.marks.send_modify(|marks| {
+            marks.insert((mark, self.fault.id));
+        });
+    }
+
+    async fn until(&self, wanted: &BTreeSet<(Progress, u32)>) {
+        let mut marks = self.marks.subscribe();
+        // This task holds the sender, so waiting cannot fail.
+        let _ = marks.wait_for(|marks| marks.is_superset(wanted)).await;
+    }
+
+    /// Waits for the start time and for earlier faults. Returns false if the run ends first.
+    async fn due(&mut self) -> bool {
+        let at = self.start + Duration::from_millis(self.fault.at_ms);
+        if !self.halt.sleep_until(at).await {
+            return false;
+        }
+        self.until(&self.order.begins_when).await;
+        !self.halt.now()
+    }
+
+    async fn resolve(&mut self, context: &Context) -> Option<Resolved> {
+        let deadline = Instant::now() + RESOLVE_TIMEOUT;
+        loop {
+            if let Some(mut resolved) = self.fault.resolve(context, &self.tag).await {
+                if !self.order.is_alone() {
+                    // An overlapping fault may prevent what this one would require.
+                    resolved.about.insert("requires".to_owned(), json!(NOTHING));
+                }
+                return Some(resolved);
+            }
+            let again = Instant::now() + RESOLVE_BACKOFF;
+            if again > deadline || !self.halt.sleep_until(again).await {
+                return None;
+            }
+        }
+    }
+
+    /// Runs the fault from taking its lease to releasing it. On return the fault has been healed,
+    /// unless the error says otherwise. Returns the reason if there was nothing to act on.
+    async fn execute(
+        &mut self,
+        context: &Context,
+        resolved: &Resolved,
+    ) -> Result<Option<String>, NemesisError> {
+        let Resolved {
+            targets,
+            about,
+            effect,
+        } = resolved;
+        self.take_lease(effect.as_ref())?;
+        self.report(StepKind::Asked, targets, about, None);
+        let (applied, until) = if effect.waits_for_traffic() {
+            self.apply_and_wait(context, effect.as_ref()).await
+        } else {
+            (self.apply(context, effect.as_ref()).await, self.end_time())
+        };
+        if let Ok(measured) = &applied {
+            self.report(StepKind::Effective, targets, about, Some(measured));
+            self.mark(Progress::Active);
+            self.hold(until).await;
+        }
+        if let Err(Failure::NoTarget(why)) = &applied {
+            let about = Map::from_iter([("why".to_owned(), json!(context.with_names(why)))]);
+            self.report(StepKind::Skipped, targets, &about, None);
+        }
+        effect.heal(context).await.map_err(|f| self.not_healed(f))?;
+        self.report(StepKind::Healed, targets, about, None);
+        self.mark(Progress::Healed);
+        // A restarted broker need not respond while an outer fault cuts it off.
+        self.until(&self.order.outer).await;
+        self.finish(context, resolved).await?;
+        match applied {
+            Ok(_) => Ok(None),
+            Err(Failure::NoTarget(why)) => Ok(Some(context.with_names(&why))),
+            Err(failure) => Err(self.no_effect(failure)),
+        }
+    }
+
+    /// Verifies that the healed fault is gone, and releases its lease.
+    async fn finish(&mut self, context: &Context, resolved: &Resolved) -> Result<(), NemesisError> {
+        let gone = self.verify_healed(context, resolved.effect.as_ref()).await;
+        if let Err(Failure::Unavailable(node, _)) = &gone
+            && !context.is_service(*node)
+        {
+            self.measured.insert(UNAVAILABLE.to_owned(), json!(node));
+        }
+        let gone = gone.map_err(|failure| self.not_healed(failure))?;
+        let (targets, about) = (&resolved.targets, &resolved.about);
+        self.report(StepKind::Verified, targets, about, Some(&gone));
+        let released = self.executor.journal.release(self.fault.id);
+        released.map_err(|reason| self.unwritten(reason))
+    }
+
+    async fn verify_healed(&self, context: &Context, effect: &dyn Effect) -> Measured {
+        let mut gone = if self.order.outer.is_empty() && !self.order.is_chained {
+            context.until_healed(effect).await?
+        } else {
+            context.until_healed_nested(effect).await?
+        };
+        let may_have_lost_a_service = if self.fault.action.kind().is_of_links() {
+            !context.service_nodes().is_empty()
+        } else {
+            effect.nodes().iter().any(|node| context.is_service(*node))
+        };
+        if may_have_lost_a_service {
+            let exited = restart_exited(context).await?;
+            if !exited.is_empty() {
+                gone = json!({"gone": gone, "brokers-started-again": exited});
+            }
+        }
+        Ok(gone)
+    }
+
+    async fn apply(&self, context: &Context, effect: &dyn Effect) -> Measured {
+        effect.apply(context).await?;
+        let measured = effect.verify_active(context).await;
+        match measured {
+            // Retry once, because packets that were already in flight may have spoiled the
+            // measurement.
+            Err(Failure::Measured(_)) => effect.verify_active(context).await,
+            measured => measured,
+        }
+    }
+
+    fn take_lease(&self, effect: &dyn Effect) -> Result<(), NemesisError> {
+        let lasting = self.fault.for_ms + LEASE_MARGIN.as_millis() as u64;
+        let lease = Lease {
+            fault: self.fault.id,
+            kind: self.kind().to_owned(),
+            nodes: effect.nodes(),
+            tag: self.tag.clone(),
+            deadline_ms: unix_ms() + lasting,
+        };
+        let written = self.executor.journal.lease(&lease);
+        written.map_err(|reason| self.unwritten(reason))
+    }
+
+    fn unwritten(&self, reason: std::io::Error) -> NemesisError {
+        let path = self.executor.journal.path().to_owned();
+        NemesisError::Journal { path, reason }
+    }
+
+    fn report_skipped(&mut self, why: &str) {
+        let about = Map::from_iter([("why".to_owned(), json!(why))]);
+        self.report(StepKind::Skipped, &[], &about, None);
+    }
+
+    fn kind(&self) -> &'static str {
+        self.fault.action.kind().name()
+    }
+
+    fn report(
+        &mut self,
+        kind: StepKind,
+        targets: &[NodeId],
+        about: &Map<String, Value>,
+        measured: Option<&Value>,
+    ) {
+        let since = self.start.elapsed().as_millis() as u64;
+        self.times_ms.insert(kind, since);
+        let labels = targets.iter().map(|node| self.context.label(*node));
+        let mut value = Map::from_iter([
+            ("fault".to_owned(), json!(self.kind())),
+            ("id".to_owned(), json!(self.fault.id)),
+            ("step".to_owned(), json!(kind)),
+            ("targets".to_owned(), labels.collect()),
+        ]);
+        value.extend(about.clone());
+        if let Some(measured) = measured {
+            value.insert("measured".to_owned(), measured.clone());
+            let name = if kind == StepKind::Effective {
+                "effective"
+            } else {
+                "verified"
+            };
+            self.measured.insert(name.to_owned(), measured.clone());
+        }
+        if kind == StepKind::Asked {
+            self.measured.insert("about".to_owned(), json!(about));
+        }
+        let step = Step::new(self.fault.clone(), kind, targets.to_vec(), value.into());
+        self.executor.observer.step(&step);
+    }
+
+    fn executed(&self, targets: Vec<NodeId>, skipped: Option<String>) -> ExecutedFault {
+        let at = |kind| self.times_ms.get(&kind).copied();
+        ExecutedFault {
+            fault: self.fault.clone(),
+            targets,
+            asked_ms: at(StepKind::Asked),
+            effective_ms: at(StepKind::Effective),
+            healed_ms: at(StepKind::Healed),
+            verified_ms: at(StepKind::Verified),
+            skipped,
+            measured: Value::Object(self.measured.clone()),
+        }
+    }
+
+    fn no_effect(&self, failure: Failure) -> NemesisError {
+        match failure {
+            Failure::Cluster(reason) => self.cluster_error(reason),
+            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
+                NemesisError::NoEffect {
+                    id: self.fault.id,
+                    fault: self.kind().to_owned(),
+                    why: self.context.with_names(&why),
+                }
+            }
+        }
+    }
+
+    fn not_healed(&self, failure: Failure) -> NemesisError {
+        match failure {
+            Failure::Cluster(reason) => self.cluster_error(reason),
+            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
+                NemesisError::NotHealed {
+                    id: self.fault.id,
+                    fault: self.kind().to_owned(),
+                    why: self.context.with_names(&why),
+                }
+            }
+        }
+    }
+
+    fn cluster_error(&self, reason: ClusterError) -> NemesisError {
+        NemesisError::Cluster {
+            id: self.fault.id,
+            fault: self.kind().to_owned(),
+            reason,
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "executor_test.rs"]
+mod tests;

@@ -1,0 +1,184 @@
+//! The list of fault kinds. [`FaultKind`], [`Action`], `--nemesis`, schedule files and the table in
+//! `docs/faults.md` are made from it; `docs/dev/add-a-fault.md` says how to add one.
+//!
+//! A line has up to three parts:
+//!
+//! * `Kind in file = CONSTANT` declares the module `file.rs` and names the kind's `Definition` in
+//!   it. Further kinds of that file are written `Kind = file::CONSTANT`.
+//! * `=> Name { fields }` adds a variant to [`Action`], which is the format of stored schedules.
+//!   It also declares a struct `Name` with these fields, for which the file implements `Behavior`.
+//!   A kind that shares another kind's action omits this part.
+//!
+//! New kinds go at the end, because seeded draws depend on this order.
+
+mod definition;
+mod register;
+
+use serde::{Deserialize, Serialize};
+
+use self::definition::Listed;
+pub(crate) use self::definition::{Behavior, Definition, InAll, InHunts, Nesting, Outage};
+pub use self::impair::{Impairment, TRICKLE_KIB};
+use self::register::{Parameter, register};
+use crate::clients::Client;
+use crate::clock::Skew;
+use crate::node::{Listener, NodeId};
+use crate::shape::{Shape, Target};
+use crate::wire::WireFault;
+
+register! {
+    /// Cuts links between brokers and, optionally, between brokers and clients.
+    Partition in partition = PARTITION => Partition {
+        /// The links to cut.
+        #[serde(flatten)]
+        shape: Shape,
+        /// Listeners whose connections stay up.
+        #[serde(default)]
+        spares: Vec<Listener>,
+        /// If not empty, only connections to these listeners are cut.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        only: Vec<Listener>,
+        /// Whether the nodes named by the shape are also cut off from the clients.
+        #[serde(default)]
+        clients: bool,
+    };
+    /// Sends SIGKILL to a broker, and restarts it some seconds later.
+    Kill in kill = KILL => Kill { target: Target };
+    /// Freezes a broker's process. Its sockets stay open.
+    Pause in pause = PAUSE => Pause { target: Target };
+    /// Delays the traffic of a broker's replication port in one or both directions.
+    DelayWatermark in delay_watermark = DELAY_WATERMARK => DelayWatermark {
+        target: Target,
+        /// Delays fetch requests, so the leader learns its followers' positions late.
+        inbound_ms: u32,
+        /// Delays fetch responses, so followers get records and the high watermark late.
+        outbound_ms: u32,
+    };
+    /// Cuts either the inbound or the outbound direction of a node's links.
+    OneWay = partition::ONE_WAY;
+    /// A power loss that discards every unsynced write.
+    LoseUnsynced in power_loss = LOSE_UNSYNCED => PowerLoss {
+        target: Target,
+        /// Whether some blocks of the unsynced writes survive.
+        torn: bool,
+    };
+    /// A power loss in which some blocks of each unsynced write survive.
+    TornWrites = power_loss::TORN_WRITES;
+    /// A simultaneous power loss of several machines, sometimes all.
+    Blackout = power_loss::BLACKOUT => Blackout { nodes: Vec<NodeId>, torn: bool };
+    /// A disk runs out of space.
+    DiskFull in disk = DISK_FULL => DiskFull { target: Target };
+    /// An fsync fails, after which the reference broker must exit.
+    SyncError = disk::SYNC_ERROR => SyncError { target: Target };
+    /// Each fsync takes a large fraction of a second.
+    SlowDisk = disk::SLOW_DISK => SlowDisk { target: Target, sync_ms: u32 };
+    /// Cuts one port of a node: either replication or the controller.
+    PortPartition = partition::PORT_PARTITION;
+    /// Cuts the clients off from one broker or from all. Links between brokers stay up.
+    ClientPartition = partition::CLIENT_PARTITION;
+    /// Adds latency and jitter to every packet of a node.
+    Latency in impair = LATENCY => Impair {
+        target: Target,
+        /// Applies to the target's links to all brokers, services and clients.
+        #[serde(flatten)]
+        impairment: Impairment,
+    };
+    /// Reorders some packets of a node.
+    Reorder = impair::REORDER;
+    /// Drops some packets of a node.
+    Loss = impair::LOSS;
+    /// Limits a node's bandwidth.
+    Bandwidth = impair::BANDWIDTH;
+    /// Limits a node's bandwidth to almost nothing, so a large request takes very long.
+    Trickle = impair::TRICKLE;
+    /// Resets connections to a node's listeners. Those that the node opened to others stay up.
+    Reset in connections = RESET => Reset {
+        target: Target,
+        /// If empty, the listeners that carry records, or a service's port.
+        #[serde(default)]
+        listeners: Vec<Listener>,
+    };
+    /// Drops the packets of established connections. New connections work.
+    HalfOpen = connections::HALF_OPEN => HalfOpen {
+        target: Target,
+        /// If empty, the listeners that carry records, or a service's port.
+        #[serde(default)]
+        listeners: Vec<Listener>,
+    };
+    /// Sends SIGTERM to a broker, and restarts it some seconds later.
+    Stop in restart = STOP => Stop { target: Target };
+    /// Stops and restarts one broker after another.
+    RollingRestart = restart::ROLLING_RESTART => RollingRestart {
+        order: Vec<NodeId>,
+        /// How long each broker stays down.
+        down_ms: u32,
+    };
+    /// Kills a leader, and then each successor as soon as it is elected.
+    Chase = restart::CHASE => Chase {
+        /// The first leader to kill.
+        target: Target,
+        /// The number of leaders to kill.
+        times: u32,
+    };
+    /// Busy threads compete with a broker for the CPU.
+    Cpu in pressure = CPU => Pressure {
+        target: Target,
+        /// Busy threads for each CPU of the machine.
+        threads_per_cpu: u32,
+        /// Memory to allocate, in MiB.
+        mib: u32,
+    };
+    /// Allocates and holds memory next to a broker.
+    Memory = pressure::MEMORY;
+    /// Every disk read fails for a while.
+    ReadError = disk::READ_ERROR => ReadError { target: Target };
+    /// Silently flips one bit of a broker's records on disk.
+    BitFlip = disk::BIT_FLIP => BitFlip { target: Target };
+    /// Kills a broker and truncates its newest log file.
+    Truncation = disk::TRUNCATION => Truncation { target: Target };
+    /// The broker handles a request, but the response is dropped and the connection is reset.
+    DropResponse in wire = DROP_RESPONSE => Wire {
+        /// The broker whose clients are affected. `None` means every broker.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        #[serde(flatten)]
+        wire: WireFault,
+    };
+    /// The broker handles a request, but the response is delayed.
+    DelayResponse = wire::DELAY_RESPONSE;
+    /// A request reaches the broker twice.
+    DuplicateRequest = wire::DUPLICATE_REQUEST;
+    /// A client's connection is reset, and its request reaches the broker later.
+    DelayRequest = wire::DELAY_REQUEST;
+    /// The proxy returns a false error code, with or without forwarding the request.
+    ErrorCode = wire::ERROR_CODE;
+    /// Metadata requests get an outdated response.
+    StaleMetadata = wire::STALE_METADATA;
+    /// Kills a workload client in the middle of an operation.
+    ClientCrash in clients = CLIENT_CRASH => ClientCrash {
+        client: Client,
+        /// The delay from the start of an operation. It is shortened if none lasts that long.
+        after_ms: u32,
+    };
+    /// Freezes a client, and resumes it after another client has replaced it.
+    ZombieClient = clients::ZOMBIE_CLIENT => ZombieClient { client: Client, after_ms: u32 };
+    /// Cuts one client off from one broker, which all other clients still reach.
+    OneClient = wire::ONE_CLIENT;
+    /// A broker's wall clock jumps or drifts.
+    Clock in clock = CLOCK => Clock {
+        target: Target,
+        #[serde(flatten)]
+        skew: Skew,
+    };
+    /// Sends SIGKILL to all in-sync followers of a partition at once, so the leader has the only
+    /// copy of whatever it acknowledges next.
+    KillFollowers = kill::KILL_FOLLOWERS => KillFollowers { partition: u32 };
+    /// Kills a broker, and restarts it with an empty disk.
+    NewDisk in new_disk = NEW_DISK => NewDisk { target: Target };
+    /// Sends SIGKILL to the user's application, and starts it again some seconds later.
+    ApplicationKill in application = KILL => ApplicationKill {};
+    /// Freezes the user's application.
+    ApplicationPause = application::PAUSE => ApplicationPause {};
+    /// Sends SIGTERM to the user's application, and starts it again some seconds later.
+    ApplicationStop = application::STOP => ApplicationStop {};
+}

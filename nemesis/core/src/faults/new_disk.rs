@@ -1,0 +1,166 @@
+//! Kills a broker, and restarts it with an empty disk.
+//!
+//! The fault is active when the process is gone and a disk that held data has been replaced. It is
+//! healed when the broker responds and is back in the ISR of each of its partitions, or has had
+//! ample time for that.
+//!
+//! It never destroys a last copy, for which a correct broker would be blamed. It is skipped unless
+//! each of the broker's partitions has another in-sync replica, and each other broker is in some
+//! ISR, which shows that it has the cluster's metadata.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::definition::{Behavior, Definition, InHunts, Runtimes};
+use super::{Action, NewDisk};
+use crate::capability::Capability;
+use crate::effect::process::{start, verify_responsive, verify_stopped};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::node::NodeId;
+use crate::roles::ReplicaSet;
+
+pub(super) const NEW_DISK: Definition = Definition {
+    name: "new-disk",
+    about: "kill -9 of a broker, which returns with an empty disk",
+    needs: &[
+        Capability::ReplaceableDisks,
+        Capability::TwoBrokers,
+        Capability::Replicas,
+    ],
+    in_hunts: InHunts::OnReferenceBroker,
+    runtimes: Runtimes::managed("exact: the data directory is emptied while the broker is down")
+        .external("--compose only, on a private copy of the project")
+        .sim("the disk in memory is replaced"),
+    draw: |draw| Action::NewDisk {
+        target: draw.target(),
+    },
+    ..Definition::BASE
+};
+
+/// How long the broker must stay in every ISR. Just after its restart, the metadata may still list
+/// it on the strength of its old disk.
+const SETTLE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[async_trait]
+impl Behavior for NewDisk {
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        Some(Box::new(NewDiskEffect {
+            node: resolution.node(),
+            destroyed: AtomicU64::new(0),
+        }))
+    }
+}
+
+struct NewDiskEffect {
+    node: NodeId,
+    /// The bytes that the old disk held, once it has been replaced.
+    destroyed: AtomicU64,
+}
+
+impl NewDiskEffect {
+    /// Returns the reason why the disk may hold the last copy of something, if there is one.
+    async fn danger(&self, context: &Context) -> Option<String> {
+        let node = self.node;
+        let Some(sets) = context.roles.replica_sets().await else {
+            return Some("the cluster does not report its in-sync replicas".to_owned());
+        };
+        let has_no_other = |set: &&ReplicaSet| set.in_sync.iter().all(|other| *other == node);
+        let mut own = sets.iter().filter(|set| set.replicas.contains(&node));
+        if let Some(set) = own.find(has_no_other) {
+            let partition = &set.partition;
+            return Some(format!(
+                "{partition} has no in-sync replica besides {node:#}"
+            ));
+        }
+        let is_behind = |other: &&NodeId| sets.iter().all(|set| !set.in_sync.contains(other));
+        let replicas = sets.iter().flat_map(|set| &set.replicas);
+        let behind = replicas.filter(|other| **other != node).find(is_behind)?;
+        Some(format!(
+            "{behind:#} is in no ISR, so it may lack the metadata that {node:#} holds"
+        ))
+    }
+
+    /// Waits until the disk can be replaced safely.
+    async fn until_safe(&self, context: &Context) -> Result<(), Failure> {
+        let deadline = Instant::now() + context.cluster.healing_limit();
+        while let Some(why) = self.danger(context).await {
+            if Instant::now() >= deadline {
+                return Err(Failure::NoTarget(why));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn is_in_sync(&self, context: &Context) -> bool {
+        let has_it = |set: &ReplicaSet| {
+            set.in_sync.contains(&self.node) || !set.replicas.contains(&self.node)
+        };
+        let sets = context.roles.replica_sets().await;
+        sets.is_some_and(|sets| sets.iter().all(has_it))
+    }
+}
+
+#[async_trait]
+impl Effect for NewDiskEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let node = self.node;
+        self.until_safe(context).await?;
+        with_timeout(node, "kill", context.cluster.kill(node)).await?;
+        // As a leader, it may have shrunk an ISR just before it died.
+        self.until_safe(context).await?;
+        let replace = context.cluster.replace_disk(node);
+        let bytes = with_timeout(node, "replacing the disk", replace).await?;
+        self.destroyed.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let node = self.node;
+        verify_stopped(context, node).await?;
+        match self.destroyed.load(Ordering::Relaxed) {
+            0 => Err(Failure::NoTarget(format!("the disk of {node:#} was empty"))),
+            bytes => Ok(json!({"process": "gone", "destroyed-bytes": bytes})),
+        }
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        start(context, self.node).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        let began = Instant::now();
+        let mut behind_at = began;
+        loop {
+            let mut measured = verify_responsive(context, self.node).await?;
+            if self.destroyed.load(Ordering::Relaxed) == 0 {
+                return Ok(measured);
+            }
+            if !self.is_in_sync(context).await {
+                behind_at = Instant::now();
+            }
+            let in_sync = behind_at.elapsed() >= SETTLE;
+            // A replica that never catches up is for the checker to judge.
+            if in_sync || began.elapsed() >= 2 * context.cluster.healing_limit() {
+                measured["in-sync"] = json!(in_sync);
+                measured["catch-up-ms"] = json!((behind_at - began).as_millis() as u64);
+                return Ok(measured);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Power loss of one machine or several, which discards or tears their unsynced writes.
+//!
+//! The fault is active when the process is gone and its machine is unreachable. It is healed when
+//! the restarted broker responds. The history records how much each disk lost.
+
+use async_trait::async_trait;
+use rand::Rng;
+use serde_json::json;
+
+use super::definition::{Behavior, Definition, InAll, Outage};
+use super::disk::report;
+use super::{Action, Blackout, FaultKind, PowerLoss};
+use crate::capability::Capability;
+use crate::cluster::DiskOrder;
+use crate::effect::process::{start_all, verify_all_responsive, verify_stopped};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
+use crate::node::{Listener, NodeId, in_schedule};
+
+pub(super) const LOSE_UNSYNCED: Definition = Definition {
+    name: "lose-unsynced",
+    about: "power loss on one machine: unsynced writes are lost",
+    outage: Outage::Machines,
+    loses_unsynced: true,
+    can_be_chained: true,
+    in_all: InAll::Yes,
+    draw: |draw| Action::PowerLoss {
+        target: draw.target(),
+        torn: false,
+    },
+    ..Definition::DISK
+};
+
+pub(super) const TORN_WRITES: Definition = Definition {
+    name: "torn-writes",
+    about: "power loss on one machine: unsynced writes survive only in part",
+    draw: |draw| Action::PowerLoss {
+        target: draw.target(),
+        torn: true,
+    },
+    ..LOSE_UNSYNCED
+};
+
+pub(super) const BLACKOUT: Definition = Definition {
+    name: "blackout",
+    about: "power loss on several machines at once",
+    needs: &[
+        Capability::FaultyDisks,
+        Capability::Agent,
+        Capability::SyncedWrites,
+    ],
+    draw: |draw| {
+        let mut nodes = draw.shuffled_nodes();
+        let majority = (nodes.len() / 2 + 1).min(nodes.len());
+        nodes.truncate(draw.rng.random_range(majority..=nodes.len()));
+        nodes.sort_unstable();
+        let torn = draw.rng.random();
+        Action::Blackout { nodes, torn }
+    },
+    ..LOSE_UNSYNCED
+};
+
+#[async_trait]
+impl Behavior for PowerLoss {
+    fn kind(&self) -> FaultKind {
+        if self.torn {
+            FaultKind::TornWrites
+        } else {
+            FaultKind::LoseUnsynced
+        }
+    }
+
+    fn milder(&self) -> Option<Action> {
+        let (target, torn) = (self.target.clone(), false);
+        Some(if self.torn {
+            Action::PowerLoss { target, torn }
+        } else {
+            Action::Kill { target }
+        })
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let (nodes, torn) = (vec![resolution.node()], self.torn);
+        Some(Box::new(PowerLossEffect { nodes, torn }))
+    }
+}
+
+#[async_trait]
+impl Behavior for Blackout {
+    fn describe(&self) -> String {
+        let torn = if self.torn { ", writes torn" } else { "" };
+        format!("{}{torn}", in_schedule(&self.nodes))
+    }
+
+    fn unclean_restarts(&self, _: u32) -> u32 {
+        self.nodes.len() as u32
+    }
+
+    fn milder(&self) -> Option<Action> {
+        let (nodes, torn) = (self.nodes.clone(), false);
+        self.torn.then_some(Action::Blackout { nodes, torn })
+    }
+
+    fn nodes(&self) -> &[NodeId] {
+        &self.nodes
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.targets.clone_from(&self.nodes);
+        let (nodes, torn) = (self.nodes.clone(), self.torn);
+        Some(Box::new(PowerLossEffect { nodes, torn }))
+    }
+}
+
+struct PowerLossEffect {
+    nodes: Vec<NodeId>,
+    torn: bool,
+}
+
+#[async_trait]
+impl Effect for PowerLossEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        self.nodes.clone()
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let command = DiskOrder::LosePower { torn: self.torn };
+        for node in &self.nodes {
+            with_timeout(*node, "power loss", context.cluster.disk(*node, command)).await?;
+        }
+        Ok(())
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        for node in &self.nodes {
+            verify_stopped(context, *node).await?;
+            if context.is_service(*node) {
+                continue;
+            }
+            let reach = context
+                .cluster
+                .reach(*node, Listener::Client, PROBE_TIMEOUT);
+            if with_timeout(*node, "reach", reach).await?.is_some() {
+                return Err(Failure::Measured(format!("{node:#} accepts connections")));
+            }
+        }
+        let mut details = json!({"process": "gone", "torn": self.torn});
+        for node in &self.nodes {
+            if let Some(report) = report(context, *node).await? {
+                details[context.with_names(&node.to_string())] = json!({
+                    "lost-writes": report.lost_writes,
+                    "lost-bytes": report.lost_bytes,
+                    "kept-bytes": report.kept_bytes,
+                    "lost-names": report.lost_names,
+                });
+            }
+        }
+        Ok(details)
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        start_all(context, &self.nodes).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_all_responsive(context, &self.nodes).await
+    }
+}

@@ -1,0 +1,466 @@
+//! Faults of requests and responses, which the Kafka proxy drops, delays, duplicates or replaces.
+//!
+//! The fault is active when the proxy has affected at least one message, and skipped if it has
+//! affected none: within a few seconds for Produce and Fetch, and otherwise by its end. It is
+//! healed when the proxy no longer has the fault and the client port accepts connections.
+
+mod peers;
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::join_all;
+use rand::Rng;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use self::peers::PeerEffect;
+use super::definition::{Behavior, Definition, InAll, Nesting, Runtimes};
+use super::register::Parameter;
+use super::{Action, FaultKind, Wire};
+use crate::capability::Capability;
+use crate::clients::Client;
+use crate::draw::Draw;
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
+use crate::node::{Listener, NodeId};
+use crate::shape::Target;
+use crate::wire::{InjectedError, Request, WireCommand, WireFault, WireStatus};
+
+pub(super) const DROP_RESPONSE: Definition = Definition {
+    name: "drop-response",
+    about: "a broker handles a request, but the response and the connection are lost",
+    needs: &[Capability::KafkaProxy],
+    can_be_chained: true,
+    nesting: Nesting::Outer,
+    in_all: InAll::NotSimulated,
+    runtimes: Runtimes::managed(
+        "exact: a Kafka proxy between the clients and the broker acts on single requests",
+    )
+    .external(Runtimes::PROXY)
+    .sim("the same proxy, on the simulated network"),
+    draw: |draw| draw_action(draw, FaultKind::DropResponse),
+    ..Definition::BASE
+};
+
+pub(super) const DELAY_RESPONSE: Definition = Definition {
+    name: "delay-response",
+    about: "a broker handles a request, and the response is delayed",
+    draw: |draw| draw_action(draw, FaultKind::DelayResponse),
+    ..DROP_RESPONSE
+};
+
+pub(super) const DUPLICATE_REQUEST: Definition = Definition {
+    name: "duplicate-request",
+    about: "a request reaches a broker twice, at once or after other requests",
+    draw: |draw| draw_action(draw, FaultKind::DuplicateRequest),
+    ..DROP_RESPONSE
+};
+
+pub(super) const DELAY_REQUEST: Definition = Definition {
+    name: "delay-request",
+    about: "a request reaches the broker late, after its connection was closed",
+    draw: |draw| draw_action(draw, FaultKind::DelayRequest),
+    ..DROP_RESPONSE
+};
+
+pub(super) const ERROR_CODE: Definition = Definition {
+    name: "error-code",
+    about: "requests get a retriable error, whether or not the broker handles them",
+    draw: |draw| draw_action(draw, FaultKind::ErrorCode),
+    ..DROP_RESPONSE
+};
+
+pub(super) const STALE_METADATA: Definition = Definition {
+    name: "stale-metadata",
+    about: "clients get stale Metadata responses, with old leaders",
+    draw: |draw| draw_action(draw, FaultKind::StaleMetadata),
+    ..DROP_RESPONSE
+};
+
+pub(super) const ONE_CLIENT: Definition = Definition {
+    name: "one-client",
+    about: "cuts one client off from one broker, which all other clients still reach",
+    needs: &[Capability::KafkaProxy, Capability::ClientIds],
+    runtimes: Runtimes::managed(
+        "fair: the Kafka proxy holds requests and responses; connecting appears to succeed, and \
+         held data arrives at once after healing",
+    )
+    .external(Runtimes::PROXY),
+    draw: |draw| draw_action(draw, FaultKind::OneClient),
+    ..DROP_RESPONSE
+};
+
+/// Clients that use a broker send it a request within this time.
+const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+fn draw_action(draw: &mut Draw, kind: FaultKind) -> Action {
+    let target = draw.target();
+    let partition = match target {
+        Target::Leader { partition } => Some(partition),
+        _ => None,
+    };
+    let wire = WireFault::draw_of_kind(kind, partition, &mut draw.rng);
+    assert_eq!(wire.fault_kind(), kind, "each kind of the wire has a draw");
+    // Clients get metadata from any broker, so they would soon bypass a single stale one.
+    let target = (kind != FaultKind::StaleMetadata).then_some(target);
+    Action::Wire { target, wire }
+}
+
+impl WireFault {
+    /// Returns the fault kind.
+    #[must_use]
+    pub fn fault_kind(self) -> FaultKind {
+        match self {
+            Self::DropResponse { .. } => FaultKind::DropResponse,
+            Self::DelayResponse { .. } => FaultKind::DelayResponse,
+            Self::DuplicateRequest { .. } | Self::DuplicateRequestOf { .. } => {
+                FaultKind::DuplicateRequest
+            }
+            Self::DelayRequest { .. } | Self::DelayRequestOf { .. } => FaultKind::DelayRequest,
+            Self::ErrorCode { .. } => FaultKind::ErrorCode,
+            Self::StaleMetadata => FaultKind::StaleMetadata,
+            Self::OneClient { .. } => FaultKind::OneClient,
+        }
+    }
+
+    /// Draws a fault of a wire kind. `partition` is set if the target is that partition's leader.
+    /// Any other kind yields [`WireFault::StaleMetadata`].
+    pub(crate) fn draw_of_kind(
+        kind: FaultKind,
+        partition: Option<u32>,
+        rng: &mut impl Rng,
+    ) -> Self {
+        match kind {
+            FaultKind::DropResponse => Self::DropResponse {
+                request: Request::draw(rng),
+                percent: rng.random_range(5..=20),
+                linger_ms: rng.random_range(20..=200),
+            },
+            FaultKind::DelayResponse => Self::DelayResponse {
+                request: Request::draw(rng),
+                percent: rng.random_range(10..=50),
+                delay_ms: rng.random_range(50..=800),
+            },
+            FaultKind::DuplicateRequest => Self::DuplicateRequest {
+                percent: rng.random_range(20..=60),
+                behind: rng.random_range(0..=4),
+            },
+            FaultKind::DelayRequest => Self::DelayRequest {
+                percent: rng.random_range(3..=10),
+                delay_ms: rng.random_range(50..=1_500),
+            },
+            FaultKind::ErrorCode => {
+                let request = Request::draw(rng);
+                let lie = match (request, rng.random_range(0..3)) {
+                    // A fetch has no side effects, so it does not matter whether the broker handled
+                    // it.
+                    (Request::Fetch, _) | (Request::Produce, 0) => InjectedError::NotLeader,
+                    (Request::Produce, 1) => InjectedError::TimedOut,
+                    _ => InjectedError::TooFewReplicas,
+                };
+                let one = rng.random();
+                Self::ErrorCode {
+                    request,
+                    percent: rng.random_range(20..=60),
+                    partition: partition.filter(|_| one),
+                    lie,
+                }
+            }
+            FaultKind::OneClient => Self::OneClient {
+                client: Client::draw(rng),
+            },
+            _ => Self::StaleMetadata,
+        }
+    }
+
+    /// Describes it, without its kind.
+    #[must_use]
+    pub fn describe(self) -> String {
+        match self {
+            Self::DropResponse {
+                request,
+                percent,
+                linger_ms,
+            } => {
+                let name = request.name();
+                format!("{percent} % of {name} responses lost, reset {linger_ms} ms later")
+            }
+            Self::DelayResponse {
+                request,
+                percent,
+                delay_ms,
+            } => {
+                let name = request.name();
+                format!("{percent} % of {name} responses {delay_ms} ms late")
+            }
+            Self::DuplicateRequest { percent, behind } => {
+                format!("{percent} % of produce requests twice, up to {behind} others between")
+            }
+            Self::DelayRequest { percent, delay_ms } => {
+                format!("{percent} % of produce requests cut off, and {delay_ms} ms late")
+            }
+            Self::DuplicateRequestOf {
+                request,
+                percent,
+                behind,
+            } => {
+                format!("{percent} % of {request} requests twice, up to {behind} others between")
+            }
+            Self::DelayRequestOf {
+                request,
+                percent,
+                delay_ms,
+            } => {
+                format!("{percent} % of {request} requests cut off, and {delay_ms} ms late")
+            }
+            Self::ErrorCode {
+                request,
+                percent,
+                partition,
+                lie,
+            } => {
+                let (name, lie) = (request.name(), lie.name());
+                let whose = match partition {
+                    Some(partition) => format!(" of partition {partition}"),
+                    None => String::new(),
+                };
+                format!("{percent} % of {name} requests{whose} fail with {lie}")
+            }
+            Self::StaleMetadata => "stale Metadata responses".to_owned(),
+            Self::OneClient { client } => format!("only {client} is cut off"),
+        }
+    }
+}
+
+impl Action {
+    /// Whether it affects requests that brokers send each other.
+    #[must_use]
+    pub fn is_between_brokers(&self) -> bool {
+        let Self::Wire { wire, .. } = self else {
+            return false;
+        };
+        wire.share()
+            .is_some_and(|(request, _)| request.is_between_brokers())
+    }
+}
+
+impl Parameter for WireFault {}
+
+#[async_trait]
+impl Behavior for Wire {
+    fn kind(&self) -> FaultKind {
+        self.wire.fault_kind()
+    }
+
+    fn describe(&self) -> String {
+        let target = self.target.as_ref();
+        let brokers = target.map_or("every node".to_owned(), Target::to_string);
+        let senders = match self.wire.share() {
+            Some((request, _)) if request.is_between_brokers() => "peers",
+            _ => "clients",
+        };
+        format!("{senders} of {brokers}: {}", self.wire.describe())
+    }
+
+    fn invalid_field(&self) -> Option<(&'static str, &'static str)> {
+        if self.wire.share().is_some_and(|(_, percent)| percent > 100) {
+            return Some(("percent", "`percent` is at most 100"));
+        }
+        let WireFault::ErrorCode {
+            request,
+            partition,
+            lie,
+            ..
+        } = self.wire
+        else {
+            return None;
+        };
+        let by_partition = [Request::Produce, Request::Fetch, Request::ReplicaFetch];
+        if request.error_code(InjectedError::NotLeader).is_none() {
+            let why = "error-code has no retriable error for this request; use drop-response, or \
+                       a request that docs/request-faults.md lists for error-code";
+            Some(("request", why))
+        } else if request.error_code(lie).is_none() {
+            Some(("lie", "this request has no such error; use `not-leader`"))
+        } else if partition.is_some() && !by_partition.contains(&request) {
+            let why = "only produce and fetch requests can fail for one partition; remove \
+                       `partition`";
+            Some(("partition", why))
+        } else {
+            None
+        }
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("wire", self.wire);
+        let request = self.wire.share().map(|(request, _)| request);
+        if let Some(request) = request.filter(|request| request.is_between_brokers()) {
+            if self.target.is_none() {
+                resolution.targets = peers::receivers(resolution.context, request).await;
+            }
+            let nodes = resolution.targets.clone();
+            return Some(Box::new(PeerEffect::new(
+                resolution.tag,
+                nodes,
+                request,
+                self.wire,
+            )));
+        }
+        if self.target.is_none() {
+            resolution.targets = resolution.context.cluster.nodes();
+        }
+        let nodes = resolution.targets.clone();
+        Some(Box::new(WireEffect::new(resolution.tag, nodes, self.wire)))
+    }
+}
+
+struct WireEffect {
+    tag: String,
+    nodes: Vec<NodeId>,
+    fault: WireFault,
+    /// The proxy's counters when the fault was healed.
+    details: Mutex<Value>,
+}
+
+impl WireEffect {
+    fn new(tag: &str, nodes: Vec<NodeId>, fault: WireFault) -> Self {
+        Self {
+            tag: tag.to_owned(),
+            nodes,
+            fault,
+            details: Mutex::default(),
+        }
+    }
+
+    /// Its type of request, unless clients send that all the time.
+    fn occasional_request(&self) -> Option<Request> {
+        let (request, _) = self.fault.share()?;
+        let is_constant = matches!(request, Request::Produce | Request::Fetch);
+        (!is_constant && self.fault != WireFault::StaleMetadata).then_some(request)
+    }
+
+    async fn command(
+        &self,
+        context: &Context,
+        node: NodeId,
+        command: &WireCommand,
+    ) -> Result<Vec<WireStatus>, Failure> {
+        let mut status = with_timeout(node, "wire", context.cluster.wire(node, command)).await?;
+        status.retain(|status| status.tag == self.tag);
+        Ok(status)
+    }
+
+    /// Sums the proxy's counters over all nodes.
+    async fn counts(&self, context: &Context) -> Result<WireStatus, Failure> {
+        let mut sum = WireStatus::default();
+        for node in &self.nodes {
+            for status in self.command(context, *node, &WireCommand::Status).await? {
+                sum.seen += status.seen;
+                sum.hit += status.hit;
+                sum.client = sum.client.or(status.client);
+            }
+        }
+        Ok(sum)
+    }
+}
+
+/// Formats the counters for the history.
+fn to_json(counts: &WireStatus) -> Value {
+    let mut details = json!({"seen": counts.seen, "hit": counts.hit});
+    if let Some(client) = counts.client {
+        details["client"] = json!(client.to_string());
+    }
+    details
+}
+
+/// The counters, or the reason to skip a fault that has affected no request.
+fn affected(counts: &WireStatus, request: Request) -> Measured {
+    let why = match (counts.seen, counts.hit) {
+        (0, _) => format!("no {request} request arrived"),
+        (seen, 0) => format!("none of {seen} {request} requests was affected"),
+        _ => return Ok(to_json(counts)),
+    };
+    Err(Failure::NoTarget(why))
+}
+
+#[async_trait]
+impl Effect for WireEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        self.nodes.clone()
+    }
+
+    fn waits_for_traffic(&self) -> bool {
+        self.occasional_request().is_some()
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        for node in &self.nodes {
+            let (tag, fault) = (self.tag.clone(), self.fault);
+            self.command(context, *node, &WireCommand::Begin { tag, fault })
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        if let Some(request) = self.occasional_request() {
+            return affected(&self.counts(context).await?, request);
+        }
+        let began = Instant::now();
+        loop {
+            let counts = self.counts(context).await?;
+            if counts.hit > 0 {
+                return Ok(to_json(&counts));
+            }
+            if began.elapsed() > TRAFFIC_TIMEOUT {
+                let (seen, seconds) = (counts.seen, TRAFFIC_TIMEOUT.as_secs());
+                let why = format!("none of {seen} requests in {seconds} s was affected");
+                return Err(Failure::NoTarget(why));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        if let Ok(counts) = self.counts(context).await
+            && counts.seen > 0
+        {
+            *self.details.lock().unwrap_or_else(PoisonError::into_inner) = to_json(&counts);
+        }
+        let tag = self.tag.clone();
+        let command = WireCommand::End { tag };
+        let each = self
+            .nodes
+            .iter()
+            .map(|node| self.command(context, *node, &command));
+        // A failure on one node must not prevent healing the others.
+        join_all(each)
+            .await
+            .into_iter()
+            .try_for_each(|done| done.map(|_| ()))
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        for node in &self.nodes {
+            if !self
+                .command(context, *node, &WireCommand::Status)
+                .await?
+                .is_empty()
+            {
+                return Err(Failure::Measured(format!("{node:#} still has the fault")));
+            }
+            let reach = context
+                .cluster
+                .reach(*node, Listener::Client, PROBE_TIMEOUT);
+            if with_timeout(*node, "reach", reach).await?.is_none() {
+                let why = format!("a client cannot connect to {node:#}");
+                return Err(Failure::Measured(why));
+            }
+        }
+        let details = self.details.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(json!({"holds": false, "all-in-all": *details}))
+    }
+}

@@ -1,0 +1,114 @@
+//! Redirects the request faults of a drawn schedule to chosen types of request.
+
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::{InjectedError, Request, WireFault};
+use crate::draw::Deck;
+use crate::fault::{Action, FaultKind, Target};
+use crate::schedule::Schedule;
+
+impl FaultKind {
+    /// Whether a fault of this kind can be aimed at this type of request.
+    #[must_use]
+    pub fn can_affect(self, request: Request) -> bool {
+        match self {
+            Self::DropResponse
+            | Self::DelayResponse
+            | Self::DuplicateRequest
+            | Self::DelayRequest => true,
+            Self::ErrorCode => request.error_code(InjectedError::NotLeader).is_some(),
+            _ => false,
+        }
+    }
+}
+
+impl Schedule {
+    /// Makes its request faults affect these types of request, which take turns. Times and all
+    /// other faults stay as they are, and so does a fault that can affect none of them.
+    pub fn aim_at(&mut self, requests: &[Request]) {
+        // A stream of its own leaves the other draws of the seed unchanged.
+        let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
+        rng.set_stream(1);
+        let mut deck = Deck::new(requests.to_vec());
+        for fault in &mut self.faults {
+            let kind = fault.action.kind();
+            if !requests.iter().any(|request| kind.can_affect(*request)) {
+                continue;
+            }
+            let mut cards = std::iter::from_fn(|| deck.draw(&mut rng));
+            let request = cards.find(|request| kind.can_affect(*request));
+            let request = request.expect("the deck has a request that fits");
+            fault.action.aim_at(request, &mut rng);
+        }
+    }
+}
+
+impl Action {
+    /// Makes a drawn request fault affect this type of request, if its kind can.
+    pub fn aim_at(&mut self, request: Request, rng: &mut impl Rng) {
+        if let Self::Wire { target, wire } = self
+            && wire.fault_kind().can_affect(request)
+        {
+            *wire = aimed(*wire, request, rng);
+            *target = receiver(request, target.take());
+        }
+    }
+}
+
+/// Only records go to every leader. Anything else may go to any broker, such as the coordinator of
+/// one producer, so all brokers get the fault.
+fn receiver(request: Request, drawn: Option<Target>) -> Option<Target> {
+    drawn.filter(|_| matches!(request, Request::Produce | Request::Fetch))
+}
+
+fn aimed(drawn: WireFault, request: Request, rng: &mut impl Rng) -> WireFault {
+    let (_, percent) = drawn.share().expect("it affects one type of request");
+    // The drawn percentages suit the many Produce and Fetch requests of clients.
+    let percent = match request {
+        Request::Produce | Request::Fetch => percent,
+        Request::ReplicaFetch
+        | Request::EndTxn
+        | Request::AddPartitionsToTxn
+        | Request::OffsetCommit
+        | Request::ListOffsets
+        | Request::WriteTxnMarkers => percent.max(rng.random_range(15..=40)),
+        _ => rng.random_range(50..=80),
+    };
+    match drawn {
+        WireFault::DropResponse { linger_ms, .. } => WireFault::DropResponse {
+            request,
+            percent,
+            linger_ms,
+        },
+        WireFault::DelayResponse { delay_ms, .. } => WireFault::DelayResponse {
+            request,
+            percent,
+            delay_ms,
+        },
+        WireFault::DuplicateRequest { behind, .. } => {
+            WireFault::duplicate_request(request, percent, behind)
+        }
+        // Long enough for the sender to reconnect and retry first.
+        WireFault::DelayRequest { .. } => {
+            WireFault::delay_request(request, percent, rng.random_range(400..=1_500))
+        }
+        WireFault::ErrorCode { partition, .. } => {
+            let mut errors = vec![InjectedError::NotLeader];
+            if request.error_code(InjectedError::TimedOut).is_some() {
+                errors.push(InjectedError::TimedOut);
+            }
+            if request == Request::Produce {
+                errors.push(InjectedError::TooFewReplicas);
+            }
+            WireFault::ErrorCode {
+                request,
+                percent,
+                partition: partition
+                    .filter(|_| matches!(request, Request::Produce | Request::Fetch)),
+                lie: errors[rng.random_range(0..errors.len())],
+            }
+        }
+        other => other,
+    }
+}
