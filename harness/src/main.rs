@@ -7,9 +7,9 @@
 use std::panic::catch_unwind;
 use std::process::ExitCode;
 
-use harness::artifacts::Role;
-use harness::exit::Exit;
+use harness_base::exit::Exit;
 use harness_base::supervisor;
+use harness_cluster::artifacts::Role;
 
 fn main() -> ExitCode {
     let role = std::env::args_os().nth(1).and_then(|word| Role::of(&word));
@@ -29,6 +29,6 @@ fn main() -> ExitCode {
         None => {}
     }
     // A panic has already been printed, and the next start cleans up what it left behind.
-    let exit = catch_unwind(|| harness::cli::main(std::env::args_os()));
+    let exit = catch_unwind(|| harness::main(std::env::args_os()));
     ExitCode::from(exit.unwrap_or(Exit::Internal).code())
 }

@@ -1,7 +1,8 @@
 //! What every layer of the harness uses.
 //!
 //! * [`history`]: events, the recorder and the online checker; [`folder`]: a run's files
-//! * [`seed`]: all randomness; [`payload`], [`keys`]: the contents of a message
+//! * [`flag`]: the declaration of a setting of a run
+//! * [`seed`], [`rng`]: all randomness; [`payload`], [`keys`]: the contents of a message
 //! * [`output`], [`mod@notice`], [`exit`], [`invocation`], [`source`]: printing, progress, exit
 //!   codes, the program's name, and errors in TOML files
 //! * [`process`], [`signals`], [`threads`]: child processes and blocking work
@@ -21,6 +22,7 @@ pub mod keys;
 pub mod payload;
 pub mod process;
 pub mod program;
+pub mod rng;
 pub mod seed;
 pub mod signals;
 pub mod source;

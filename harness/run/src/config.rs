@@ -26,11 +26,14 @@ use crate::driver::OpenDriver;
 /// Kafka's name for `--min-insync-replicas`.
 pub const MIN_ISR: &str = "min.insync.replicas";
 
-/// `--no-restart`.
-pub const NO_RESTART: Flag = Flag::switch(
-    "no-restart",
-    "Skip the restart of all brokers at the end, and the second final read",
-);
+harness_base::flags! {
+    Results;
+
+    /// Skip the restart of all brokers at the end, and the second final read.
+    NO_RESTART: Flag<bool> = Flag::switch("no-restart")
+        // On a real cluster they take longer than the faults do.
+        .drawn(|draw, rng| draw.switch(&NO_RESTART, !draw.is_simulated && rng.percent(85)));
+}
 
 /// Everything that decides a run, apart from its faults.
 ///

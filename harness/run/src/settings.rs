@@ -38,7 +38,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "nemesis": config.nemesis,
         // The checker reports a run as vacuous if it falls short of these two.
         "faults": faults,
-        "passes": if can_restart && !spec.flags.is_on(&NO_RESTART) { 2 } else { 1 },
+        "passes": if can_restart && !spec.flags.get(&NO_RESTART) { 2 } else { 1 },
         "runtime": source.map_or(runtime, ClusterSource::runtime_name),
         "seed": config.seed,
         "acks": spec.acks.to_string(),
@@ -53,7 +53,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "trickles": spec.trickles,
         "consumers": spec.consumers,
         "transactions": spec.transactions,
-        "slow-consumers": spec.flags.number(&SLOW_CONSUMERS),
+        "slow-consumers": spec.flags.get(&SLOW_CONSUMERS),
         "hot": spec.hot,
         "batch": spec.batch,
         "messages": spec.messages,

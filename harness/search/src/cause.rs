@@ -219,15 +219,18 @@ fn sentence(points: &[Point], step: Option<(Point, Point)>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use harness_base::flag::Setting;
     use nemesis::FaultKind;
 
     use super::*;
     use crate::experiment::tests::model;
-    use crate::plan::tests::{kill, pause};
+    use crate::plan::tests::{ACKS, RATE, kill, pause};
 
     fn plan() -> Plan {
         let mut plan = Plan {
-            settings: vec!["--acks=1".to_owned(), "--rate=5".to_owned()],
+            settings: [Setting::of(&ACKS, 1), Setting::of(&RATE, 5)]
+                .into_iter()
+                .collect(),
             ..Plan::default()
         };
         plan.push(1_000, 500, kill());
@@ -240,7 +243,7 @@ mod tests {
         let fails = |trial: &Trial| {
             let is_lucky = trial.seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 63 == 0;
             trial.plan.kinds().contains(&FaultKind::Kill)
-                && (is_lucky || trial.plan.setting("acks").is_none())
+                && (is_lucky || !trial.plan.settings.is_given(&ACKS))
         };
         let found = conditions(&plan(), 40, &mut model(fails));
         let effects = Vec::from_iter(found.conditions.iter().map(|it| (&*it.change, it.effect)));

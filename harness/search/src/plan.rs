@@ -1,5 +1,6 @@
 //! A plan: the settings and faults of one run, and the edits that keep it well formed.
 
+use harness_base::flag::{Setting, Settings, Shrink};
 use nemesis::{Action, Chain, Fault, FaultKind, Timing, Trigger};
 
 /// The main phase lasts this much longer than its last fault is scheduled to.
@@ -9,8 +10,7 @@ const TAIL_MS: u64 = 1_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Plan {
-    /// Flags of `harness run`, as `--name` or `--name=value`.
-    pub settings: Vec<String>,
+    pub settings: Settings,
     /// The least length of the main phase. Chains make it longer.
     pub time_ms: u64,
     /// In order of time, with ids counted from 1.
@@ -140,41 +140,15 @@ impl Plan {
     }
 
     /// The plan without one setting, which then has its default.
-    pub(crate) fn without_setting(&self, setting: &str) -> Self {
+    pub(crate) fn without_setting(&self, setting: &Setting) -> Self {
         let mut plan = self.clone();
         plan.settings.retain(|it| it != setting);
         plan
     }
 
-    /// The value of a setting, if the plan has it.
-    pub(crate) fn setting(&self, name: &str) -> Option<&str> {
-        let prefix = format!("--{name}=");
-        self.settings.iter().find_map(|it| it.strip_prefix(&prefix))
-    }
-
-    pub(crate) fn set(&mut self, name: &str, value: impl std::fmt::Display) {
-        let prefix = format!("--{name}=");
-        self.settings.retain(|it| !it.starts_with(&prefix));
-        self.settings.push(format!("{prefix}{value}"));
-    }
-
-    /// The settings other than the amount of traffic, whose defaults make a run much longer, the
-    /// recovery limit, whose default may be too short for a correct cluster, and the user's
-    /// application with what it promises, without which it fails for other reasons.
-    pub(crate) fn optional_settings(&self) -> impl Iterator<Item = &String> {
-        let kept = [
-            "--messages=",
-            "--rate=",
-            "--batch=",
-            "--size=",
-            "--trickles=",
-            "--recovery-limit=",
-            "--exec=",
-            "--guarantee=",
-            "--in-order",
-            "--exit-within=",
-        ];
-        let is_optional = move |it: &&String| !kept.iter().any(|flag| it.starts_with(flag));
+    /// The settings that a run can do without.
+    pub(crate) fn optional_settings(&self) -> impl Iterator<Item = &Setting> {
+        let is_optional = |it: &&Setting| matches!(it.flag.shrink, Shrink::Remove | Shrink::To(_));
         self.settings.iter().filter(is_optional)
     }
 
@@ -209,9 +183,24 @@ impl Plan {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use harness_base::flag::{Flag, Optional, Registry};
     use nemesis::Target;
 
     use super::*;
+
+    harness_base::flags! {
+        Workload;
+        /// Removed.
+        ACKS: Optional<u8> = Flag::number("acks", "N", 0, 1);
+        /// Removed.
+        ZOMBIES: Flag<bool> = Flag::switch("zombies");
+        /// Reduced.
+        PRODUCERS: Optional<u8> = Flag::number("producers", "N", 1, 9).shrunk(Shrink::To("1"));
+        /// Kept.
+        RATE: Optional<u8> = Flag::number("rate", "N", 1, 9).shrunk(Shrink::Keep);
+    }
+
+    pub static FLAGS: Registry = &[&ACKS, &ZOMBIES, &PRODUCERS, &RATE];
 
     pub fn kill() -> Action {
         let target = Target::Leader { partition: 0 };
@@ -221,21 +210,6 @@ pub(crate) mod tests {
     pub fn pause() -> Action {
         let target = Target::Controller;
         Action::Pause { target }
-    }
-
-    #[test]
-    fn an_application_and_its_guarantee_are_not_optional() {
-        let settings = [
-            "--exec=app",
-            "--guarantee=exactly-once",
-            "--in-order",
-            "--acks=1",
-        ];
-        let plan = Plan {
-            settings: settings.map(str::to_owned).to_vec(),
-            ..Plan::default()
-        };
-        assert_eq!(Vec::from_iter(plan.optional_settings()), ["--acks=1"]);
     }
 
     #[test]

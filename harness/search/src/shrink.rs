@@ -2,6 +2,7 @@
 //! accepted at its first failure, and rejected only after as many clean runs as the failure rate
 //! calls for. A wrong rejection merely leaves the plan larger.
 
+use harness_base::flag::{Registry, Shrink};
 use nemesis::{Action, Listener, Shape, Trigger};
 
 use crate::statistics::Rate;
@@ -62,10 +63,16 @@ pub struct Shrunk {
     pub finished: bool,
 }
 
-type Pass = fn(&Plan) -> Vec<Plan>;
+/// Makes simpler candidates of a plan.
+type Pass<'a> = &'a dyn Fn(&Plan) -> Vec<Plan>;
 
 /// Shrinks the plan of a trial that failed.
-pub fn shrink(original: Trial, effort: Effort, experiments: &mut dyn Experiments) -> Shrunk {
+pub fn shrink(
+    original: Trial,
+    flags: Registry,
+    effort: Effort,
+    experiments: &mut dyn Experiments,
+) -> Shrunk {
     let mut shrinker = Shrinker {
         rate: Rate::new(0, 0),
         best: original,
@@ -74,16 +81,17 @@ pub fn shrink(original: Trial, effort: Effort, experiments: &mut dyn Experiments
     };
     if effort.is_repeatable {
         // A simulation repeats itself up to the first change, so one run decides each beginning.
-        shrinker.accept_one_of(beginnings, 1);
-        shrinker.accept_one_of(last_episode, effort.tries);
+        shrinker.accept_one_of(&beginnings, 1);
+        shrinker.accept_one_of(&last_episode, effort.tries);
     }
-    shrinker.repeat(fewer_episodes, 3);
-    shrinker.repeat(shorter, 3);
+    shrinker.repeat(&fewer_episodes, 3);
+    shrinker.repeat(&|plan| shorter(plan, flags), 3);
     shrinker.estimate();
-    shrinker.repeat(fewer_faults, 1);
+    shrinker.repeat(&fewer_faults, 1);
     // Lucky acceptances lower the rate. That is a fair price for fewer faults, but not for these.
     shrinker.estimate();
-    for pass in [fewer_settings as Pass, weaker_faults] {
+    let fewer_settings: Pass<'_> = &|plan| fewer_settings(plan, flags);
+    for pass in [fewer_settings, &weaker_faults] {
         let (before, rate) = (shrinker.best.clone(), shrinker.rate);
         if shrinker.repeat(pass, 3) && shrinker.estimate().share() < rate.share() / 2.0 {
             shrinker.restore(before, rate);
@@ -121,7 +129,7 @@ impl Shrinker<'_> {
 
     /// Applies a pass until none of its candidates fails, and returns whether any did. A pass that
     /// matters less divides its tries by `thrift`.
-    fn repeat(&mut self, pass: Pass, thrift: u64) -> bool {
+    fn repeat(&mut self, pass: Pass<'_>, thrift: u64) -> bool {
         let tries = self.rate.clean_runs_to_reject().min(self.effort.tries);
         let mut helped = false;
         while self.accept_one_of(pass, (tries / thrift).max(2)) {
@@ -132,7 +140,7 @@ impl Shrinker<'_> {
 
     /// The candidates take turns, which favours those that fail most often. The first round has
     /// the seed that failed, with which a simulation stays close to that run.
-    fn accept_one_of(&mut self, pass: Pass, tries: u64) -> bool {
+    fn accept_one_of(&mut self, pass: Pass<'_>, tries: u64) -> bool {
         let (mut candidates, mut seed) = (pass(&self.best.plan), self.best.seed);
         candidates.dedup();
         candidates.retain(|it| *it != self.best.plan && self.experiments.admits(it));
@@ -205,7 +213,7 @@ fn fewer_faults(plan: &Plan) -> Vec<Plan> {
 }
 
 /// The plan with its first fault early, and its end right after the last.
-fn shorter(plan: &Plan) -> Vec<Plan> {
+fn shorter(plan: &Plan, flags: Registry) -> Vec<Plan> {
     let mut short = plan.clone();
     let first = plan.faults.first().map_or(0, |fault| fault.at_ms);
     for fault in &mut short.faults {
@@ -215,32 +223,33 @@ fn shorter(plan: &Plan) -> Vec<Plan> {
     if plan.faults.is_empty() {
         short.time_ms = (plan.time_ms / 2).max(LEAD_IN_MS);
     }
-    short.set("messages", 1);
+    for flag in flags {
+        if let Shrink::WithTime(least) = flag.shrink {
+            (flag.setting(least).into_iter()).for_each(|it| short.settings.insert(it));
+        }
+    }
     Vec::from_iter((short.time_ms < plan.time_ms).then_some(short))
 }
 
 /// Defaults instead of settings, and the fewest partitions and clients.
-fn fewer_settings(plan: &Plan) -> Vec<Plan> {
-    let sizes = [
-        ("partitions", "1"),
-        ("producers", "1"),
-        ("consumers", "1"),
-        ("members", "0"),
-    ];
-    let is_size = |it: &str| {
-        sizes
-            .iter()
-            .any(|(name, _)| it.starts_with(&format!("--{name}=")))
-    };
-    let optional = Vec::from_iter(plan.optional_settings().filter(|it| !is_size(it)));
+fn fewer_settings(plan: &Plan, flags: Registry) -> Vec<Plan> {
     let mut defaults = plan.clone();
-    defaults.settings.retain(|it| !optional.contains(&it));
+    defaults
+        .settings
+        .retain(|it| it.flag.shrink != Shrink::Remove);
+    let removable = plan
+        .settings
+        .iter()
+        .filter(|it| it.flag.shrink == Shrink::Remove);
     let mut candidates = vec![defaults];
-    candidates.extend(optional.iter().map(|it| plan.without_setting(it)));
-    for (name, least) in sizes {
-        if plan.setting(name) != Some(least) {
+    candidates.extend(removable.map(|it| plan.without_setting(it)));
+    for flag in flags {
+        if let Shrink::To(least) = flag.shrink
+            && let Ok(least) = flag.setting(least)
+            && plan.settings.iter().all(|it| *it != least)
+        {
             let mut smaller = plan.clone();
-            smaller.set(name, least);
+            smaller.settings.insert(least);
             candidates.push(smaller);
         }
     }
@@ -296,15 +305,13 @@ mod tests {
     use super::*;
     use crate::Step;
     use crate::experiment::tests::model;
-    use crate::plan::tests::pause;
+    use crate::plan::tests::{ACKS, FLAGS, PRODUCERS, ZOMBIES, pause};
 
     fn large() -> Trial {
-        let mut plan = Plan {
-            settings: ["--acks=1", "--zombies", "--producers=4"]
-                .map(str::to_owned)
-                .to_vec(),
-            ..Plan::default()
-        };
+        let mut plan = Plan::default();
+        plan.settings.set(&ACKS, 1);
+        plan.settings.set(&ZOMBIES, true);
+        plan.settings.set(&PRODUCERS, 4);
         plan.push(2_000, 9_000, pause());
         let target = Target::Leader { partition: 0 };
         let power_loss = Action::PowerLoss { target, torn: true };
@@ -320,17 +327,17 @@ mod tests {
     fn flaky(trial: &Trial) -> bool {
         let kinds = trial.plan.kinds();
         let ends_leader = kinds.iter().any(|kind| *kind != FaultKind::Pause);
-        ends_leader && trial.plan.setting("acks") == Some("1") && trial.seed % 3 == 1
+        ends_leader && trial.plan.settings.get(&ACKS) == Some(1) && trial.seed % 3 == 1
     }
 
     #[test]
     fn a_flaky_failure_is_shrunk_to_what_it_needs() {
-        let shrunk = shrink(large(), Effort::SIMULATED, &mut model(flaky));
+        let shrunk = shrink(large(), FLAGS, Effort::SIMULATED, &mut model(flaky));
         let plan = &shrunk.best.plan;
         assert_eq!(plan.kinds(), [FaultKind::Kill]);
         assert_eq!((plan.faults.len(), plan.faults[0].at_ms), (1, LEAD_IN_MS));
-        assert_eq!(plan.setting("producers"), Some("1"));
-        assert!(!plan.settings.contains(&"--zombies".to_owned()));
+        assert_eq!(plan.settings.get(&PRODUCERS), Some(1));
+        assert!(!plan.settings.get(&ZOMBIES));
         assert!(flaky(&shrunk.best) && shrunk.finished);
         assert!((13..=14).contains(&shrunk.rate.failed) && shrunk.rate.runs == 40);
     }
@@ -338,10 +345,10 @@ mod tests {
     #[test]
     fn a_setting_stays_if_the_failure_is_much_rarer_without_it() {
         let fails = |trial: &Trial| {
-            let is_likely = trial.plan.settings.contains(&"--zombies".to_owned());
+            let is_likely = trial.plan.settings.get(&ZOMBIES);
             is_likely || trial.seed.is_multiple_of(10)
         };
-        let shrunk = shrink(large(), Effort::SIMULATED, &mut model(fails));
+        let shrunk = shrink(large(), FLAGS, Effort::SIMULATED, &mut model(fails));
         assert_eq!(shrunk.rate.failed, shrunk.rate.runs, "{shrunk:?}");
     }
 
@@ -349,7 +356,7 @@ mod tests {
     fn the_best_plan_so_far_is_kept_when_time_runs_out() {
         let mut experiments = model(flaky);
         experiments.runs_left = 8;
-        let shrunk = shrink(large(), Effort::SIMULATED, &mut experiments);
+        let shrunk = shrink(large(), FLAGS, Effort::SIMULATED, &mut experiments);
         assert!(!shrunk.finished && flaky(&shrunk.best));
         assert!(shrunk.best.plan.faults.len() < large().plan.faults.len());
     }

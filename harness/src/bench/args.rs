@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use harness_base::flag::parse_seconds;
 
-use crate::args::{
-    ClientArgs, DurabilityName, RunArgs, RuntimeName, Setting, Target, TargetArgs, check_bootstrap,
-    parse_seconds, parse_setting, read_broker_config,
+use crate::options::{
+    Broker, Choice, ClientArgs, DurabilityName, RunOptions, RuntimeName, Setting, Target,
+    check_bootstrap, flags, parse_setting, read_broker_config,
 };
 
 /// What is measured, and where.
@@ -97,13 +98,9 @@ pub struct BenchArgs {
 }
 
 impl BenchArgs {
-    #[must_use]
-    pub fn target_args(&self, target: Target) -> TargetArgs {
-        TargetArgs {
-            target,
-            image: self.image.clone().filter(|_| target == Target::Kafka),
-            broker_config: self.broker_config.clone(),
-        }
+    /// `--image` is Apache Kafka's.
+    pub(crate) fn image_of(&self, target: Target) -> Option<String> {
+        self.image.clone().filter(|_| target == Target::Kafka)
     }
 
     pub(super) fn read_secrets(&mut self) -> Result<(), String> {
@@ -119,7 +116,7 @@ impl BenchArgs {
     pub(super) fn check(&self) -> Result<(), String> {
         match &self.bootstrap {
             Some(addresses) => check_bootstrap(addresses),
-            None => self.as_run_args().map(drop).map_err(|why| why.to_string()),
+            None => self.options().map(drop).map_err(|why| why.to_string()),
         }
     }
 
@@ -142,21 +139,26 @@ impl BenchArgs {
     }
 
     /// Validates the flags and converts them to those of a run, to select and prepare a runtime.
-    pub fn as_run_args(&self) -> anyhow::Result<RunArgs> {
+    pub(crate) fn options(&self) -> anyhow::Result<RunOptions> {
         self.validate().map_err(anyhow::Error::msg)?;
-        let flags = ["--nemesis", "none"].map(str::to_owned);
-        let mut args = RunArgs::parsed(flags).map_err(anyhow::Error::msg)?;
-        args.runtime = self.runtime;
-        args.brokers = self.brokers;
-        args.target = self.target_args(match self.targets.contains(&Target::Broker) {
-            // The runtime prepared for the reference broker also serves Kafka.
-            true => Target::Broker,
-            false => Target::Kafka,
-        });
-        if self.targets.contains(&Target::Kafka) && args.runtime == RuntimeName::Auto {
-            args.runtime = RuntimeName::Docker;
+        // The runtime prepared for the reference broker also serves Kafka.
+        let has = |target| self.targets.contains(&target);
+        let target = if has(Target::Broker) {
+            Target::Broker
+        } else {
+            Target::Kafka
+        };
+        let mut args = RunOptions::default();
+        args.set_nemesis(Vec::new(), Choice::Named);
+        args.derive(&flags::TARGET, Broker::Named(target));
+        args.derive(&flags::IMAGE, self.image_of(target));
+        args.derive(&flags::BROKER_CONFIG, self.broker_config.clone());
+        args.derive(&flags::BROKERS, self.brokers);
+        args.derive(&flags::OUT, self.out.clone());
+        args.derive(&flags::RUNTIME, self.runtime);
+        if has(Target::Kafka) && self.runtime == RuntimeName::Auto {
+            args.derive(&flags::RUNTIME, RuntimeName::Docker);
         }
-        args.out.clone_from(&self.out);
         args.validate().map_err(anyhow::Error::msg)?;
         Ok(args)
     }
@@ -176,12 +178,12 @@ pub(super) mod tests {
 
     #[test]
     fn both_targets_are_measured_in_the_same_runtime() {
-        let args = |line| parse(line).as_run_args();
+        let args = |line| parse(line).options();
         let pair = args("--target broker,kafka").expect("possible");
-        assert_eq!(pair.runtime, RuntimeName::Docker);
-        assert_eq!(pair.target.target, Target::Broker);
+        assert_eq!(pair.runtime(), RuntimeName::Docker);
+        assert_eq!(pair.target(), Target::Broker);
         let kafka = args("--target kafka --image k:1").expect("possible");
-        assert_eq!(kafka.target.image.as_deref(), Some("k:1"));
+        assert_eq!(kafka.get(&flags::IMAGE).as_deref(), Some("k:1"));
         assert!(args("--target kafka --runtime namespaces").is_err());
         assert!(args("--target broker,kafka --broker-config a=1").is_err());
         assert!(args("--image k:1").is_err());

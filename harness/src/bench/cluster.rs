@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::args::BenchArgs;
 use super::plan::Case;
-use crate::args::{DurabilityName, Target};
+use crate::options::{DurabilityName, Target};
 use harness_base::folder::Folder;
 use harness_base::threads::on_thread;
 use harness_cluster::runtime::ClusterSpec;
@@ -56,7 +56,6 @@ impl BenchCluster {
         target: Target,
         durability: Option<DurabilityName>,
     ) -> anyhow::Result<Self> {
-        let flags = args.target_args(target);
         let clients = args.clients.resolve();
         let out = args.out.join("bench");
         let folder = Folder::create(&out, 0)
@@ -85,14 +84,14 @@ impl BenchCluster {
                     // Kafka looks for them, so it must not be 0.
                     broker_args.push("log.segment.delete.delay.ms=500".to_owned());
                 }
-                broker_args.extend(flags.broker_settings());
+                broker_args.extend(target.arguments(&args.broker_config));
                 let spec = ClusterSpec {
                     run_id: owner.run,
                     nodes: args.brokers,
                     dir: folder.path().to_owned(),
                     journal: journal.path().to_owned(),
                     program: target.program(),
-                    image: flags.image,
+                    image: args.image_of(target),
                     broker_args,
                     wire: false,
                     odd: None,

@@ -25,7 +25,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use checker::report::text::plural;
 
-use crate::args::{DurabilityName, Target};
+use crate::options::{DurabilityName, Target};
 use cluster::BenchCluster;
 use harness_base::exit::Exit;
 use harness_base::threads::on_thread;
@@ -65,10 +65,7 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
     // Must precede the async runtime: only a single-threaded process can enter namespaces.
     let own = match &args.bootstrap {
         Some(_) => None,
-        None => Some(ManagedRuntime::select(
-            &args.as_run_args()?.resolve(0),
-            &[],
-        )?),
+        None => Some(ManagedRuntime::select(&args.options()?.resolve(0), &[])?),
     };
     if let Some(own) = own
         .as_ref()

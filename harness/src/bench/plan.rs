@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::args::BenchArgs;
-use crate::args::Target;
+use crate::options::Target;
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::clients::Acks;
 

@@ -17,7 +17,7 @@ use harness_base::exit::Exit;
 use harness_security::secrets;
 use serde_json::{Value as Json, json};
 
-use crate::args::remember_secrets;
+use crate::options::remember_secrets;
 use crate::search::{SHRUNK, ShrinkFile};
 use excerpts::redacted;
 

@@ -6,7 +6,7 @@ use broker::chaos::seeded_bug::SeededBug;
 use clap::Args;
 
 use super::gross::{self, CASES, Case};
-use crate::args::{BUGS, ODDITIES, OddList, RuntimeName};
+use crate::options::{BUGS, ODDITIES, OddList, RuntimeName};
 use harness_kafka::wire::odd::Oddity;
 
 /// Which bugs, where, how often.
@@ -54,7 +54,7 @@ impl MatrixArgs {
     #[must_use]
     pub fn jobs(&self) -> usize {
         match self.runtime {
-            RuntimeName::Sim => self.jobs.unwrap_or_else(crate::run::seeds::cores),
+            RuntimeName::Sim => self.jobs.unwrap_or_else(crate::runs::seeds::cores),
             _ => 1,
         }
     }

@@ -4,22 +4,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use broker::chaos::seeded_bug::SeededBug;
-use clap::Arg;
+use harness_base::flag::Settings;
 use serde::{Deserialize, Serialize};
 
+use crate::options::{RuntimeName, flags};
 use crate::search::{self, HuntArgs};
 
 const TIME: Duration = Duration::from_secs(30);
 /// Far enough apart for two hunts to share no seed.
 const SEEDS_APART: u64 = 1_000_000;
 pub const COMMAND: &str = "harness hunt --runtime sim --for 30s";
-
-pub fn flag() -> Arg {
-    let help = "Blind hunts of 30 s for each bug, in simulation; the first failure is shrunk";
-    let flag = Arg::new("hunts").long("hunts").value_name("N").help(help);
-    flag.default_value("0")
-        .value_parser(clap::value_parser!(u64).range(0..=1_000))
-}
 
 /// The hunts for one bug.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -46,13 +40,12 @@ impl Hunts {
         let out = out.join(bug.name());
         let _ = std::fs::remove_dir_all(&out);
         for seed in (0..count).map(|number| first.wrapping_add(number * SEEDS_APART)) {
-            let flags = vec![
-                "--runtime=sim".to_owned(),
-                format!("--seeded-bug={}", bug.name()),
-                format!("--seed={seed}"),
-                format!("--out={}", out.display()),
-            ];
-            let (summary, _) = search::hunt(&args, flags, false).map_err(failed)?;
+            let mut settings = Settings::default();
+            settings.set(&flags::RUNTIME, RuntimeName::Sim);
+            settings.set(&flags::SEEDED_BUG, bug);
+            settings.set(&flags::SEED, seed);
+            settings.set(&flags::OUT, out.clone());
+            let (summary, _) = search::hunt(&args, settings, false).map_err(failed)?;
             anyhow::ensure!(!summary.interrupted, "interrupted; the table is unchanged");
             if let Some(error) = summary.error {
                 anyhow::bail!(error);

@@ -21,8 +21,8 @@ use anyhow::Context as _;
 use broker::chaos::catalogue::{self, Entry};
 use clap::ValueEnum as _;
 
-use crate::args::{RunArgs, RuntimeName, schedule_of};
-use crate::run::seeds::{Job, Runner};
+use crate::options::{RunOptions, RuntimeName, flags, schedule_of};
+use crate::runs::seeds::{Job, Runner};
 use harness_base::exit::Exit;
 use harness_results::stored::RunFile;
 use plan::Experiment;
@@ -30,24 +30,18 @@ use table::{Matrix, Row};
 use trial::{Tally, Trial};
 
 pub use args::MatrixArgs;
-pub(crate) use hunts::flag as hunts_flag;
 
 #[must_use]
 pub fn main(args: &MatrixArgs) -> Exit {
     with_hunts(args, 0)
 }
 
-/// [`main`] with the flag `--hunts`, for which the released [`MatrixArgs`] has no field.
-pub(crate) fn main_with_hunts(args: &MatrixArgs, matches: &clap::ArgMatches) -> Exit {
-    let hunts = matches.get_one("hunts").copied().unwrap_or(0);
+/// With `hunts` blind hunts for each bug.
+pub(crate) fn with_hunts(args: &MatrixArgs, hunts: u64) -> Exit {
     if hunts > 0 && args.runtime != RuntimeName::Sim {
         to_stderr!("error: --hunts needs --runtime sim");
         return Exit::Usage;
     }
-    with_hunts(args, hunts)
-}
-
-fn with_hunts(args: &MatrixArgs, hunts: u64) -> Exit {
     made(args, hunts).unwrap_or_else(|error| {
         to_stderr!("error: {error:#}");
         Exit::Infrastructure
@@ -138,11 +132,11 @@ fn planned(args: &MatrixArgs) -> (Vec<Experiment>, Vec<Row>) {
 /// Runs every seed of every experiment, `--jobs` at a time, and prints each experiment's result.
 fn run_all(args: &MatrixArgs, all: &[Experiment]) -> anyhow::Result<Vec<Row>> {
     let flags = all.iter().map(|one| {
-        let mut flags = one.run_args(args.runtime, args.seed)?.sized();
-        flags.out = args.out.join("matrix").join("runs");
-        Ok::<_, String>(flags)
+        let mut run = one.run_args(args.runtime, args.seed)?.sized();
+        run.derive(&flags::OUT, args.out.join("matrix").join("runs"));
+        Ok::<_, String>(run)
     });
-    let flags: Vec<RunArgs> = flags
+    let flags: Vec<RunOptions> = flags
         .collect::<Result<_, _>>()
         .map_err(anyhow::Error::msg)?;
     let jobs = flags.iter().flat_map(|flags| {

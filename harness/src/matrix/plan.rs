@@ -6,7 +6,7 @@ use broker::chaos::catalogue::{Entry, Needs, reproduction};
 use broker::chaos::seeded_bug::SeededBug;
 use nemesis::{FaultKind, Platform, Schedule, ScheduleSpec};
 
-use crate::args::{RunArgs, RuntimeName};
+use crate::options::{RunOptions, RuntimeName};
 use harness_kafka::wire::odd::Oddity;
 
 /// A set of runs that differ only in their seed.
@@ -182,8 +182,8 @@ impl Experiment {
         truths.copied().collect()
     }
 
-    pub fn run_args(&self, runtime: RuntimeName, seed: u64) -> Result<RunArgs, String> {
-        let args = RunArgs::parsed(self.arguments(runtime, seed))?;
+    pub fn run_args(&self, runtime: RuntimeName, seed: u64) -> Result<RunOptions, String> {
+        let args = RunOptions::parsed(self.arguments(runtime, seed))?;
         args.validate()?;
         Ok(args)
     }

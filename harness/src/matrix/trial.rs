@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use checker::verdict::Conclusion;
 
-use crate::run::seeds::Finished;
+use crate::runs::seeds::Finished;
 
 /// The result of one run.
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use checker::report::glossary;
 use checker::suggest::nearest;
+use harness_base::flag::Settings;
 use harness_base::source::{self, Text};
 use harness_search::Plan;
 use nemesis::FaultKind;
@@ -73,14 +74,12 @@ impl Accepted {
     }
 
     /// The reason why this anomaly is accepted under this plan and the hunt's flags, if it is.
-    pub fn reason(&self, anomaly: &str, plan: &Plan, flags: &[String]) -> Option<&str> {
+    pub fn reason(&self, anomaly: &str, plan: &Plan, given: &Settings) -> Option<&str> {
         let kinds = plan.kinds();
         let has_setting = |wanted: &String| {
             let wanted = wanted.trim_start_matches("--");
-            let mut all = plan.settings.iter().chain(flags);
-            all.any(|it| {
-                it.trim_start_matches("--") == wanted || super::args::name_of(it) == wanted
-            })
+            let mut all = plan.settings.iter().chain(given.iter());
+            all.any(|it| it.flag.name == wanted || it.to_string() == format!("--{wanted}"))
         };
         let holds = |entry: &&Entry| {
             (entry.anomalies.get_ref().iter()).any(|it| it.get_ref() == anomaly)

@@ -16,7 +16,7 @@ use super::files::{CAUSE_FILE, ShrinkFile, publish};
 use super::investigation::{Failure, Investigation};
 use super::shrink;
 use super::{Refusal, infrastructure};
-use crate::run::seeds::cores;
+use crate::runs::seeds::cores;
 
 /// The logs are shown from this long before the moment, to this long after it.
 const MARGIN_MS: u64 = 1_000;

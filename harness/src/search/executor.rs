@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use harness_base::exit::Exit;
+use harness_base::flag::Settings;
 use harness_base::folder::Folder;
 use harness_cluster::target::DurabilityName;
 use harness_run::{Branch, Config, Event, Features, OpenDriver, Outcome, ReusedCluster};
@@ -14,58 +15,47 @@ use harness_search::{Facts, Plan, Trial};
 use nemesis::{FaultKind, Schedule};
 
 use super::Refusal;
-use crate::args::services::{DRAWN_SERVICES, DRIVER_SERVICES};
-use crate::args::{RunArgs, RuntimeName, schedule_of};
-use crate::run::seeds::{Runner, cores};
-use crate::run::store::{self, Start, Stored};
-use crate::run::{console, driven};
+use crate::options::{Choice, RunOptions, RuntimeName, flags, schedule_of};
+use crate::runs::seeds::{Runner, cores};
+use crate::runs::store::{self, Start, Stored};
+use crate::runs::{console, driven};
 
 /// The cluster under test, and the flags that all its runs share.
 pub struct Subject {
-    /// The flags as words.
-    pub flags: Vec<String>,
-    /// The same, parsed, with what a driver has found.
-    pub args: RunArgs,
+    pub given: Settings,
+    /// The same, with what a driver has found.
+    pub args: RunOptions,
     pub driver: Option<OpenDriver>,
 }
 
 /// A run that has ended.
 pub struct Ran {
     pub trial: Trial,
-    pub args: RunArgs,
+    pub args: RunOptions,
     pub schedule: Schedule,
     pub start: Start,
     pub outcome: Outcome,
 }
 
-/// Parses flags of `run`.
-pub fn parsed(flags: impl IntoIterator<Item = String>) -> Result<RunArgs, String> {
-    let args = RunArgs::parsed(flags);
-    let args = args.map_err(|why| why.split("\n\n").next().unwrap_or_default().to_owned())?;
-    Ok(args.sized())
-}
-
 impl Subject {
     /// Checks the flags, and opens the driver. `kinds` are the faults that the user has named.
-    pub fn open(flags: Vec<String>, out: &Path, kinds: &[FaultKind]) -> Result<Self, Refusal> {
+    pub fn open(given: Settings, out: &Path, kinds: &[FaultKind]) -> Result<Self, Refusal> {
         let usage = |why| (Exit::Usage, why);
-        let unsized_args = RunArgs::parsed(flags.clone()).map_err(usage)?;
+        let unsized_args = RunOptions::new(given.clone());
         let target = unsized_args.read_target();
         target.map_err(|error| (Exit::BadInput, error.to_string()))?;
         let mut args = unsized_args.sized();
-        args.nemesis = Some(crate::args::NemesisList(
-            kinds.to_vec(),
-            crate::args::Choice::Named,
-        ));
-        out.clone_into(&mut args.out);
+        args.set_nemesis(kinds.to_vec(), Choice::Named);
+        args.derive(&flags::OUT, out.to_owned());
         args.read_secrets().map_err(usage)?;
         let driver = driven::open_with(&mut args, true)?;
-        if args.bootstrap.is_some() {
+        if args.get(&flags::BOOTSTRAP).is_some() {
             let brokers = args.resolve(0).count_brokers();
-            args.brokers = brokers.unwrap_or(args.brokers);
+            let brokers = brokers.unwrap_or(args.get(&flags::BROKERS));
+            args.derive(&flags::BROKERS, brokers);
         }
         Ok(Self {
-            flags,
+            given,
             args,
             driver,
         })
@@ -76,53 +66,53 @@ impl Subject {
     }
 
     /// The flags of a run without faults that has these further settings.
-    fn with_settings(&self, settings: impl Iterator<Item = String>) -> Result<RunArgs, String> {
-        let mut args = parsed(self.flags.iter().cloned().chain(settings))?;
-        args.out.clone_from(&self.args.out);
+    fn with_settings(&self, settings: &Settings) -> Result<RunOptions, String> {
+        let mut args = RunOptions::new(self.given.with(settings)?).sized();
+        args.derive(&flags::OUT, self.args.get(&flags::OUT));
         if args.runtime() == RuntimeName::External {
-            args.brokers = self.args.brokers;
+            args.derive(&flags::BROKERS, self.args.get(&flags::BROKERS));
             args.driven.clone_from(&self.args.driven);
-            let services = self.args.given.iter().cloned();
-            let is_found = |key: &str| [DRIVER_SERVICES, DRAWN_SERVICES].contains(&key);
-            args.given.extend(services.filter(|(key, _)| is_found(key)));
+            args.driver_services.clone_from(&self.args.driver_services);
         }
         args.set_faults(Vec::new());
-        args.drop_inapplicable(&std::collections::BTreeMap::new())?;
+        args.drop_inapplicable(|_| None)?;
         Ok(args)
     }
 
-    pub fn facts_of(&self, args: &RunArgs) -> Facts {
+    pub fn facts_of(&self, args: &RunOptions) -> Facts {
         let mut facts = Facts::default();
-        (facts.brokers, facts.partitions) = (args.brokers, args.partitions().unsigned_abs());
+        (facts.brokers, facts.partitions) =
+            (args.get(&flags::BROKERS), args.partitions().unsigned_abs());
         facts.replicas = args.replication_factor().unsigned_abs().into();
         facts.min_isr = args.min_insync_replicas().unsigned_abs();
         let is_known = args.runtime() != RuntimeName::External;
         facts.syncs = is_known && args.durability() == DurabilityName::Fsync;
-        (facts.has_group, facts.transactions) = (args.has_group(), args.transactions);
+        (facts.has_group, facts.transactions) = (args.has_group(), args.get(&flags::TRANSACTIONS));
         facts.requests = args.requests_of_clients();
         let has_agents = self
             .driver
             .as_ref()
             .is_some_and(|it| it.driver.has_agents());
-        if args.brokers > 1 && (is_known && args.runtime() != RuntimeName::Local || has_agents) {
+        if args.get(&flags::BROKERS) > 1
+            && (is_known && args.runtime() != RuntimeName::Local || has_agents)
+        {
             facts.requests.extend(args.requests_of_brokers());
         }
         facts
     }
 
     /// The flags and the schedule that run a plan.
-    pub fn prepare(&self, plan: &Plan, seed: u64) -> Result<(RunArgs, Schedule), String> {
-        let time = Duration::from_millis(plan.time_ms).as_secs_f64();
-        let settings = plan.settings.iter().cloned();
-        let mut args = self.with_settings(settings.chain([format!("--time={time}")]))?;
+    pub fn prepare(&self, plan: &Plan, seed: u64) -> Result<(RunOptions, Schedule), String> {
+        let mut args = self.with_settings(&plan.settings)?;
+        args.set(&flags::TIME, Duration::from_millis(plan.time_ms));
         args.set_faults(plan.faults.clone());
-        args.set_chains(&plan.chains);
+        args.chains.clone_from(&plan.chains);
         args.validate()?;
         args.resolve(seed).check_broker_config()?;
         let schedule = schedule_of(&args, seed).map_err(|error| error.to_string())?;
         // What is stored must be what `replay` accepts.
-        let text = crate::schedule_file::with_chains(&schedule, &plan.chains, &[]);
-        let file = crate::schedule_file::ScheduleFile::parse("the plan", text);
+        let text = crate::schedules::with_chains(&schedule, &plan.chains, &[]);
+        let file = crate::schedules::ScheduleFile::parse("the plan", text);
         let checked = file.and_then(|file| args.check_schedule(&file));
         checked.map_err(|error| error.to_string())?;
         Ok((args, schedule))
@@ -158,8 +148,8 @@ impl Subject {
 }
 
 impl Validator for Subject {
-    fn facts(&self, settings: &[String]) -> Result<Facts, String> {
-        let args = self.with_settings(settings.iter().cloned())?;
+    fn facts(&self, settings: &Settings) -> Result<Facts, String> {
+        let args = self.with_settings(settings)?;
         args.validate()?;
         args.resolve(0).check_broker_config()?;
         let facts = self.facts_of(&args);

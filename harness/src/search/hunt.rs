@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use checker::verdict::Conclusion;
 use harness_base::exit::{Exit, exit_of};
+use harness_base::flag::{Scope, Settings};
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
 use harness_base::seed;
@@ -13,18 +14,18 @@ use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
 use harness_results::index;
 use harness_results::stored::ACCEPTED;
-use harness_search::draw::{Offer, draw};
+use harness_search::draw::{Capabilities, draw};
 use harness_search::{Trial, situations};
 
 use super::accepted::Accepted;
-use super::args::{HuntArgs, JOB_FLAGS, name_of, shown_time};
-use super::executor::{self, Executor, Ran, Subject};
+use super::args::{HuntArgs, shown_time};
+use super::executor::{Executor, Ran, Subject};
 use super::findings::{self, Group};
 use super::record::Record;
 use super::{Refusal, infrastructure, shrink, survey};
-use crate::args::settings::{Origin, Setting};
-use crate::args::{Choice, NemesisList, RunArgs};
-use crate::run::quoted;
+use crate::options::settings::Origin;
+use crate::options::{Choice, NemesisList, RunOptions, flags};
+use crate::runs::quoted;
 pub(crate) use summary::Summary;
 
 /// A hunt gives up after this many runs in a row whose test bed failed.
@@ -34,19 +35,18 @@ const BROKEN_STORED: u64 = 3;
 /// Shrinking one failure takes at most this share of the time that is left.
 const SHRINK_SHARE: u32 = 3;
 
-pub fn main(args: &HuntArgs, flags: Vec<String>) -> Result<Exit, Refusal> {
-    let job = executor::parsed(flags.clone()).map_err(|why| (Exit::Usage, why))?;
-    let (summary, record) = hunt(args, flags, true)?;
-    let is_red = |run: &checker::report::digest::Digest| match &job.ci.fail_on {
+pub fn main(args: &HuntArgs, job: &Settings) -> Result<Exit, Refusal> {
+    let (summary, record) = hunt(args, job.clone(), true)?;
+    let is_red = |run: &checker::report::digest::Digest| match &job.get(&flags::FAIL_ON) {
         Some(list) => list.holds(run),
         None => run.verdict != Conclusion::Valid && summary.exit() != Exit::Valid,
     };
     index::report_to_github(&record.runs, &is_red);
-    match job.json {
+    match job.get(&flags::JSON) {
         true => to_stdout!("{}", serde_json::json!(summary)),
         false => to_stdout_raw!("{summary}"),
     }
-    Ok(match &job.ci.fail_on {
+    Ok(match &job.get(&flags::FAIL_ON) {
         Some(list) => match list.exit(record.runs.iter().map(|run| &run.digest)) {
             // A hunt that could not go on is never let off.
             Exit::Valid if summary.error.is_some() => Exit::Infrastructure,
@@ -57,38 +57,28 @@ pub fn main(args: &HuntArgs, flags: Vec<String>) -> Result<Exit, Refusal> {
     })
 }
 
-/// Hunts on the cluster of `flags`, which are those of `run`.
+/// Hunts on the cluster of `settings`.
 pub(crate) fn hunt(
     args: &HuntArgs,
-    flags: Vec<String>,
+    mut settings: Settings,
     is_verbose: bool,
 ) -> Result<(Summary, Record), Refusal> {
     let (began, usage) = (Instant::now(), |why| (Exit::Usage, why));
-    let mut job = executor::parsed(flags.clone()).map_err(usage)?;
-    let given = |word: &String| {
-        let (values, origin) = (Vec::new(), Origin::Flag);
-        (
-            name_of(word).to_owned(),
-            Setting {
-                values,
-                switch: false,
-                origin,
-            },
-        )
-    };
-    job.drop_inapplicable(&flags.iter().map(given).collect())
+    let mut job = RunOptions::new(settings.clone()).sized();
+    job.drop_inapplicable(|_| Some(Origin::Flag))
         .map_err(usage)?;
-    let shard = crate::run::shard_of(&job).map_err(usage)?;
+    settings.retain(|it| it.flag.scope != Scope::Invocation);
+    let shard = crate::runs::shard_of(&job).map_err(usage)?;
     let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
     let accepted = accepted
         .map_err(|why| (Exit::BadInput, why))?
         .unwrap_or_default();
-    let (mut executor, offer) = open(&job, &flags)?;
-    let first = job.seed.unwrap_or_else(seed::fresh);
+    let (mut executor, capabilities) = open(&job, settings.clone())?;
+    let first = job.get(&flags::SEED).unwrap_or_else(seed::fresh);
     let time = format!("{}s", args.time.as_secs().max(1));
     let record = Record::begin(
-        job.out.clone(),
-        command(args, &flags),
+        job.get(&flags::OUT),
+        command(args, &settings),
         &time,
         (first, shard),
     );
@@ -103,7 +93,7 @@ pub(crate) fn hunt(
             .collect(),
         accepted,
         record: record.map_err(infrastructure)?,
-        offer,
+        capabilities,
         began,
         progress_due: is_verbose.then(Instant::now),
         broken_in_a_row: 0,
@@ -124,32 +114,37 @@ pub(crate) fn hunt(
     Ok((summary, record))
 }
 
-fn open(job: &RunArgs, flags: &[String]) -> Result<(Executor, Offer), Refusal> {
-    let is_shared =
-        |word: &&String| !JOB_FLAGS.contains(&name_of(word)) && name_of(word) != "nemesis";
-    let named = match &job.nemesis {
+fn open(job: &RunOptions, mut shared: Settings) -> Result<(Executor, Capabilities), Refusal> {
+    let named = match &job.get(&flags::NEMESIS) {
         Some(NemesisList(kinds, Choice::Named)) => Some(kinds.clone()),
         _ => None,
     };
-    let shared = flags.iter().filter(is_shared).cloned().collect();
-    let subject = Subject::open(shared, &job.out, named.as_deref().unwrap_or_default())?;
+    shared.retain(|it| !it.is(&flags::NEMESIS));
+    let subject = Subject::open(
+        shared,
+        &job.get(&flags::OUT),
+        named.as_deref().unwrap_or_default(),
+    )?;
     subject.args.validate().map_err(|why| (Exit::Usage, why))?;
     let kinds = named.map_or_else(|| survey::kinds(&subject), Ok)?;
     let mut executor = Executor::new(subject, kinds.clone()).map_err(infrastructure)?;
-    let offer = survey::offer(&mut executor, kinds)?;
-    Ok((executor, offer))
+    let capabilities = survey::capabilities(&mut executor, kinds)?;
+    Ok((executor, capabilities))
 }
 
 /// The command of a hunt that draws the same plans.
-fn command(args: &HuntArgs, flags: &[String]) -> String {
-    let flags = flags
-        .iter()
-        .filter(|word| !JOB_FLAGS.contains(&name_of(word)));
+fn command(args: &HuntArgs, settings: &Settings) -> String {
+    // Hunts with the same command share a confidence bound, however their flags were ordered.
+    let mut settings = Vec::from_iter(settings.iter());
+    settings.sort_by_key(|it| it.flag.name);
     let accepted = args
         .accepted
         .iter()
         .map(|it| format!("--accepted={}", it.display()));
-    let words = flags.map(|word| concealed::word(word)).chain(accepted);
+    let words = settings
+        .iter()
+        .map(|it| concealed::word(&it.to_string()))
+        .chain(accepted);
     words.fold(format!("{} hunt", called()), |line, it| {
         format!("{line} {}", quoted(&it))
     })
@@ -160,7 +155,7 @@ struct Hunt<'a> {
     accepted: Accepted,
     /// The findings that are true of the `--odd` brokers.
     truths: Vec<&'static str>,
-    offer: Offer,
+    capabilities: Capabilities,
     record: Record,
     summary: Summary,
     began: Instant,
@@ -174,13 +169,13 @@ struct Hunt<'a> {
 impl Hunt<'_> {
     fn search(&mut self, executor: &mut Executor, first: u64, shard: Shard) -> anyhow::Result<()> {
         let deadline = self.began + self.args.time;
-        let kinds = Vec::from_iter(self.offer.kinds.iter().map(|kind| kind.name()));
+        let kinds = Vec::from_iter(self.capabilities.kinds.iter().map(|kind| kind.name()));
         self.say(&format!(
             "hunting for {} from seed {first}, with: {}",
             shown_time(self.args.time),
             kinds.join(", ")
         ));
-        if !self.offer.is_simulated {
+        if !self.capabilities.is_simulated {
             self.calibrate(executor, first)?;
         }
         let mut seeds = shard.seeds(first, u64::MAX);
@@ -192,8 +187,8 @@ impl Hunt<'_> {
                 return Ok(());
             }
             // Simulations run ahead, and those after a new failure are drawn again.
-            let (offer, next) = (
-                self.offer.clone(),
+            let (capabilities, next) = (
+                self.capabilities.clone(),
                 seeds
                     .clone()
                     .take(usize::try_from(left).unwrap_or(usize::MAX)),
@@ -201,7 +196,7 @@ impl Hunt<'_> {
             executor.run_all(
                 |subject| {
                     let trial = move |seed| {
-                        let plan = draw(seed, &offer, subject);
+                        let plan = draw(seed, &capabilities, subject);
                         Ok(Trial::new(plan.map_err(anyhow::Error::msg)?, seed))
                     };
                     Box::new(
@@ -219,12 +214,16 @@ impl Hunt<'_> {
     }
 
     fn calibrate(&mut self, executor: &mut Executor, seed: u64) -> anyhow::Result<()> {
-        let trial = survey::calibration(&self.offer, executor.subject.args.brokers, seed);
+        let trial = survey::calibration(
+            &self.capabilities,
+            executor.subject.args.get(&flags::BROKERS),
+            seed,
+        );
         executor.run_all(
             |_| Box::new([Ok(trial)].into_iter()),
             |subject, ran| {
-                let is_measured = survey::adopt_speed(&ran, &mut self.offer);
-                self.summary.speed = is_measured.then_some(self.offer.speed);
+                let is_measured = survey::adopt_speed(&ran, &mut self.capabilities);
+                self.summary.speed = is_measured.then_some(self.capabilities.speed);
                 self.add(subject, ran).map(|()| true)
             },
         )?;
@@ -254,10 +253,10 @@ impl Hunt<'_> {
         new.retain(|name| !self.truths.contains(&name.as_str()));
         let reasons = new
             .iter()
-            .filter_map(|name| self.accepted.reason(name, &plan, &subject.flags));
+            .filter_map(|name| self.accepted.reason(name, &plan, &subject.given));
         let mut reasons = Vec::from_iter(reasons.map(str::to_owned));
         reasons.dedup();
-        new.retain(|name| self.accepted.reason(name, &plan, &subject.flags).is_none());
+        new.retain(|name| self.accepted.reason(name, &plan, &subject.given).is_none());
         let excuse = (has_findings && new.is_empty()).then(|| {
             format!(
                 "{ACCEPTED} ({}): {}",
@@ -269,7 +268,7 @@ impl Hunt<'_> {
         let reached = situations::reached(
             executed,
             &subject.facts_of(&ran.args),
-            self.offer.speed.failover_ms,
+            self.capabilities.speed.failover_ms,
         );
         self.summary
             .count(&ran, excuse.is_some(), &reasons, &reached);
@@ -283,7 +282,7 @@ impl Hunt<'_> {
         let is_first = !new.is_empty() && known.map(|group| group.runs += 1).is_none();
         let mut place = None;
         if is_first || is_broken && self.summary.of(verdict) <= BROKEN_STORED {
-            let folder = Folder::create(&subject.args.out, ran.trial.seed)?;
+            let folder = Folder::create(&subject.args.get(&flags::OUT), ran.trial.seed)?;
             let stored = ran.store(folder.path())?;
             place = Some((folder.path().to_owned(), stored.replay.clone()));
             self.say(&format!(
@@ -327,7 +326,7 @@ impl Hunt<'_> {
 
     /// A line for each real run, and about twenty lines for a simulated hunt.
     fn show_progress(&mut self, ran: &Ran) {
-        if !self.offer.is_simulated {
+        if !self.capabilities.is_simulated {
             let (number, word) = (self.summary.runs, ran.outcome.verdict.verdict.word());
             let (seed, faults) = (ran.trial.seed, ran.args.nemesis());
             self.say(&format!("run {number} (seed {seed}; {faults}): {word}"));
@@ -345,11 +344,11 @@ impl Hunt<'_> {
         };
         let left = deadline.saturating_duration_since(Instant::now());
         let share = if self.args.fail_fast { 1 } else { SHRINK_SHARE };
-        let time = (left / share).min(shrink::usual_time(self.offer.is_simulated));
+        let time = (left / share).min(shrink::usual_time(self.capabilities.is_simulated));
         let (Some(group), false) = (self.summary.groups.last_mut(), time.is_zero()) else {
             return Ok(());
         };
-        let is_verbose = self.progress_due.is_some() && !self.offer.is_simulated;
+        let is_verbose = self.progress_due.is_some() && !self.capabilities.is_simulated;
         let (file, plan) = shrink::shrink(
             executor,
             (&group.folder, trial),

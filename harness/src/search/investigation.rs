@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use checker::verdict::Conclusion;
 use harness_base::exit::Exit;
+use harness_base::flag::{Scope, Settings};
 use harness_search::draw::Validator as _;
 use harness_search::{Experiments, Plan, Trial};
 
-use super::args::{CLUSTER_FLAGS, name_of, shown_time};
+use super::args::shown_time;
 use super::executor::{Executor, Ran, Subject};
 use super::{Refusal, files, findings, infrastructure};
-use crate::args::{RunArgs, chains_of, schedule_of};
-use crate::run::{ReplayArgs, ReplayTargets, ReplayTimes, repeat, replay};
+use crate::options::{RunOptions, chains_of, flags, schedule_of};
+use crate::runs::{ReplayArgs, ReplayTargets, ReplayTimes, repeat, replay};
 
 /// A stored run that failed, ready to be run again.
 pub struct Failure {
@@ -68,7 +69,7 @@ impl Failure {
             json: false,
             out: PathBuf::new(),
         });
-        let (flags, trial) = split(&args.map_err(usage)?).map_err(usage)?;
+        let (cluster, trial) = split(&args.map_err(usage)?).map_err(usage)?;
         let kinds = trial.plan.kinds();
         // `harness heal` looks for journals where the runs are.
         let absolute = run.canonicalize().unwrap_or_else(|_| run.to_owned());
@@ -76,7 +77,7 @@ impl Failure {
             .ancestors()
             .filter(|it| !it.ends_with(files::SHRUNK));
         let out = runs.next().and_then(Path::parent);
-        let subject = Subject::open(flags, out.unwrap_or(run), &kinds)?;
+        let subject = Subject::open(cluster, out.unwrap_or(run), &kinds)?;
         subject
             .prepare(&trial.plan, trial.seed)
             .map_err(|why| (Exit::Usage, format!("{shown}: {why}")))?;
@@ -94,35 +95,32 @@ impl Failure {
 }
 
 /// Divides a run into the flags that name its cluster, and its plan.
-fn split(args: &RunArgs) -> anyhow::Result<(Vec<String>, Trial)> {
-    let seed = args.seed.context("the run has no seed")?;
+fn split(args: &RunOptions) -> anyhow::Result<(Settings, Trial)> {
+    let seed = args.get(&flags::SEED).context("the run has no seed")?;
     let mut plan = Plan::default();
     (plan.faults, plan.chains) = (schedule_of(args, seed)?.faults, chains_of(args, seed));
-    plan.time_ms = args.time.as_millis() as u64;
-    let is_in_plan = |name: &str| {
-        [
-            "seed",
-            "time",
-            "nemesis",
-            "overlap",
-            "requests",
-            "cut-clients",
-            "fail-fast",
-        ]
-        .contains(&name)
-            || name == "ambush" && !plan.chains.is_empty()
-    };
-    let mut words = repeat::flags(args, seed);
-    words.retain(|word| !is_in_plan(name_of(word)));
+    plan.time_ms = args.get(&flags::TIME).as_millis() as u64;
+    let mut settings = repeat::lasting(args);
+    let replaced = [
+        "time",
+        "nemesis",
+        "overlap",
+        "requests",
+        "cut-clients",
+        "fail-fast",
+    ];
+    settings.retain(|it| !replaced.contains(&it.flag.name));
+    settings.retain(|it| !it.is(&flags::AMBUSH) || plan.chains.is_empty());
     // The default rate follows from the length of the run, which shrinking changes.
-    if args.rate.is_none() && args.workload != crate::args::Workload::LargeBatch {
-        words.push(format!("--rate={}", args.rate()));
+    if args.get(&flags::RATE).is_none()
+        && args.get(&flags::WORKLOAD) != crate::options::Workload::LargeBatch
+    {
+        settings.set(&flags::RATE, args.rate());
     }
-    let (flags, settings) = words
-        .into_iter()
-        .partition(|it| CLUSTER_FLAGS.contains(&name_of(it)));
-    plan.settings = settings;
-    Ok((flags, Trial::new(plan, seed)))
+    plan.settings = settings.clone();
+    plan.settings.retain(|it| it.flag.scope != Scope::Cluster);
+    settings.retain(|it| it.flag.scope == Scope::Cluster);
+    Ok((settings, Trial::new(plan, seed)))
 }
 
 /// Looks for one anomaly.

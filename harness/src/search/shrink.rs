@@ -15,7 +15,8 @@ use super::executor::{Executor, Ran};
 use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish};
 use super::investigation::{Failure, Investigation};
 use super::{Refusal, infrastructure};
-use crate::run::quoted;
+use crate::options::flags;
+use crate::runs::quoted;
 
 pub fn usual_time(is_simulated: bool) -> Duration {
     Duration::from_secs(if is_simulated { 60 } else { 1_800 })
@@ -102,7 +103,7 @@ pub fn shrink(
             anomaly: anomaly.to_owned(),
             faults_before,
             faults: plan.describe(),
-            settings: plan.settings.clone(),
+            settings: plan.settings.words(),
             rate: Rate::new(0, 0),
             finished: false,
             replay: format!("{} replay {}", called(), quoted(&folder.shown(smallest))),
@@ -139,7 +140,7 @@ pub fn shrink(
     } else {
         Effort::REAL
     };
-    let shrunk = harness_search::shrink::shrink(trial, effort, &mut investigation);
+    let shrunk = harness_search::shrink::shrink(trial, flags::ALL, effort, &mut investigation);
     let (runs, seconds) = (investigation.runs, investigation.elapsed().as_secs_f64());
     let error = investigation.error.take();
     best.map(store).transpose()?;

@@ -1,18 +1,17 @@
 //! Finds out what a hunt may draw on its cluster, and how fast a real cluster reacts.
 
 use harness_base::exit::Exit;
-use harness_kafka::wire::odd::Oddity;
+use harness_base::flag::{Need, Setting, Timer};
 use harness_run::Features;
-use harness_search::draw::{Offer, Timer};
+use harness_search::draw::Capabilities;
 use harness_search::{Plan, Step, Trial};
 use nemesis::executor::ExecutedFault;
 use nemesis::{Action, Chain, FaultKind, Listener, Replica, Shape, Target, Trigger};
 
-use super::args::name_of;
 use super::executor::{Executor, Ran, Subject};
 use super::{Refusal, infrastructure};
-use crate::args::{Choice, NemesisList, RuntimeName};
-use crate::run::availability;
+use crate::options::{Choice, RunOptions, RuntimeName, flags};
+use crate::runs::availability;
 
 /// A real cluster serves this many consecutive seeds before its timers are drawn again.
 const SEEDS_PER_CLUSTER: u64 = 12;
@@ -26,7 +25,7 @@ pub fn kinds(subject: &Subject) -> Result<Vec<FaultKind>, Refusal> {
     if args.runtime() != RuntimeName::External {
         availability::find_cluster(&mut args).map_err(|why| (Exit::Infrastructure, why))?;
     }
-    args.nemesis = Some(NemesisList(Vec::new(), Choice::All));
+    args.set_nemesis(Vec::new(), Choice::All);
     let all = args.nemesis().0;
     let is_owned = args.runtime() != RuntimeName::External;
     // Request faults happen in the harness's own proxy. Only our broker promises to survive a new
@@ -72,20 +71,23 @@ fn reference_timers(is_simulated: bool) -> Vec<Timer> {
 }
 
 /// Says what may be drawn. It starts or joins a real cluster.
-pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Refusal> {
+pub fn capabilities(
+    executor: &mut Executor,
+    kinds: Vec<FaultKind>,
+) -> Result<Capabilities, Refusal> {
     let features = executor.features().map_err(infrastructure)?;
-    let (subject, mut offer) = (&mut executor.subject, Offer::default());
+    let (subject, mut cluster) = (&mut executor.subject, Capabilities::default());
     let args = &subject.args;
-    offer.kinds = kinds;
-    offer.is_simulated = subject.is_simulated();
-    offer.seeds_per_cluster = if offer.is_simulated {
+    cluster.kinds = kinds;
+    cluster.is_simulated = subject.is_simulated();
+    cluster.seeds_per_cluster = if cluster.is_simulated {
         1
     } else {
         SEEDS_PER_CLUSTER
     };
-    offer.services = args.layout().service_targets();
-    offer.timers = match args.target_file() {
-        _ if args.is_our_broker() => reference_timers(offer.is_simulated),
+    cluster.services = args.layout().service_targets();
+    cluster.timers = match args.target_file() {
+        _ if args.is_our_broker() => reference_timers(cluster.is_simulated),
         Some(file) if args.runtime() != RuntimeName::External => {
             let timers = file.timers().iter();
             timers
@@ -94,105 +96,69 @@ pub fn offer(executor: &mut Executor, kinds: Vec<FaultKind>) -> Result<Offer, Re
         }
         _ => Vec::new(),
     };
-    for (name, value) in &args.target.broker_config {
-        if let Some(at) = offer.timers.iter().position(|timer| timer.name == *name) {
-            offer.timers.remove(at);
+    for (name, value) in &args.get(&flags::BROKER_CONFIG) {
+        if let Some(at) = cluster.timers.iter().position(|timer| timer.name == *name) {
+            cluster.timers.remove(at);
             let ms = value.rsplit('-').next().and_then(|it| it.parse().ok());
             let ms = ms.filter(|_| name.ends_with("ms")).unwrap_or(0);
-            offer.speed.failover_ms = offer.speed.failover_ms.max(ms);
+            cluster.speed.failover_ms = cluster.speed.failover_ms.max(ms);
         }
     }
-    let mut fixed = Vec::new();
-    if !args.is_our_broker() {
-        fixed.push("durability");
+    cluster.flags = flags::ALL;
+    cluster.given = args.settings.clone();
+    cluster.given.derive(&flags::COMPACTION, args.compacts());
+    if features.is_some_and(|it| !it.idempotence) {
+        subject.given.set(&flags::NO_IDEMPOTENCE, true);
     }
-    if args.is_given("topic") {
-        fixed.extend(["partitions", "replication-factor", "min-insync-replicas"]);
-        fixed.extend(["change-topics", "delete-records", "compare-replicas"]);
-        // Aborted records would reach the topic's other consumers.
-        fixed.extend(["transactions", "processors"]);
+    for flag in flags::ALL {
+        let is_possible = flag.needs.iter().all(|it| is_met(*it, args, features));
+        if !is_possible || subject.given.is_given(flag) {
+            cluster.fixed.push(flag.name);
+        }
     }
-    if !args.idempotence() {
-        fixed.push("transactions");
+    Ok(cluster)
+}
+
+/// A simulated cluster has no `features`, and lacks none.
+fn is_met(need: Need, args: &RunOptions, features: Option<Features>) -> bool {
+    let has = |feature: fn(Features) -> bool| features.is_none_or(feature);
+    match need {
+        Need::ReferenceBroker => args.is_our_broker(),
+        Need::OwnTopic => !args.is_given(&flags::TOPIC),
+        Need::FrequentCleaning => !args.cleaner_settings().is_empty(),
+        Need::Idempotence => has(|it| it.idempotence),
+        Need::Transactions => has(|it| it.transactions) && args.idempotence(),
+        Need::TransactionVersion2 => has(|it| it.transaction_version_2),
+        Need::Groups => has(|it| it.groups),
+        Need::ConsumerProtocol => has(|it| it.consumer_protocol),
+        Need::CreateTopics => has(|it| it.create_topics),
+        Need::AlterTopics => has(|it| it.alter_topics),
+        Need::DeleteRecords => has(|it| it.delete_records),
+        Need::NoOddity => args.odd().is_empty(),
+        Need::Without(oddity) => args.odd().iter().all(|it| it.name() != oddity),
     }
-    offer.has_transactions = args.transactions;
-    offer.has_compaction = args.compacts();
-    // A cleaner that cannot be told to run often would make most such runs vacuous.
-    if args.cleaner_settings().is_empty() || !args.odd().is_empty() {
-        fixed.push("compaction");
-    }
-    if !args.odd().is_empty() {
-        fixed.extend(["transaction-version", "client-library", "group-protocol"]);
-    }
-    // These oddities would cause further findings, which are true but not among their own.
-    for (oddity, flag) in [
-        (Oddity::OldMetadata, "change-topics"),
-        (Oddity::LaggingEnds, "acks"),
-        (Oddity::LaggingEnds, "transactions"),
-        (Oddity::LaggingEnds, "delete-records"),
-        (Oddity::MovingStart, "delete-records"),
-    ] {
-        fixed.extend(args.odd().contains(&oddity).then_some(flag));
-    }
-    let lacks = |has: fn(Features) -> bool| features.is_some_and(|it| !has(it));
-    for (is_missing, flags) in [
-        (lacks(|it| it.transactions), &["transactions"][..]),
-        (
-            lacks(|it| it.transaction_version_2),
-            &["transaction-version"],
-        ),
-        (lacks(|it| it.consumer_protocol), &["group-protocol"]),
-        (
-            lacks(|it| it.idempotence),
-            &["pipeline", "new-producer-every"],
-        ),
-        (
-            lacks(|it| it.create_topics),
-            &["replication-factor", "min-insync-replicas"],
-        ),
-        (
-            lacks(|it| it.create_topics && it.alter_topics),
-            &["change-topics"],
-        ),
-        (lacks(|it| it.delete_records), &["delete-records"]),
-        (lacks(|it| it.groups), &["members", "processors"]),
-    ] {
-        fixed.extend(flags.iter().filter(|_| is_missing));
-    }
-    if lacks(|it| it.idempotence) {
-        subject.flags.push("--no-idempotence".to_owned());
-    }
-    fixed.extend(subject.flags.iter().map(|word| name_of(word)));
-    offer.fixed = fixed.into_iter().map(str::to_owned).collect();
-    Ok(offer)
 }
 
 /// A plan that kills a leader until there is another, and cuts a follower off until the ISR has
 /// shrunk, as far as the cluster has these faults. Chains do not measure their faults, so it ends
 /// with a partition that is measured.
-pub fn calibration(offer: &Offer, brokers: u32, seed: u64) -> Trial {
+pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
     let mut plan = Plan::default();
-    let light = [
-        "messages=1",
-        "batch=8",
-        "rate=100",
-        "size=100",
-        "trickles=0",
-        "producers=1",
+    let light_and_brief = [
+        Setting::of(&flags::MESSAGES, 1),
+        Setting::of(&flags::BATCH, 8),
+        Setting::of(&flags::RATE, 100.0),
+        Setting::of(&flags::SIZE, 100..=100),
+        Setting::of(&flags::TRICKLES, 0),
+        Setting::of(&flags::PRODUCERS, 1),
+        Setting::of(&flags::PARTITIONS, 1),
+        Setting::of(&flags::MEMBERS, 0),
+        Setting::of(&flags::NO_RESTART, true),
+        Setting::of(&flags::COMPARE_REPLICAS, "off".to_owned()),
     ];
-    let brief = [
-        "partitions=1",
-        "members=0",
-        "no-restart",
-        "compare-replicas=off",
-    ];
-    let is_free = |word: &&str| offer.fixed.iter().all(|it| it != name_of(word));
-    plan.settings = light
-        .into_iter()
-        .chain(brief)
-        .filter(is_free)
-        .map(|it| format!("--{it}"))
-        .collect();
+    plan.settings = light_and_brief.into_iter().collect();
+    plan.settings
+        .retain(|it| !cluster.fixed.contains(&it.flag.name));
     plan.time_ms = 2_000;
     let target = Target::Leader { partition: 0 };
     let follower = Target::Replica {
@@ -219,14 +185,14 @@ pub fn calibration(offer: &Offer, brokers: u32, seed: u64) -> Trial {
     for (actions, until) in [(cuts, Trigger::IsrShrunk), (stops, Trigger::NewLeader)] {
         let mut possible = actions
             .into_iter()
-            .filter(|it| offer.kinds.contains(&it.kind()));
+            .filter(|it| cluster.kinds.contains(&it.kind()));
         if let Some(action) = possible.next().filter(|_| brokers >= 3) {
             let step = Step::new(action, 1).until(until);
             let at_ms = 500 + plan.faults.len() as u64;
             plan.push_chain(at_ms, Chain::new(0, MEASURE_WITHIN_MS), vec![step]);
         }
     }
-    if brokers >= 2 && offer.kinds.contains(&FaultKind::Partition) {
+    if brokers >= 2 && cluster.kinds.contains(&FaultKind::Partition) {
         let target = Target::Follower { partition: 0 };
         let mut isolate = cut(&[], &[]);
         isolate
@@ -239,7 +205,7 @@ pub fn calibration(offer: &Offer, brokers: u32, seed: u64) -> Trial {
 }
 
 /// Adopts the speed that a [`calibration`] has shown. Returns false if it has shown none.
-pub fn adopt_speed(ran: &Ran, offer: &mut Offer) -> bool {
+pub fn adopt_speed(ran: &Ran, cluster: &mut Capabilities) -> bool {
     let took = |is_wanted: fn(FaultKind) -> bool| {
         let faults = ran.outcome.summary.executed.iter().flatten();
         let chained = faults.filter(|it| it.measured["partition-states"].is_array());
@@ -260,12 +226,12 @@ pub fn adopt_speed(ran: &Ran, offer: &mut Offer) -> bool {
         Some((changed.or(*healed_ms)? - asked_ms).clamp(500, MEASURE_WITHIN_MS))
     };
     let (failover, shrink) = (took(FaultKind::stops_brokers), took(FaultKind::is_of_links));
-    offer.speed.failover_ms = failover.unwrap_or(offer.speed.failover_ms);
-    offer.speed.isr_shrink_ms = shrink.unwrap_or(offer.speed.failover_ms);
+    cluster.speed.failover_ms = failover.unwrap_or(cluster.speed.failover_ms);
+    cluster.speed.isr_shrink_ms = shrink.unwrap_or(cluster.speed.failover_ms);
     let is_known = |ms: Option<u64>| ms.is_some_and(|ms| ms < MEASURE_WITHIN_MS);
-    if !is_known(failover) || !is_known(shrink) && offer.kinds.contains(&FaultKind::Partition) {
+    if !is_known(failover) || !is_known(shrink) && cluster.kinds.contains(&FaultKind::Partition) {
         // Any limit would be a guess, and could raise a false alarm.
-        offer.fixed.push("failover-limit".to_owned());
+        cluster.fixed.push(flags::FAILOVER_LIMIT.name);
     }
     failover.or(shrink).is_some()
 }

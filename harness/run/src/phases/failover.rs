@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use harness_base::flag::Flag;
+use harness_base::flag::{Flag, Theme};
 use harness_workload::clients::Acks;
 use nemesis::{Action, Replica, Shape, Step, StepKind, Target};
 use serde_json::Value as Json;
@@ -12,14 +12,19 @@ use tokio::time::Instant;
 
 use crate::config::Config;
 
-/// `--failover-limit`.
-pub const FAILOVER_LIMIT: Flag = Flag::number(
-    "failover-limit",
-    0,
-    86_400,
-    "Seconds within which writes must be acknowledged again while a fault takes down one broker; 0 \
-     turns the check off",
-);
+harness_base::flags! {
+    Faults;
+
+    /// Seconds within which writes must be acknowledged again while a fault takes down one broker;
+    /// 0 turns the check off.
+    FAILOVER_LIMIT: Flag<u64> = Flag::number("failover-limit", "N", 0, 86_400)
+        .default("0")
+        .drawn(|draw, _| {
+            if draw.theme == Theme::Outage {
+                draw.set(&FAILOVER_LIMIT, draw.speed.failover_limit());
+            }
+        });
+}
 
 /// Watches the acknowledgements during such faults.
 #[derive(Default)]
@@ -42,7 +47,7 @@ impl FailoverWatch {
         let replicas = number("replication-factor").unwrap_or(0);
         // Of two brokers, one is no majority for the metadata quorum.
         let can_lose_one = replicas >= 3 && number("min-isr").is_some_and(|min| min < replicas);
-        let seconds = spec.flags.number(&FAILOVER_LIMIT);
+        let seconds = spec.flags.get(&FAILOVER_LIMIT);
         // A transaction also waits for its coordinator, which has timeouts of its own.
         let applies = seconds > 0 && can_lose_one && spec.acks != Acks::Zero && !spec.transactions;
         Self {

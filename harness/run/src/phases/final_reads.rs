@@ -39,7 +39,7 @@ impl Run<'_> {
             return Ok(());
         }
         self.drain("drain", workload).await?;
-        let restarts = !self.config.workload.flags.is_on(&NO_RESTART);
+        let restarts = !self.config.workload.flags.get(&NO_RESTART);
         if restarts && self.backend.can_restart() && self.is_healthy() {
             self.restart().await?;
             if !self.nothing_to_read {

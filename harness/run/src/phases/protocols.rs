@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
+use harness_base::flag::Setting;
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::workloads::{TRANSACTION_VERSION, WorkloadSpec};
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
@@ -52,7 +53,8 @@ impl Run<'_> {
             }
             None => TransactionVersion::V1,
         };
-        (spec.flags).set_text(&TRANSACTION_VERSION, &version.level().to_string());
+        spec.flags
+            .insert(&Setting::of(&TRANSACTION_VERSION, version));
         Ok(spec)
     }
 

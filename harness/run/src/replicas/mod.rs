@@ -14,7 +14,7 @@ mod restart;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use harness_base::flag::Flag;
+use harness_base::flag::{Flag, Need, Optional};
 use harness_kafka::kafka::{PartitionView, newest};
 use harness_workload::sampler::Sampler;
 use harness_workload::traffic::Clients;
@@ -23,15 +23,23 @@ use tokio::time::{Instant, sleep};
 use crate::config::Config;
 use crate::shutdown::ShutdownSignal;
 
-/// `--compare-replicas`.
-pub const COMPARE_REPLICAS: Flag = Flag::text(
-    "compare-replicas",
-    "HOW",
-    |text| Method::named(text).map(drop),
-    "How each replica is read at the end: `elect` makes it leader by an election, `restart` by \
-     stopping other brokers, `auto` reads the reference broker's disks and otherwise elects, and \
-     `off` reads none [default: auto]",
-);
+harness_base::flags! {
+    Results;
+
+    /// How each replica is read at the end: `elect` makes it leader by an election, `restart` by
+    /// stopping other brokers, `auto` reads the reference broker's disks and otherwise elects, and
+    /// `off` reads none [default: auto].
+    COMPARE_REPLICAS: Optional<String> =
+        Flag::text("compare-replicas", "HOW", |text| Method::named(text).map(|_| text.to_owned()))
+            .shown(String::clone)
+            .needs(&[Need::OwnTopic])
+            .drawn(|draw, rng| {
+                // On a real cluster it takes longer than the faults do.
+                if !draw.is_simulated && rng.percent(70) {
+                    draw.set(&COMPARE_REPLICAS, "off".to_owned());
+                }
+            });
+}
 
 /// The timeout of one request.
 const WITHIN: Duration = Duration::from_secs(4);

@@ -92,9 +92,9 @@ pub(super) async fn missing(
     };
     let spec = &config.workload;
     let denied = denied_on_topic(conn, topic).await;
-    let changes_topics = spec.flags.is_on(&CHANGE_TOPICS);
+    let changes_topics = spec.flags.get(&CHANGE_TOPICS);
     let removes_topic = spec.existing_topic().is_none() && !config.keep;
-    let deletes_records = spec.flags.is_on(&DELETE_RECORDS);
+    let deletes_records = spec.flags.get(&DELETE_RECORDS);
     for &operation in &denied {
         let is_required = match operation {
             DESCRIBE | READ | WRITE => true,

@@ -4,6 +4,8 @@
 //! provokes one, may keep a broker from hearing of it, hits a broker that takes part in it, and
 //! forces an election, which exposes whatever has gone wrong. Other chains are wholly random.
 
+use harness_base::flag::Speed;
+use harness_base::rng::Rng;
 use nemesis::Trigger::{
     Acknowledgement, BrokerBack, IsrExpanded, IsrShrunk, LastFault, LeaderAlone, NewController,
     NewLeader, NextFault, PreviousFault, PreviousHealed,
@@ -11,15 +13,15 @@ use nemesis::Trigger::{
 use nemesis::{Action, FaultKind, Listener, NodeId, Replica, Shape, Target, Trigger};
 use rand::Rng as _;
 
-use super::{Dice, Offer, Speed};
+use super::Capabilities;
 use crate::{Facts, Step};
 
 type Draw<'a> = fn(&mut Chains<'a>) -> Vec<Step>;
 
 pub(super) struct Chains<'a> {
-    pub dice: Dice,
+    pub rng: Rng,
     pub facts: &'a Facts,
-    offer: &'a Offer,
+    capabilities: &'a Capabilities,
     speed: Speed,
     /// The offered kinds that make sense with this many brokers.
     pub offered: Vec<FaultKind>,
@@ -32,8 +34,13 @@ pub(super) struct Chains<'a> {
 }
 
 impl<'a> Chains<'a> {
-    pub fn new(mut dice: Dice, offer: &'a Offer, facts: &'a Facts, speed: Speed) -> Self {
-        let mut offered = offer.kinds.clone();
+    pub fn new(
+        mut rng: Rng,
+        capabilities: &'a Capabilities,
+        facts: &'a Facts,
+        speed: Speed,
+    ) -> Self {
+        let mut offered = capabilities.kinds.clone();
         offered.retain(|kind| facts.brokers > 1 || !kind.needs_two_brokers());
         offered.retain(|kind| facts.syncs || *kind != FaultKind::Blackout);
         let mut stopping = offered.clone();
@@ -43,10 +50,10 @@ impl<'a> Chains<'a> {
             stopping.retain(|kind| kind.is_power_loss());
         }
         let mut chains = Self {
-            kinds: dice.some(&stopping, 1..=3),
-            dice,
+            kinds: rng.some(&stopping, 1..=3),
+            rng,
             facts,
-            offer,
+            capabilities,
             speed,
             offered,
             partition: 0,
@@ -57,13 +64,13 @@ impl<'a> Chains<'a> {
     }
 
     pub fn next_chain(&mut self) {
-        self.partition = self.dice.0.random_range(0..self.facts.partitions.max(1));
+        self.partition = self.rng.0.random_range(0..self.facts.partitions.max(1));
         self.drawn.clear();
     }
 
     /// A fault of this kind, as a schedule would draw it.
     pub fn action(&mut self, kind: FaultKind) -> Action {
-        let (seed, facts) = (self.dice.0.random(), self.facts);
+        let (seed, facts) = (self.rng.0.random(), self.facts);
         kind.draw_action(seed, facts.brokers, facts.partitions.max(1))
     }
 
@@ -75,18 +82,18 @@ impl<'a> Chains<'a> {
     fn follower(&mut self) -> Target {
         // The first follower is the next leader, so what it lacks is lost.
         let roles = [(2, Replica::FirstFollower), (1, Replica::LastFollower)];
-        let which = self.dice.weighted(&roles);
+        let which = self.rng.weighted(&roles);
         Target::Replica { which }
     }
 
     /// A wait that is usually much shorter than a failover.
-    fn moment(&mut self) -> u64 {
-        self.dice.log_uniform(5, self.speed.failover_ms / 2)
+    fn short_delay_ms(&mut self) -> u64 {
+        self.rng.log_uniform(5, self.speed.failover_ms / 2)
     }
 
     /// A time that the cluster's timers may or may not outlast.
-    fn pause(&mut self) -> u64 {
-        self.dice.log_uniform(100, self.speed.failover_ms * 3 / 2)
+    fn long_delay_ms(&mut self) -> u64 {
+        self.rng.log_uniform(100, self.speed.failover_ms * 3 / 2)
     }
 
     fn offers(&self, action: Action) -> Option<Action> {
@@ -112,7 +119,7 @@ impl<'a> Chains<'a> {
     fn stop(&mut self, target: &Target) -> Option<Action> {
         let mut kinds = self.kinds.clone();
         kinds.retain(|kind| kind.stops_brokers());
-        let kind = self.dice.some(&kinds, 1..=1).pop();
+        let kind = self.rng.some(&kinds, 1..=1).pop();
         let fallbacks = [FaultKind::Kill, FaultKind::Pause, FaultKind::Stop];
         (kind.into_iter().chain(fallbacks)).find_map(|kind| self.aimed(kind, target))
     }
@@ -146,7 +153,7 @@ impl<'a> Chains<'a> {
     /// Keeps a broker from hearing the controller, and sometimes from being heard.
     fn cut_controller(&mut self, target: &Target) -> Option<Action> {
         let (target, deaf) = (target.clone(), true);
-        let shape = match self.dice.percent(50) {
+        let shape = match self.rng.percent(50) {
             true => Shape::OneWay { target, deaf },
             false => Shape::Isolate { target },
         };
@@ -155,7 +162,7 @@ impl<'a> Chains<'a> {
 
     /// Stops a follower from replicating.
     fn remove(&mut self, target: &Target) -> Option<Action> {
-        let cut = match self.dice.0.random_range(0..10) {
+        let cut = match self.rng.0.random_range(0..10) {
             0..6 => self.cut_replication(target),
             6 => self.isolate(target),
             _ => None,
@@ -165,7 +172,7 @@ impl<'a> Chains<'a> {
 
     /// Makes a broker lose its leadership, if the fault lasts.
     fn depose(&mut self, target: &Target) -> Option<Action> {
-        let cut = match self.dice.0.random_range(0..10) {
+        let cut = match self.rng.0.random_range(0..10) {
             0 | 1 => self.isolate(target),
             2 => self.cut_controller(target),
             _ => None,
@@ -175,10 +182,10 @@ impl<'a> Chains<'a> {
 
     /// A fault that lasts until shortly after the end of the chain.
     fn throughout(&mut self, action: Option<Action>) -> Option<Step> {
-        let for_ms = if self.dice.percent(50) {
-            self.moment()
+        let for_ms = if self.rng.percent(50) {
+            self.short_delay_ms()
         } else {
-            self.pause()
+            self.long_delay_ms()
         };
         Some(Step::new(action?, for_ms).until(LastFault))
     }
@@ -186,10 +193,10 @@ impl<'a> Chains<'a> {
     /// Deposes the leader. It is back before the cluster notices, or after the election.
     fn election(&mut self, when: Trigger, wait_ms: u64) -> Option<Step> {
         let action = self.depose(&self.leader())?;
-        let step = match self.dice.0.random_range(0..10) {
-            0..3 if action.kind().stops_brokers() => Step::new(action, self.moment()),
-            0..5 => Step::new(action, self.pause()),
-            _ => Step::new(action, self.pause()).until(NewLeader),
+        let step = match self.rng.0.random_range(0..10) {
+            0..3 if action.kind().stops_brokers() => Step::new(action, self.short_delay_ms()),
+            0..5 => Step::new(action, self.long_delay_ms()),
+            _ => Step::new(action, self.long_delay_ms()).until(NewLeader),
         };
         Some(step.when(when, wait_ms))
     }
@@ -204,7 +211,7 @@ impl<'a> Chains<'a> {
             (5, Self::coordination),
             (10, Self::random),
         ];
-        let steps = self.dice.weighted(&draws)(self);
+        let steps = self.rng.weighted(&draws)(self);
         self.with_slow_disks(steps)
     }
 
@@ -212,11 +219,14 @@ impl<'a> Chains<'a> {
     fn with_slow_disks(&mut self, steps: Vec<Step>) -> Vec<Step> {
         let loses_power = steps.iter().any(|it| it.action.kind().is_power_loss());
         // A real broker that does not sync each write leaves that to the kernel, for half a minute.
-        if !loses_power || !self.offer.is_simulated && !self.facts.syncs || self.dice.percent(25) {
+        if !loses_power
+            || !self.capabilities.is_simulated && !self.facts.syncs
+            || self.rng.percent(25)
+        {
             return steps;
         }
         let most_ms = if self.facts.syncs { 400 } else { 8_000 };
-        let sync_ms = self.dice.log_uniform(most_ms / 8, most_ms) as u32;
+        let sync_ms = self.rng.log_uniform(most_ms / 8, most_ms) as u32;
         let slow = (1..=self.facts.brokers).filter_map(|node| {
             let target = Target::Node { node: NodeId(node) };
             let action = self.offers(Action::SlowDisk { target, sync_ms })?;
@@ -234,7 +244,7 @@ impl<'a> Chains<'a> {
     pub fn failovers(&mut self) -> Vec<Step> {
         let (leader, follower) = (self.leader(), self.follower());
         let order = (1..=self.facts.brokers).map(NodeId).collect();
-        let lag = match self.dice.0.random_range(0..10) {
+        let lag = match self.rng.0.random_range(0..10) {
             0 | 1 => self.cut_replication(&follower),
             2 => self.cut_replication(&leader),
             3..6 => self.cut(Shape::Ring { order }, &[Listener::Replication], &[]),
@@ -243,14 +253,14 @@ impl<'a> Chains<'a> {
         };
         let lag = lag.filter(|it| self.facts.brokers >= 3 || it.target().is_some());
         let mut steps = Vec::from_iter(self.throughout(lag));
-        let (when, wait_ms) = match self.dice.percent(30) {
+        let (when, wait_ms) = match self.rng.percent(30) {
             true => (Acknowledgement, 0),
-            false => (PreviousFault, self.pause() / 2),
+            false => (PreviousFault, self.long_delay_ms() / 2),
         };
         steps.extend(self.election(when, wait_ms));
-        for _ in 0..self.dice.weighted(&[(2, 0), (4, 1), (4, 2)]) {
-            let wait_ms = self.moment();
-            if self.dice.percent(70) {
+        for _ in 0..self.rng.weighted(&[(2, 0), (4, 1), (4, 2)]) {
+            let wait_ms = self.short_delay_ms();
+            if self.rng.percent(70) {
                 let when = match steps.last().is_some_and(causes_election) {
                     true => NewLeader,
                     false => PreviousHealed,
@@ -259,7 +269,10 @@ impl<'a> Chains<'a> {
                 continue;
             }
             // The successor fails while it is being elected.
-            let (successor, for_ms) = (self.follower(), self.pause() + self.speed.failover_ms);
+            let (successor, for_ms) = (
+                self.follower(),
+                self.long_delay_ms() + self.speed.failover_ms,
+            );
             let step = self.stop(&successor).map(|it| Step::new(it, for_ms));
             if let Some(first) = steps.pop() {
                 steps.push(
@@ -276,26 +289,26 @@ impl<'a> Chains<'a> {
     /// Followers leave the ISR, and then the leader fails.
     fn shrink(&mut self) -> Vec<Step> {
         let (leader, follower) = (self.leader(), self.follower());
-        let (removal, shrunk) = match self.dice.0.random_range(0..10) {
+        let (removal, shrunk) = match self.rng.0.random_range(0..10) {
             0..5 => (self.cut_replication(&leader), LeaderAlone),
             5 => (self.aimed(FaultKind::KillFollowers, &leader), LeaderAlone),
             _ => (self.remove(&follower), IsrShrunk),
         };
         let removal = removal.or_else(|| self.remove(&follower));
         let mut steps = Vec::from_iter(self.throughout(removal));
-        let wait_ms = self.moment();
-        if self.dice.percent(20) {
+        let wait_ms = self.short_delay_ms();
+        if self.rng.percent(20) {
             // The leader's proposal, or the response to it, does not arrive.
-            let (cut, for_ms) = (self.cut_controller(&leader), self.pause());
-            let start = self.dice.0.random_range(0..=self.speed.isr_shrink_ms);
+            let (cut, for_ms) = (self.cut_controller(&leader), self.long_delay_ms());
+            let start = self.rng.0.random_range(0..=self.speed.isr_shrink_ms);
             steps.extend(cut.map(|it| {
                 Step::new(it, for_ms)
                     .until(NewLeader)
                     .when(PreviousFault, start)
             }));
-        } else if shrunk == LeaderAlone && self.dice.percent(60) {
+        } else if shrunk == LeaderAlone && self.rng.percent(60) {
             // No other replica is in sync, so only what it has on disk counts.
-            let (stop, for_ms) = (self.crash(&leader), self.pause());
+            let (stop, for_ms) = (self.crash(&leader), self.long_delay_ms());
             steps.extend(stop.map(|it| Step::new(it, for_ms).when(shrunk, wait_ms)));
         } else {
             steps.extend(self.election(shrunk, wait_ms));
@@ -308,13 +321,13 @@ impl<'a> Chains<'a> {
         let (leader, follower) = (self.leader(), self.follower());
         let removal = self
             .cut_replication(&follower)
-            .filter(|_| self.dice.percent(80));
+            .filter(|_| self.rng.percent(80));
         let removal = removal.or_else(|| self.stop(&follower));
-        let away_ms = self.moment();
+        let away_ms = self.short_delay_ms();
         let mut steps = Vec::from_iter(removal.map(|it| Step::new(it, away_ms).until(IsrShrunk)));
         let hidden = self
             .cut_controller(&leader)
-            .filter(|_| self.dice.percent(85));
+            .filter(|_| self.rng.percent(85));
         let is_heard = !matches!(
             &hidden,
             Some(Action::Partition {
@@ -323,31 +336,31 @@ impl<'a> Chains<'a> {
             })
         );
         let until = if is_heard { LastFault } else { NextFault };
-        let for_ms = self.pause() / 2;
+        let for_ms = self.long_delay_ms() / 2;
         steps.extend(hidden.map(|it| Step::new(it, for_ms).when(PreviousHealed, 0).until(until)));
         // An expansion that the controller has not heard of cannot be seen, only guessed at.
         let (when, wait_ms) = match is_heard {
             true => (IsrExpanded, 0),
             false => (
                 PreviousFault,
-                self.dice.log_uniform(200, self.speed.failover_ms / 2),
+                self.rng.log_uniform(200, self.speed.failover_ms / 2),
             ),
         };
-        let (restart, cut) = match self.dice.0.random_range(0..10) {
+        let (restart, cut) = match self.rng.0.random_range(0..10) {
             0 => (self.stop(&follower), None),
             1..7 if is_heard => (None, self.cut_replication(&follower)),
             1..9 => (self.crash(&follower), self.cut_replication(&follower)),
             _ => (self.stop(&follower), self.cut_replication(&follower)),
         };
-        let down_ms = self.moment() / 4;
+        let down_ms = self.short_delay_ms() / 4;
         let restart = restart.map(|it| Step::new(it, down_ms));
-        let mut blows = restart.into_iter().chain(self.throughout(cut));
-        steps.extend(blows.next().map(|it| it.when(when, wait_ms)));
-        steps.extend(blows);
-        let (when, wait_ms) = match self.dice.0.random_range(0..10) {
-            0..8 if !is_heard => (IsrExpanded, self.moment() / 4),
-            0..6 => (Acknowledgement, self.moment()),
-            _ => (PreviousFault, self.pause()),
+        let mut faults = restart.into_iter().chain(self.throughout(cut));
+        steps.extend(faults.next().map(|it| it.when(when, wait_ms)));
+        steps.extend(faults);
+        let (when, wait_ms) = match self.rng.0.random_range(0..10) {
+            0..8 if !is_heard => (IsrExpanded, self.short_delay_ms() / 4),
+            0..6 => (Acknowledgement, self.short_delay_ms()),
+            _ => (PreviousFault, self.long_delay_ms()),
         };
         steps.extend(self.election(when, wait_ms));
         steps
@@ -362,14 +375,17 @@ impl<'a> Chains<'a> {
                 .transactions
                 .then_some(Target::TransactionCoordinator),
         );
-        let target = self.dice.pick(&targets);
+        let target = self.rng.pick(&targets);
         let (mut steps, mut when) = (Vec::new(), PreviousFault);
-        for _ in 0..self.dice.0.random_range(1..=3) {
-            let (wait_ms, for_ms) = (self.pause(), self.pause() + self.speed.failover_ms);
+        for _ in 0..self.rng.0.random_range(1..=3) {
+            let (wait_ms, for_ms) = (
+                self.long_delay_ms(),
+                self.long_delay_ms() + self.speed.failover_ms,
+            );
             let step = self.depose(&target).map(|it| Step::new(it, for_ms));
             steps.extend(step.map(|it| it.when(when, wait_ms)));
             when = self
-                .dice
+                .rng
                 .pick(&[PreviousHealed, PreviousHealed, NewController]);
         }
         steps
@@ -378,11 +394,11 @@ impl<'a> Chains<'a> {
     /// Two to five faults with any targets and triggers.
     pub fn random(&mut self) -> Vec<Step> {
         let mut kinds = self.kinds.clone();
-        kinds.extend(self.dice.some(&self.offered, 0..=2));
+        kinds.extend(self.rng.some(&self.offered, 0..=2));
         kinds.retain(|kind| kind.can_be_chained());
         let mut steps = Vec::new();
-        for at in 0..self.dice.0.random_range(2..=5) {
-            let Some(kind) = self.dice.some(&kinds, 1..=1).pop() else {
+        for at in 0..self.rng.0.random_range(2..=5) {
+            let Some(kind) = self.rng.some(&kinds, 1..=1).pop() else {
                 break;
             };
             let target = self.any_target(kind, at > 0);
@@ -390,7 +406,7 @@ impl<'a> Chains<'a> {
                 continue;
             };
             let later = u32::from(at > 0);
-            let when = self.dice.weighted(&[
+            let when = self.rng.weighted(&[
                 (6, PreviousFault),
                 (1, Acknowledgement),
                 (2 * later, PreviousHealed),
@@ -399,11 +415,11 @@ impl<'a> Chains<'a> {
                 (later, IsrExpanded),
                 (later, BrokerBack),
             ]);
-            let for_ms = self.dice.log_uniform(10, self.speed.failover_ms * 3);
-            let step = Step::new(action, for_ms).when(when, self.moment());
+            let for_ms = self.rng.log_uniform(10, self.speed.failover_ms * 3);
+            let step = Step::new(action, for_ms).when(when, self.short_delay_ms());
             steps.push(
                 match self
-                    .dice
+                    .rng
                     .pick(&[None, None, Some(NextFault), Some(LastFault)])
                 {
                     Some(until) => step.until(until),
@@ -430,12 +446,12 @@ impl<'a> Chains<'a> {
             ),
         ];
         let services = self
-            .offer
+            .capabilities
             .services
             .iter()
             .filter(|_| kind.is_of_one_process());
         targets.extend(services.map(|service| (1, service.clone())));
-        self.dice.weighted(&targets)
+        self.rng.weighted(&targets)
     }
 
     /// One broker is away for a long time.
@@ -443,8 +459,8 @@ impl<'a> Chains<'a> {
         let (leader, follower) = (self.leader(), self.follower());
         let cut = self
             .cut_replication(&follower)
-            .filter(|_| self.dice.percent(60));
-        let target = self.dice.pick(&[leader, follower]);
+            .filter(|_| self.rng.percent(60));
+        let target = self.rng.pick(&[leader, follower]);
         let action = cut.or_else(|| self.aimed(FaultKind::Kill, &target));
         Vec::from_iter(action.map(|it| Step::new(it, for_ms)))
     }

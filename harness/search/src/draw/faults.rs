@@ -1,40 +1,36 @@
 //! Draws the faults of a plan, by its theme.
 
+use harness_base::flag::{Speed, Theme};
+use harness_base::rng::Rng;
 use nemesis::wire::{InjectedError, Request};
 use nemesis::{Action, Chain, FaultKind, Trigger, WireFault};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
+use super::Capabilities;
 use super::chains::Chains;
-use super::{Dice, Offer, Speed, Theme};
 use crate::{Facts, Plan, Step};
 
 /// Some writes are acknowledged before the first fault.
 const LEAD_IN_MS: u64 = 700;
 /// The most request faults of one plan.
 const REQUEST_FAULTS: usize = 8;
-/// A cluster that needs this many times its usual failover is not going to make progress.
-const FAILOVERS_ALLOWED: u64 = 4;
-/// A real cluster has this many times its usual failover to recover after the faults.
-const RECOVERY_FAILOVERS: u64 = 10;
-/// Clients need this long to give up on a broker that does not respond, and to find the next.
-const CLIENT_TIMEOUT_MS: u64 = 12_000;
 
 pub(super) fn draw(
     mut plan: Plan,
-    dice: Dice,
-    (offer, facts): (&Offer, &Facts),
+    rng: Rng,
+    (capabilities, facts): (&Capabilities, &Facts),
     theme: Theme,
     speed: Speed,
 ) -> Plan {
-    let mut chains = Chains::new(dice, offer, facts, speed);
-    let pace_ms = speed.failover_ms.max(speed.isr_shrink_ms);
+    let mut chains = Chains::new(rng, capabilities, facts, speed);
+    let pace_ms = speed.slowest_ms();
     let push = |plan: &mut Plan, chains: &mut Chains<'_>, steps: Vec<Step>| {
         let chain = Chain::new(chains.partition, pace_ms * 3 / 2 + 1_500);
         plan.push_chain(plan.end_ms().max(LEAD_IN_MS) + 100, chain, steps);
         chains.next_chain();
     };
-    let rounds = if offer.is_simulated { 4 } else { 2 };
+    let rounds = if capabilities.is_simulated { 4 } else { 2 };
     match theme {
         Theme::Calm => {}
         Theme::Replication => {
@@ -45,9 +41,9 @@ pub(super) fn draw(
         }
         Theme::Requests => {
             // Real clients take longer to reconnect, and a real run longer to start and to end.
-            let steps = request_faults(&mut chains, if offer.is_simulated { 1 } else { 3 });
+            let steps = request_faults(&mut chains, if capabilities.is_simulated { 1 } else { 3 });
             push(&mut plan, &mut chains, steps.clone());
-            if offer.is_simulated || chains.dice.percent(20) {
+            if capabilities.is_simulated || chains.rng.percent(20) {
                 // A retry that meets a new leader is the harder case.
                 let during = steps
                     .into_iter()
@@ -58,7 +54,7 @@ pub(super) fn draw(
             }
         }
         Theme::Mixed => {
-            chains.kinds = chains.dice.some(&chains.offered, 1..=4);
+            chains.kinds = chains.rng.some(&chains.offered, 1..=4);
             for kind in chains.kinds.clone() {
                 alone(&mut plan, &mut chains, kind, speed);
             }
@@ -68,24 +64,17 @@ pub(super) fn draw(
             }
         }
         Theme::Outage => {
-            let limit = (pace_ms * FAILOVERS_ALLOWED + CLIENT_TIMEOUT_MS).div_ceil(1_000);
-            if !offer.fixed.iter().any(|it| it == "failover-limit") {
-                plan.set("failover-limit", limit);
-            }
-            let steps = chains.outage(limit * 1_000 + 2_000);
+            let steps = chains.outage(speed.failover_limit() * 1_000 + 2_000);
             push(&mut plan, &mut chains, steps);
         }
     }
-    if !offer.is_simulated && !offer.fixed.iter().any(|it| it == "recovery-limit") {
-        // Chains leave more to repair than single faults do, and only a failure waits this long.
-        plan.set(
-            "recovery-limit",
-            (pace_ms * RECOVERY_FAILOVERS / 1_000).max(60),
-        );
-    }
     plan.fit_time();
     if plan.faults.is_empty() {
-        plan.time_ms = if offer.is_simulated { 30_000 } else { 8_000 };
+        plan.time_ms = if capabilities.is_simulated {
+            30_000
+        } else {
+            8_000
+        };
     }
     plan
 }
@@ -97,7 +86,7 @@ fn alone(plan: &mut Plan, chains: &mut Chains<'_>, kind: FaultKind, speed: Speed
         return;
     }
     let mut longer = plan.clone();
-    let for_ms = chains.dice.log_uniform(1_000, speed.failover_ms * 2);
+    let for_ms = chains.rng.log_uniform(1_000, speed.failover_ms * 2);
     longer.push(plan.end_ms() + speed.isr_shrink_ms, for_ms, action);
     if chains.facts.promises(&longer) {
         *plan = longer;
@@ -109,7 +98,7 @@ fn alone(plan: &mut Plan, chains: &mut Chains<'_>, kind: FaultKind, speed: Speed
 fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
     let mut kinds = chains.offered.clone();
     kinds.retain(|kind| kind.is_of_the_wire() && kind.can_affect(Request::Produce));
-    let kinds = chains.dice.some(&kinds, 3..=4);
+    let kinds = chains.rng.some(&kinds, 3..=4);
     let (mut writes, mut reads) = (Vec::new(), Vec::new());
     for kind in kinds {
         for request in chains
@@ -120,7 +109,7 @@ fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
             .filter(|it| kind.can_affect(*it))
         {
             let mut action = chains.action(kind);
-            action.aim_at(request, &mut chains.dice.0);
+            action.aim_at(request, &mut chains.rng.0);
             let list = if is_write(request) {
                 &mut writes
             } else {
@@ -129,13 +118,13 @@ fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
             list.extend(on_every_broker(action));
         }
     }
-    writes.shuffle(&mut chains.dice.0);
+    writes.shuffle(&mut chains.rng.0);
     writes.truncate(REQUEST_FAULTS - 1);
-    writes.extend(chains.dice.some(&reads, 1..=2));
-    writes.shuffle(&mut chains.dice.0);
+    writes.extend(chains.rng.some(&reads, 1..=2));
+    writes.shuffle(&mut chains.rng.0);
     let step = |action| {
-        let for_ms = chains.dice.0.random_range(1_500..=3_500) * scale;
-        let wait_ms = chains.dice.0.random_range(800..=1_600) * scale;
+        let for_ms = chains.rng.0.random_range(1_500..=3_500) * scale;
+        let wait_ms = chains.rng.0.random_range(800..=1_600) * scale;
         Step::new(action, for_ms).when(Trigger::PreviousFault, wait_ms)
     };
     writes.into_iter().map(step).collect()

@@ -16,9 +16,9 @@ use checker::verdict::Conclusion;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
-use crate::args::{RunArgs, schedule_of};
-use crate::run::quoted;
-use crate::run::seeds::{Job, Runner};
+use crate::options::{RunOptions, schedule_of};
+use crate::runs::quoted;
+use crate::runs::seeds::{Job, Runner};
 pub(super) use cases::{CASES, Case};
 use harness_kafka::wire::KafkaProxy;
 use harness_kafka::wire::gross::Gross;
@@ -108,7 +108,7 @@ async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow:
     arguments.extend(FLAGS.iter().chain(case.flags).map(|&flag| flag.to_owned()));
     let run = move || {
         anyhow::ensure!(!runner.is_interrupted(), "interrupted");
-        let args = &RunArgs::parsed(arguments).map_err(anyhow::Error::msg)?;
+        let args = &RunOptions::parsed(arguments).map_err(anyhow::Error::msg)?;
         let schedule = schedule_of(args, seed)?;
         let finished = runner.run(Job { args, schedule })?;
         finished

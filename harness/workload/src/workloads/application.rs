@@ -12,56 +12,41 @@ use std::time::Duration;
 use anyhow::Context as _;
 use async_trait::async_trait;
 use checker::history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
-use harness_base::flag::Flag;
-use harness_base::program;
+use harness_base::flag::{Flag, Optional, Shrink};
 use harness_kafka::secure::claim::Names;
 use nemesis::ApplicationControl;
 use tokio::time::{Instant, sleep};
 
+use super::spec::parse_command;
 use super::transactional::one_of;
 use super::{Activity, Context, Stage, WorkloadSpec};
 use pipeline::{CLIENT_TIMEOUTS, Pipeline};
 use process::Application;
 
-/// `--exec`. An empty command keeps the cluster up.
-pub const EXEC: Flag = Flag::text(
-    "exec",
-    "COMMAND",
-    |line| program::words(line).map(drop),
-    "Run this application against the cluster during the faults, as `harness exec -- COMMAND` does",
-);
+harness_base::flags! {
+    Application;
 
-/// `--guarantee`.
-pub const GUARANTEE: Flag = Flag::text(
-    history::GUARANTEE,
-    "NAME",
-    |text| one_of(text, &[AT_LEAST_ONCE, EXACTLY_ONCE]),
-    "Check the application as a pipeline: each number in $INPUT_TOPIC must reach $OUTPUT_TOPIC \
-     at-least-once or exactly-once",
-);
+    /// Run this application against the cluster during the faults, as `harness exec -- COMMAND`
+    /// does.
+    EXEC: Optional<String> = Flag::text("exec", "COMMAND", parse_command).shrunk(Shrink::Keep);
 
-/// `--in-order`.
-pub const IN_ORDER: Flag = Flag::switch(
-    history::IN_ORDER,
-    "The pipeline must also keep the order of each input partition",
-);
+    /// Check the application as a pipeline: each number in $INPUT_TOPIC must reach $OUTPUT_TOPIC
+    /// at-least-once or exactly-once.
+    GUARANTEE: Optional<String> =
+        Flag::text(history::GUARANTEE, "NAME", |text| one_of(text, &[AT_LEAST_ONCE, EXACTLY_ONCE]))
+            .shrunk(Shrink::Keep);
 
-/// `--input-rate`.
-pub const INPUT_RATE: Flag = Flag::number(
-    "input-rate",
-    200,
-    10_000,
-    "Records per second that the pipeline is fed",
-);
+    /// The pipeline must also keep the order of each input partition.
+    IN_ORDER: Flag<bool> = Flag::switch(history::IN_ORDER).shrunk(Shrink::Keep);
 
-/// `--exit-within`.
-pub const EXIT_WITHIN: Flag = Flag::number(
-    "exit-within",
-    300,
-    86_400,
-    "Seconds that the command may go on after the faults; 0 for a service, which must keep running \
-     and is then stopped",
-);
+    /// Records per second that the pipeline is fed.
+    INPUT_RATE: Flag<u32> = Flag::number("input-rate", "N", 0, 10_000).default("200");
+
+    /// Seconds that the command may go on after the faults; 0 for a service, which must keep
+    /// running and is then stopped.
+    EXIT_WITHIN: Flag<u32> =
+        Flag::number("exit-within", "N", 0, 86_400).default("300").shrunk(Shrink::Keep);
+}
 
 const NOTICE_EVERY: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
@@ -125,19 +110,14 @@ impl Exec {
                 .into_iter()
                 .zip(topics.clone().into_iter().flatten()),
         );
-        let is_service = self.has_pipeline || spec.flags.number(&EXIT_WITHIN) == 0;
+        let is_service = self.has_pipeline || spec.flags.get(&EXIT_WITHIN) == 0;
         let started = Application::start(context, variables, is_service).await;
         let application = started.context("the application cannot be started")?;
         self.application = Some(application.clone());
         let Some(topics) = topics else {
             return Ok(());
         };
-        let pipeline = Pipeline::start(
-            clients,
-            topics,
-            spec.flags.number(&INPUT_RATE),
-            &application,
-        );
+        let pipeline = Pipeline::start(clients, topics, spec.flags.get(&INPUT_RATE), &application);
         let pipeline = self.pipeline.insert(pipeline);
         notice!("waiting for the application's first output");
         // A fault proves nothing while the application is still starting.
@@ -180,7 +160,7 @@ impl Exec {
             }
             return;
         }
-        let limit = Duration::from_secs(spec.flags.number(&EXIT_WITHIN).into());
+        let limit = Duration::from_secs(spec.flags.get(&EXIT_WITHIN).into());
         if !limit.is_zero() && !application.has_ended() {
             notice!("the faults are over; waiting up to {limit:?} for the command (--exit-within)");
             if !wait(context, application, || false, || began.elapsed() >= limit).await {

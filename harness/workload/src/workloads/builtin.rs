@@ -1,7 +1,7 @@
 //! Activities that any workload can have: a group's committed offsets, and topic changes.
 
 use async_trait::async_trait;
-use harness_base::flag::Flag;
+use harness_base::flag::{Flag, Need};
 use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -15,12 +15,17 @@ use super::verifiable::CatchUp;
 use super::{Activity, Context, Stage, WorkloadSpec};
 use crate::workload::{committed, topics};
 
-/// `--change-topics`.
-pub const CHANGE_TOPICS: Flag = Flag::switch(
-    "change-topics",
-    "Create, alter and delete extra topics during the faults. Every broker must report those \
-     changes afterwards, and after its restart",
-);
+harness_base::flags! {
+    Workload;
+
+    /// Create, alter and delete extra topics during the faults. Every broker must report those
+    /// changes afterwards, and after its restart.
+    CHANGE_TOPICS: Flag<bool> = Flag::switch("change-topics")
+        .needs(&[
+            Need::CreateTopics, Need::AlterTopics, Need::OwnTopic, Need::Without("old-metadata"),
+        ])
+        .drawn(|draw, rng| draw.switch(&CHANGE_TOPICS, rng.percent(8)));
+}
 
 /// The activities of a workload.
 #[must_use]
@@ -31,10 +36,10 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     }
     // It takes a process number even when it is off, and every seed's history counts on that.
     all.push(Box::new(TopicChanges {
-        is_on: spec.flags.is_on(&CHANGE_TOPICS),
+        is_on: spec.flags.get(&CHANGE_TOPICS),
         ..TopicChanges::default()
     }));
-    if spec.flags.is_on(&DELETE_RECORDS) {
+    if spec.flags.get(&DELETE_RECORDS) {
         all.push(Box::<Deletions>::default());
     }
     if spec.compacts() {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use async_trait::async_trait;
-use harness_base::flag::Flag;
+use harness_base::flag::{Flag, InHunts, Need};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -18,12 +18,20 @@ use crate::clients::{OffsetReset, run_concurrently};
 use crate::workload::Clients;
 use crate::workload::consumers::{POLL, assign, poll};
 
-/// `--compaction`.
-pub const COMPACTION: Flag = Flag::switch(
-    "compaction",
-    "Use a compacted topic that is cleaned within seconds, and send records with keys and \
-     tombstones. Each key's latest value must stay, and no deleted key may return",
-);
+harness_base::flags! {
+    Workload;
+
+    /// Use a compacted topic that is cleaned within seconds, and send records with keys and
+    /// tombstones. Each key's latest value must stay, and no deleted key may return.
+    COMPACTION: Flag<bool> = Flag::switch("compaction")
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::FrequentCleaning, Need::NoOddity])
+        // It changes the settings of the brokers' cleaners.
+        .drawn_per_cluster(|draw, rng| {
+            draw.switch(&COMPACTION, !draw.is_on(&COMPACTION) && rng.percent(15));
+        })
+        .in_stream(2);
+}
 
 /// Topic settings by which a broker cleans, and removes tombstones, many times in a short run.
 const TOPIC_SETTINGS: [(&str, &str); 4] = [
@@ -43,14 +51,14 @@ impl WorkloadSpec {
     /// Whether the run's topics are compacted.
     #[must_use]
     pub fn compacts(&self) -> bool {
-        self.flags.is_on(&COMPACTION)
+        self.flags.get(&COMPACTION)
     }
 
     /// The topic settings that `--compaction` stands for.
     #[must_use]
     pub fn compaction_settings(&self) -> Vec<(&'static str, &'static str)> {
         // Kafka refuses DeleteRecords unless the policy includes `delete`.
-        let policy = match self.flags.is_on(&DELETE_RECORDS) {
+        let policy = match self.flags.get(&DELETE_RECORDS) {
             true => "compact,delete",
             false => "compact",
         };

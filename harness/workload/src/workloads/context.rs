@@ -147,7 +147,7 @@ impl Context {
                 self.start_verifiable_producer(line, number, &mut started)?;
                 continue;
             }
-            let lifetime = self.spec.flags.number(&NEW_PRODUCER_EVERY);
+            let lifetime = self.spec.flags.get(&NEW_PRODUCER_EVERY);
             let clients = self.producers.with_producer_lifetime(lifetime);
             let Workers { threads, tasks } = &mut started;
             let is_own = clients.settings.library == Library::Own;
@@ -183,7 +183,7 @@ impl Context {
                 true => self.member(&self.consumers),
                 false => self.consumers.clone(),
             };
-            let pause = consumers::pause(number, spec.flags.number(&SLOW_CONSUMERS));
+            let pause = consumers::pause(number, spec.flags.get(&SLOW_CONSUMERS));
             let share = consumers::share(clients.partitions, spec.consumers, number);
             match (is_member, clients.settings.library) {
                 (true, Library::Own) => {

@@ -9,7 +9,7 @@ use anyhow::bail;
 use async_trait::async_trait;
 use checker::history::deletion::DELETE_RECORDS as OPERATION;
 use checker::history::observation::NOTE;
-use harness_base::flag::Flag;
+use harness_base::flag::{Flag, Need};
 use harness_base::history::{Event, Kind, Value};
 use harness_base::seed::{self, Use};
 use harness_kafka::kafka::{Brokers, Conn, RequestError, list_offsets};
@@ -20,15 +20,24 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use super::transactional::PROCESSORS;
 use super::{Activity, Context, Stage};
 use crate::workload::Clients;
 
-/// `--delete-records`.
-pub const DELETE_RECORDS: Flag = Flag::switch(
-    "delete-records",
-    "Send DeleteRecords for every second partition during the faults, sometimes up to the high \
-     watermark. No other record may disappear",
-);
+harness_base::flags! {
+    Workload;
+
+    /// Send DeleteRecords for every second partition during the faults, sometimes up to the high
+    /// watermark. No other record may disappear.
+    DELETE_RECORDS: Flag<bool> = Flag::switch("delete-records")
+        .needs(&[
+            Need::DeleteRecords, Need::OwnTopic,
+            Need::Without("lagging-ends"), Need::Without("moving-start"),
+        ])
+        .drawn(|draw, rng| {
+            draw.switch(&DELETE_RECORDS, rng.percent(8) && !draw.plan.is_given(&PROCESSORS));
+        });
+}
 
 const PAUSE: Duration = Duration::from_millis(300);
 const WITHIN: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use harness_base::flag::Flag;
+use harness_base::flag::{Flag, Optional};
 use tokio::time::{Instant, sleep};
 
 use super::{Context, WorkloadSpec};
@@ -14,14 +14,13 @@ use crate::clients::{Reader, run_concurrently};
 use crate::workload::Clients;
 use crate::workload::consumers::POLL;
 
-/// `--topic`.
-pub const TOPIC: Flag = Flag::text(
-    "topic",
-    "NAME",
-    check_name,
-    "Use this existing topic of an external cluster instead of creating one. The run's records \
-     stay in it (docs/managed-clusters.md)",
-);
+harness_base::flags! {
+    External;
+
+    /// Use this existing topic of an external cluster instead of creating one. The run's records
+    /// stay in it (docs/managed-clusters.md).
+    TOPIC: Optional<String> = Flag::text("topic", "NAME", parse_name).of_cluster();
+}
 
 /// Kafka's limit.
 const NAME_BYTES_MAX: usize = 249;
@@ -30,12 +29,12 @@ const ENDED_WITHIN: Duration = Duration::from_secs(120);
 const WITHIN: Duration = Duration::from_secs(5);
 const AGAIN: Duration = Duration::from_secs(1);
 
-fn check_name(name: &str) -> Result<(), String> {
+fn parse_name(name: &str) -> Result<String, String> {
     let legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let is_legal = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(legal);
     let why =
         || format!("a topic's name has 1 to {NAME_BYTES_MAX} letters, digits, `.`, `_` and `-`");
-    is_legal.then_some(()).ok_or_else(why)
+    is_legal.then(|| name.to_owned()).ok_or_else(why)
 }
 
 impl WorkloadSpec {

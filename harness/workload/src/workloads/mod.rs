@@ -7,10 +7,13 @@ mod activity;
 mod application;
 mod builtin;
 mod compaction;
+mod consuming;
 mod context;
 mod deletions;
 mod existing_topic;
+mod load;
 mod processing;
+mod producing;
 mod spec;
 mod transactional;
 mod verifiable;
@@ -26,14 +29,8 @@ pub use compaction::COMPACTION;
 pub use context::{Context, Workers};
 pub use deletions::DELETE_RECORDS;
 pub use existing_topic::TOPIC;
-pub use spec::{
-    NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
-    WorkloadSpec,
-};
-pub use transactional::{
-    CLIENT_LIBRARY, GROUP_PROTOCOL, PROCESSORS, TRANSACTION_KINDS, TRANSACTION_TIMEOUT,
-    TRANSACTION_VERSION,
-};
+pub use spec::{SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, WorkloadSpec};
+pub use {consuming::*, load::*, producing::*, transactional::*};
 
 /// Everything that the harness knows about a workload.
 #[non_exhaustive]

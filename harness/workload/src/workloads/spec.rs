@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use harness_base::flag::{Flag, Flags};
+use harness_base::flag::{Flag, Flags, Optional};
 use harness_base::program;
 use serde::{Deserialize, Serialize};
 
@@ -17,40 +17,23 @@ use crate::workload::plan::{Plan, PlanSpec};
 const TRICKLE_BATCH: usize = 20;
 const TRICKLE_PERIOD: Duration = Duration::from_millis(100);
 
-/// `--slow-consumers`.
-pub const SLOW_CONSUMERS: Flag = Flag::number(
-    "slow-consumers",
-    0,
-    256,
-    "How many of the consumers pause for half a second after each poll",
-);
+harness_base::flags! {
+    Application;
 
-/// `--new-producer-every`.
-pub const NEW_PRODUCER_EVERY: Flag = Flag::number(
-    "new-producer-every",
-    0,
-    1_000_000,
-    "Replace each producer after N batches with a new one, whose sequence numbers start at 0. With \
-     0, only after a failure",
-);
+    /// Run each of the --producers as this program, which must have the arguments and the output of
+    /// kafka-verifiable-producer.sh.
+    VERIFIABLE_PRODUCER: Optional<String> =
+        Flag::text("verifiable-producer", "COMMAND", parse_command);
 
-/// `--verifiable-producer`.
-pub const VERIFIABLE_PRODUCER: Flag = Flag::text(
-    "verifiable-producer",
-    "COMMAND",
-    |line| program::words(line).map(drop),
-    "Run each of the --producers as this program, which must have the arguments and the output of \
-     kafka-verifiable-producer.sh",
-);
+    /// Run each member of the consumer group as this program, which must have the arguments and the
+    /// output of kafka-verifiable-consumer.sh.
+    VERIFIABLE_CONSUMER: Optional<String> =
+        Flag::text("verifiable-consumer", "COMMAND", parse_command);
+}
 
-/// `--verifiable-consumer`.
-pub const VERIFIABLE_CONSUMER: Flag = Flag::text(
-    "verifiable-consumer",
-    "COMMAND",
-    |line| program::words(line).map(drop),
-    "Run each member of the consumer group as this program, which must have the arguments and the \
-     output of kafka-verifiable-consumer.sh",
-);
+pub(super) fn parse_command(line: &str) -> Result<String, String> {
+    program::words(line).map(|_| line.to_owned())
+}
 
 /// How consumers get their partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -97,7 +80,7 @@ pub struct WorkloadSpec {
     pub repeat: u32,
     pub delivery_timeout: Duration,
     pub recovery_limit: Duration,
-    /// The flags that are declared as a [`Flag`].
+    /// The flags that have no field.
     pub flags: Flags,
 }
 

@@ -1,72 +1,92 @@
-//! The flags that choose the protocols of transactions and groups, and the kinds of transactions.
+//! The flags that choose the client library, and the protocol and kinds of transactions.
 
 use std::time::Duration;
 
-use harness_base::flag::Flag;
-use harness_kafka::kafka::TransactionVersion;
+use harness_base::flag::{Flag, InHunts, Need, Optional, Theme};
+use harness_kafka::kafka::TransactionVersion::{self, V1, V2};
 
 use super::WorkloadSpec;
 use crate::clients::TRANSACTION_SLACK;
 use crate::workload::transactions::Variant;
 
-/// `--transaction-version`.
-pub const TRANSACTION_VERSION: Flag = Flag::text(
-    "transaction-version",
-    "1|2",
-    |text| one_of(text, &["1", "2"]),
-    "The version of the transaction protocol (KIP-890). librdkafka has only version 1, so 2 \
-     selects the harness's own client [default: the highest that client and cluster have]",
-);
+harness_base::flags! {
+    Workload;
 
-/// `--transaction-kinds`.
-pub const TRANSACTION_KINDS: Flag = Flag::text(
-    "transaction-kinds",
-    "KIND,..",
-    |list| {
-        let names = Vec::from_iter(KINDS.map(|(name, _)| name).into_iter().chain([ALL]));
-        (list.split(',')).try_for_each(|kind| one_of(kind.trim(), &names))
-    },
-    "What some transactions do besides sending: poll, abort-in-flight, time-out, fence (a \
-     successor takes the transactional id), or all",
-);
+    /// Send each batch as a transaction, and abort one in ten on purpose.
+    TRANSACTIONS: Flag<bool> = Flag::switch("transactions")
+        .in_hunts(InHunts::CommandLine)
+        // Aborted records would reach the other consumers of an existing topic.
+        .needs(&[Need::Transactions, Need::OwnTopic, Need::Without("lagging-ends")])
+        .drawn(|draw, rng| {
+            // These two themes check how fast a cluster is, which open transactions would hide.
+            let is_timed = matches!(draw.theme, Theme::Outage | Theme::Calm);
+            let share = if draw.theme == Theme::Requests { 50 } else { 20 };
+            let is_on = draw.is_free(&TRANSACTIONS) && !is_timed && rng.percent(share);
+            draw.switch(&TRANSACTIONS, is_on);
+        });
 
-/// `--transaction-timeout`.
-pub const TRANSACTION_TIMEOUT: Flag = Flag::text(
-    "transaction-timeout",
-    "MS",
-    |text| match text.parse::<u32>() {
-        Ok(1_000..=900_000) => Ok(()),
-        _ => Err("expected 1000 to 900000 milliseconds".to_owned()),
-    },
-    "The producers' transaction.timeout.ms [default: 10 s more than --delivery-timeout, or 4000 \
-     with the kind time-out]",
-);
+    /// The version of the transaction protocol (KIP-890). librdkafka has only version 1, so 2
+    /// selects the harness's own client [default: the highest that client and cluster have].
+    TRANSACTION_VERSION: Optional<TransactionVersion> =
+        Flag::text("transaction-version", "1|2", parse_version)
+            .shown(|version| version.level().to_string())
+            .in_hunts(InHunts::CommandLine)
+            .needs(&[Need::TransactionVersion2, Need::NoOddity])
+            .drawn(|draw, rng| {
+                if draw.is_on(&TRANSACTIONS) {
+                    draw.set(&TRANSACTION_VERSION, rng.pick(&[V1, V2]));
+                }
+            });
 
-/// `--processors`.
-pub const PROCESSORS: Flag = Flag::number(
-    "processors",
-    0,
-    64,
-    "Clients that consume the topic as a group, and write to a second topic in transactions that \
-     also commit their offsets. Each message must be processed exactly once",
-);
+    /// The workload's clients: librdkafka, or own, the harness's own client [default: own in
+    /// simulations and with --transaction-version 2, else librdkafka].
+    CLIENT_LIBRARY: Optional<String> =
+        Flag::text("client-library", "NAME", |text| one_of(text, &["librdkafka", "own"]))
+            .shown(String::clone)
+            .needs(&[Need::NoOddity])
+            .drawn(|draw, rng| {
+                let has_choice = draw.drawn.get(&TRANSACTION_VERSION) == Some(V1);
+                if has_choice && !draw.is_simulated && rng.percent(25) {
+                    draw.set(&CLIENT_LIBRARY, "own".to_owned());
+                }
+            });
 
-/// `--group-protocol`.
-pub const GROUP_PROTOCOL: Flag = Flag::text(
-    "group-protocol",
-    "NAME",
-    |text| one_of(text, &["classic", "consumer"]),
-    "The members' group.protocol: classic, or consumer (KIP-848) [default: classic]",
-);
+    /// What some transactions do besides sending: poll, abort-in-flight, time-out, fence (a
+    /// successor takes the transactional id), or all.
+    TRANSACTION_KINDS: Optional<String> = Flag::text("transaction-kinds", "KIND,..", parse_kinds)
+        .shown(String::clone)
+        .in_hunts(InHunts::CommandLine)
+        .drawn(|draw, rng| {
+            if draw.is_on(&TRANSACTIONS)
+                && let kinds @ [_, ..] = &rng.some(&KINDS.map(|(name, _)| name), 0..=4)[..]
+            {
+                draw.set(&TRANSACTION_KINDS, kinds.join(","));
+            }
+        });
 
-/// `--client-library`.
-pub const CLIENT_LIBRARY: Flag = Flag::text(
-    "client-library",
-    "NAME",
-    |text| one_of(text, &["librdkafka", "own"]),
-    "The workload's clients: librdkafka, or own, the harness's own client [default: own in \
-     simulations and with --transaction-version 2, else librdkafka]",
-);
+    /// The producers' transaction.timeout.ms [default: 10 s more than --delivery-timeout, or 4000
+    /// with the kind time-out].
+    TRANSACTION_TIMEOUT: Optional<u64> = Flag::text("transaction-timeout", "MS", parse_timeout)
+        .shown(u64::to_string)
+        .drawn(|draw, rng| {
+            // Around the length of a fault, so that some transactions expire during a failover.
+            if draw.is_on(&TRANSACTIONS) && rng.percent(50) {
+                draw.set(&TRANSACTION_TIMEOUT, rng.log_uniform(1_000, 10_000));
+            }
+        });
+
+    /// Clients that consume the topic as a group, and write to a second topic in transactions that
+    /// also commit their offsets. Each message must be processed exactly once.
+    PROCESSORS: Flag<u32> = Flag::number("processors", "N", 0, 64)
+        .default("0")
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::Groups, Need::OwnTopic])
+        .drawn(|draw, rng| {
+            if draw.is_on(&TRANSACTIONS) && rng.percent(40) {
+                draw.set(&PROCESSORS, rng.pick(&[1, 2, 2, 3]));
+            }
+        });
+}
 
 const ALL: &str = "all";
 const KINDS: [(&str, Variant); 4] = [
@@ -78,10 +98,25 @@ const KINDS: [(&str, Variant); 4] = [
 /// Short enough for several transactions to time out in a run.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(super) fn one_of(text: &str, names: &[&str]) -> Result<(), String> {
-    match names.contains(&text) {
-        true => Ok(()),
-        false => Err(format!("`{text}` is not one of {}", names.join(", "))),
+pub(super) fn one_of(text: &str, names: &[&str]) -> Result<String, String> {
+    let known = names.contains(&text).then(|| text.to_owned());
+    known.ok_or_else(|| format!("`{text}` is not one of {}", names.join(", ")))
+}
+
+fn parse_version(text: &str) -> Result<TransactionVersion, String> {
+    one_of(text, &["1", "2"]).map(|text| if text == "1" { V1 } else { V2 })
+}
+
+fn parse_kinds(list: &str) -> Result<String, String> {
+    let names = Vec::from_iter(KINDS.map(|(name, _)| name).into_iter().chain([ALL]));
+    (list.split(',')).try_for_each(|kind| one_of(kind.trim(), &names).map(drop))?;
+    Ok(list.to_owned())
+}
+
+fn parse_timeout(text: &str) -> Result<u64, String> {
+    match text.parse() {
+        Ok(millis @ 1_000..=900_000) => Ok(millis),
+        _ => Err("expected 1000 to 900000 milliseconds".to_owned()),
     }
 }
 
@@ -89,25 +124,20 @@ impl WorkloadSpec {
     /// The version that `--transaction-version` names, if the run has transactions.
     #[must_use]
     pub fn transaction_version(&self) -> Option<TransactionVersion> {
-        let given = self.flags.text(&TRANSACTION_VERSION);
-        match given.filter(|_| self.transactions)? {
-            "1" => Some(TransactionVersion::V1),
-            _ => Some(TransactionVersion::V2),
-        }
+        let given = self.flags.get(&TRANSACTION_VERSION);
+        given.filter(|_| self.transactions)
     }
 
     /// Whether the flags select the harness's own client, even on a real cluster.
     #[must_use]
     pub fn asks_for_own_client(&self) -> bool {
-        self.flags.text(&CLIENT_LIBRARY) == Some("own")
-            || self.transaction_version() == Some(TransactionVersion::V2)
+        self.flags.text(&CLIENT_LIBRARY) == Some("own") || self.transaction_version() == Some(V2)
     }
 
     /// The producers' `transaction.timeout.ms`.
     #[must_use]
     pub fn transaction_timeout(&self) -> Duration {
-        let given = self.flags.text(&TRANSACTION_TIMEOUT);
-        match given.and_then(|millis| millis.parse().ok()) {
+        match self.flags.get(&TRANSACTION_TIMEOUT) {
             Some(millis) => Duration::from_millis(millis),
             None if self.variants().contains(&Variant::TimeOut) => SHORT_TIMEOUT,
             None => self.delivery_timeout + TRANSACTION_SLACK,
@@ -117,14 +147,7 @@ impl WorkloadSpec {
     /// The number of clients that consume, transform and produce.
     #[must_use]
     pub fn processors(&self) -> u32 {
-        self.flags.number(&PROCESSORS) * u32::from(self.transactions)
-    }
-
-    /// Whether there are members, and they use the consumer protocol (KIP-848).
-    #[must_use]
-    pub fn uses_consumer_protocol(&self) -> bool {
-        self.flags.text(&GROUP_PROTOCOL) == Some("consumer")
-            && (self.has_group() || self.processors() > 0)
+        self.flags.get(&PROCESSORS) * u32::from(self.transactions)
     }
 
     pub(crate) fn variants(&self) -> Vec<Variant> {
@@ -137,17 +160,21 @@ impl WorkloadSpec {
 
 #[cfg(test)]
 mod tests {
+    use harness_base::flag::AnyFlag as _;
+
     use super::*;
 
     #[test]
     fn transactions_that_are_to_time_out_get_a_short_timeout_unless_one_is_given() {
         let mut spec = WorkloadSpec::default();
-        spec.flags.set_text(&TRANSACTION_KINDS, "fence, poll");
+        spec.flags
+            .insert(&TRANSACTION_KINDS.setting("fence, poll").unwrap());
         assert_eq!(spec.variants(), [Variant::Poll, Variant::Fence]);
         assert_eq!(spec.transaction_timeout(), Duration::from_secs(40));
-        spec.flags.set_text(&TRANSACTION_KINDS, ALL);
+        spec.flags.insert(&TRANSACTION_KINDS.setting(ALL).unwrap());
         assert_eq!(spec.transaction_timeout(), SHORT_TIMEOUT);
-        spec.flags.set_text(&TRANSACTION_TIMEOUT, "1500");
+        spec.flags
+            .insert(&TRANSACTION_TIMEOUT.setting("1500").unwrap());
         assert_eq!(spec.transaction_timeout(), Duration::from_millis(1500));
     }
 }

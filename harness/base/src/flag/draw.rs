@@ -1,0 +1,151 @@
+//! What a flag's definition sees when a hunt draws it.
+
+use std::ops::RangeInclusive;
+
+use serde::Serialize;
+
+use super::{Arity, Definition, Flag, Setting, Settings};
+
+/// What a setting needs of the cluster and of the user's flags. A hunt does not draw it otherwise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    ReferenceBroker,
+    /// A topic that the run creates, rather than one of `--topic`.
+    OwnTopic,
+    /// A log cleaner that can be told to run often. Without it, most runs would be vacuous.
+    FrequentCleaning,
+    Idempotence,
+    Transactions,
+    TransactionVersion2,
+    Groups,
+    ConsumerProtocol,
+    CreateTopics,
+    AlterTopics,
+    DeleteRecords,
+    /// No `--odd`.
+    NoOddity,
+    /// Not this oddity, which would cause further findings that are true but not among its own.
+    Without(&'static str),
+}
+
+/// What a plan is mainly about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Theme {
+    /// Chains around elections and ISR changes.
+    Replication,
+    /// Lost, late, repeated and refused requests.
+    Requests,
+    /// Any few kinds, alone and in random chains.
+    Mixed,
+    /// One long outage, which the cluster must ride out.
+    Outage,
+    /// No faults and little traffic, so that nothing hides a missed wakeup.
+    Calm,
+}
+
+/// A numeric broker setting, and the values to draw from.
+#[derive(Clone, Debug)]
+pub struct Timer {
+    pub name: String,
+    pub range: RangeInclusive<u64>,
+    /// Whether the setting is itself a range, from the drawn value to twice that: `400-800`.
+    pub is_range: bool,
+}
+
+impl Timer {
+    #[must_use]
+    pub fn new(name: &str, range: RangeInclusive<u64>) -> Self {
+        Self {
+            name: name.to_owned(),
+            range,
+            is_range: false,
+        }
+    }
+}
+
+/// How long a cluster takes to react. All waits and durations are scaled by it.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Speed {
+    /// From a leader's death to the next leader.
+    pub failover_ms: u64,
+    /// From cutting a follower off to its removal from the ISR.
+    pub isr_shrink_ms: u64,
+}
+
+impl Default for Speed {
+    fn default() -> Self {
+        Self {
+            failover_ms: 2_000,
+            isr_shrink_ms: 2_500,
+        }
+    }
+}
+
+impl Speed {
+    #[must_use]
+    pub fn slowest_ms(self) -> u64 {
+        self.failover_ms.max(self.isr_shrink_ms)
+    }
+
+    /// After this many seconds of an outage, the cluster is not going to make progress.
+    #[must_use]
+    pub fn failover_limit(self) -> u64 {
+        /// Clients need this long to give up on a broker, and to find the next.
+        const CLIENT_TIMEOUT_MS: u64 = 12_000;
+        (self.slowest_ms() * 4 + CLIENT_TIMEOUT_MS).div_ceil(1_000)
+    }
+}
+
+/// The settings of a plan, while they are drawn.
+#[derive(Clone)]
+pub struct Draw<'a> {
+    pub theme: Theme,
+    pub is_simulated: bool,
+    /// With the timers that have been drawn.
+    pub speed: Speed,
+    /// The broker settings that may be drawn.
+    pub timers: &'a [Timer],
+    /// The replication factor that has been drawn.
+    pub replicas: i16,
+    /// The user's flags.
+    pub given: &'a Settings,
+    /// The flags that the user has given, or whose needs the cluster does not meet.
+    pub fixed: &'a [&'static str],
+    /// The settings of the plan so far.
+    pub plan: Settings,
+    /// The same, and those that were drawn although they are fixed.
+    pub drawn: Settings,
+}
+
+impl Draw<'_> {
+    /// Adds a setting to the plan, unless its flag is fixed.
+    pub fn set<T: Clone + Send + Sync, R: Arity<T>>(
+        &mut self,
+        flag: &'static Flag<T, R>,
+        value: T,
+    ) {
+        let setting = Setting::of(flag, value);
+        if self.is_free(flag) {
+            self.plan.insert(setting.clone());
+        }
+        self.drawn.insert(setting);
+    }
+
+    pub fn switch(&mut self, flag: &'static Flag<bool>, is_on: bool) {
+        if is_on {
+            self.set(flag, true);
+        }
+    }
+
+    #[must_use]
+    pub fn is_free(&self, flag: &Definition) -> bool {
+        !self.fixed.contains(&flag.name)
+    }
+
+    /// Whether the plan or the user turns a switch on.
+    #[must_use]
+    pub fn is_on(&self, flag: &Flag<bool>) -> bool {
+        self.plan.get(flag) || self.given.get(flag)
+    }
+}

@@ -1,0 +1,197 @@
+//! The subcommands and their flags.
+
+use std::path::PathBuf;
+
+use checker::cli::Explain;
+use clap::{Arg, Parser, Subcommand};
+
+use super::diff::DiffArgs;
+use super::exec::ExecArgs;
+use super::help;
+use super::list::Listing;
+use crate::bench::BenchArgs;
+use crate::bundle::BundleArgs;
+use crate::matrix::MatrixArgs;
+use crate::options::RunOptions;
+use crate::options::settings::Listed;
+use crate::runs::availability::ClusterFlags;
+use crate::runs::{PowerLossArgs, ReplayArgs};
+use crate::search::{HuntArgs, HuntFlags, OnRunArgs};
+use harness_base::exit;
+use harness_results::index::IndexArgs;
+use harness_results::power::PowerArgs;
+
+/// Tests a Kafka-compatible cluster under faults, and checks everything that its clients saw.
+#[derive(Debug, Parser)]
+#[command(
+    name = "harness",
+    version,
+    args_conflicts_with_subcommands = true,
+    mut_args = help::arrange,
+    help_template = help::TEMPLATE,
+    before_help = help::examples(),
+    after_help = help::FOOTER,
+    after_long_help = exit::table()
+)]
+pub struct Cli {
+    /// What to do (default: run).
+    #[command(subcommand)]
+    pub command: Option<Command>,
+    /// Flags of `run`.
+    #[command(flatten)]
+    pub run: RunOptions,
+}
+
+/// What the harness can do.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Start a cluster, inject faults, check the history and report (the default).
+    #[command(mut_args = help::arrange, after_help = help::FOOTER, after_long_help = exit::table())]
+    Run(Box<RunOptions>),
+    /// Search for failures: each run draws its own faults and settings.
+    ///
+    /// Failures are grouped, and the first of each group is stored and shrunk. The hunt goes on
+    /// until its time is up. See docs/hunting.md.
+    Hunt {
+        #[command(flatten)]
+        args: HuntArgs,
+        #[command(flatten)]
+        flags: HuntFlags,
+    },
+    /// Run your own application against a cluster under faults.
+    #[command(mut_args = super::exec::arrange)]
+    Exec(Box<ExecArgs>),
+    /// Tell the incidents of a run, and explain a finding step by step.
+    #[command(mut_args = latest_by_default)]
+    Explain(Explain),
+    /// Find a smaller schedule with the same anomaly, and measure how often it fails.
+    Shrink(OnRunArgs),
+    /// Find which faults and settings a failure needs, and when it became certain.
+    Cause(OnRunArgs),
+    /// Pack a failed run into one small archive for a bug report.
+    Bundle(BundleArgs),
+    /// Repeat a stored run with the same settings, seed and faults.
+    #[command(after_help = exit::table(), after_long_help = exit::table())]
+    Replay(ReplayArgs),
+    /// Measure throughput, latency and failover time.
+    Bench(Box<BenchArgs>),
+    /// Run every seeded bug many times, and count how often it is caught.
+    Matrix {
+        #[command(flatten)]
+        args: Box<MatrixArgs>,
+        /// Blind hunts of 30 s for each bug, in simulation; the first failure is shrunk.
+        #[arg(long, default_value_t = 0, value_name = "N",
+            value_parser = clap::value_parser!(u64).range(0..=1_000))]
+        hunts: u64,
+    },
+    /// Simulate power loss on one, two or all brokers, and show what survives.
+    PowerLoss(PowerLossArgs),
+    /// Count the clean runs of each setup, and bound its failure probability.
+    ///
+    /// Runs have the same setup if they differ only in their seed. A bound needs ten clean runs.
+    /// `harness power` is another name for this command.
+    #[command(alias = "power")]
+    Confidence(PowerArgs),
+    /// Summarize a folder of runs: one page with trends, junit.xml and summary.md.
+    Index(IndexArgs),
+    /// Compare two runs on one time axis.
+    Diff(DiffArgs),
+    /// Remove what a killed harness left behind.
+    ///
+    /// That is firewall rules, containers, networks and namespaces, and topics and groups on an
+    /// external cluster.
+    Heal {
+        /// The folder of the runs, which holds their fault journals.
+        #[arg(long, default_value = "results", value_name = "DIR")]
+        out: PathBuf,
+        /// Print JSON on standard output.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Show what this machine supports, and how to get the rest.
+    ///
+    /// With a cluster's flags, it also shows which faults that cluster supports.
+    Doctor {
+        /// Print JSON on standard output.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
+    /// Check a stored run or a history again, and exit with its verdict's code.
+    Check {
+        /// A run's folder, or a history file.
+        #[arg(value_name = "DIR")]
+        path: PathBuf,
+        /// Print JSON on standard output.
+        #[arg(long)]
+        json: bool,
+        /// Which anomalies are allowed (`checker profiles` lists them) [default: the run's profile,
+        /// or the one that fits the history's settings].
+        #[arg(long, value_name = "NAME")]
+        profile: Option<String>,
+    },
+    /// Render the report of a stored run again.
+    Report {
+        /// A run's folder (`results/latest`).
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+        /// Print JSON on standard output.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Show every setting, and where its value comes from.
+    ///
+    /// Settings are the flags of `run`. They can also be set in the environment
+    /// (HARNESS_MESSAGES=5), or in ./harness.toml or ~/.config/harness/config.toml (messages = 5),
+    /// where the tables [bench], [matrix] and [power-loss] hold the flags of those commands. Flags
+    /// override the environment, which overrides ./harness.toml, which overrides the user's file.
+    /// --overlap=false turns a switch off.
+    #[command(mut_args = help::arrange)]
+    Config {
+        #[command(flatten)]
+        run: Box<RunOptions>,
+        #[arg(skip)]
+        listed: Listed,
+    },
+    /// Print a shell completion script.
+    Completions {
+        /// Which shell.
+        shell: clap_complete::Shell,
+    },
+    /// Print the man page of the harness, or of one command.
+    Man {
+        /// Which command.
+        command: Option<String>,
+    },
+    /// Write the manual pages and completion scripts of all programs into a folder.
+    #[command(hide = true)]
+    Pages {
+        /// Which folder.
+        dir: PathBuf,
+    },
+    /// Run one client of the workload, controlled through standard input.
+    #[command(hide = true)]
+    Client,
+    /// List the faults, workloads, anomalies, seeded bugs or oddities.
+    List {
+        /// Which list.
+        what: Listing,
+        /// Print JSON on standard output.
+        #[arg(long)]
+        json: bool,
+        /// With `nemeses`: how each runtime injects each fault, and how faithfully.
+        #[arg(long)]
+        details: bool,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
+}
+
+/// Unlike `mut_arg`, `mut_args` keeps the order of positional arguments.
+fn latest_by_default(arg: Arg) -> Arg {
+    if arg.get_id() != "path" {
+        return arg;
+    }
+    (arg.required(false).value_name("RUN")).default_value("results/latest")
+}

@@ -1,0 +1,46 @@
+//! `harness exec FLAGS -- COMMAND...`, which is `harness run FLAGS --exec=COMMAND`. As a flag, the
+//! command is stored and replayed like every other setting.
+
+use clap::{Arg, Args};
+use harness_base::exit;
+
+use super::help;
+use crate::options::RunOptions;
+use crate::options::flags::{EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER};
+use crate::runs::quoted;
+
+const EXAMPLES: &str = "\
+The command gets the brokers' addresses in $KAFKA_BOOTSTRAP_SERVERS. The harness's own clients watch
+the brokers with a lighter workload than the defaults below; `harness config --exec true` shows it.
+
+Examples:
+  harness exec --nemesis kill --time 120 -- pytest    # your tests, while brokers are killed
+  harness exec --nemesis kill,application-kill --guarantee at-least-once -- python3 service.py
+  harness exec                                        # a cluster, until Ctrl-C";
+
+#[derive(Debug, Args)]
+#[command(before_help = EXAMPLES, after_help = help::FOOTER, after_long_help = exit::table())]
+pub struct ExecArgs {
+    #[command(flatten)]
+    pub run: RunOptions,
+    /// The program and its arguments [default: keep the cluster up until Ctrl-C].
+    #[arg(last = true, conflicts_with = EXEC.name)]
+    command: Vec<String>,
+}
+
+impl ExecArgs {
+    /// The value of `--exec`.
+    pub fn line(&self) -> String {
+        let words = || Vec::from_iter(self.command.iter().map(|it| quoted(it))).join(" ");
+        self.run.get(&EXEC).unwrap_or_else(words)
+    }
+}
+
+/// `-h` shows the flags about the application here, though not for `run`.
+pub fn arrange(arg: Arg) -> Arg {
+    let (name, arg) = (arg.get_id().clone(), help::arrange(arg));
+    if [GUARANTEE.name, IN_ORDER.name, EXIT_WITHIN.name].contains(&name.as_str()) {
+        return arg.hide_short_help(false);
+    }
+    arg.hide(name == EXEC.name)
+}

@@ -1,0 +1,159 @@
+//! Parses the command line and dispatches the command; the default is `run`.
+//!
+//! Results go to standard output, everything else to standard error. Usage errors exit with 64,
+//! because clap's own 2 would mean "unknown verdict".
+
+mod check;
+mod command;
+mod diff;
+mod exec;
+mod help;
+mod list;
+mod pages;
+mod parse;
+
+use std::ffi::OsString;
+
+use checker::CheckError;
+use checker::cli::Explain;
+use clap::error::ErrorKind;
+use harness_base::exit::Exit;
+use harness_security::secrets;
+
+use crate::options::{RuntimeName, flags, settings};
+use crate::runs::availability::{ClusterFlags, examine};
+use crate::{bench, bundle, matrix, runs, search};
+pub(crate) use command::{Cli, Command};
+pub use diff::DiffArgs;
+pub use list::Listing;
+use parse::{ParseError, parse};
+
+#[must_use]
+pub fn main(arguments: impl IntoIterator<Item = OsString>) -> Exit {
+    main_in(arguments, &settings::Surroundings::of_process())
+}
+
+/// Like [`main`], with the given environment variables and configuration files.
+#[must_use]
+pub fn main_in(
+    arguments: impl IntoIterator<Item = OsString>,
+    around: &settings::Surroundings,
+) -> Exit {
+    let done = match parse(arguments.into_iter().collect(), around) {
+        Ok(command) => dispatch(command),
+        Err(ParseError::Clap(error)) => Ok(print_usage(&error)),
+        Err(error) => Err((Exit::Usage, secrets::masked(&error.to_string()))),
+    };
+    done.unwrap_or_else(|(exit, why)| {
+        to_stderr!("error: {}", why.trim_end());
+        exit
+    })
+}
+
+/// Prints clap's message. `--help` and `--version` are not errors.
+fn print_usage(error: &clap::Error) -> Exit {
+    if let Some(refusal) = settings::refusal_of_secret(error) {
+        to_stderr!("{refusal}");
+        return Exit::Usage;
+    }
+    // Nothing can be done if standard error is closed.
+    let _ = error.print();
+    match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Exit::Valid,
+        _ => Exit::Usage,
+    }
+}
+
+/// Runs a command. An error has its exit code and its message.
+fn dispatch(command: Command) -> Result<Exit, (Exit, String)> {
+    log_to_stderr(log_filter(&command));
+    let is_given = |cluster: &ClusterFlags| cluster.0.iter().len() > 0;
+    Ok(match command {
+        Command::Run(options) => runs::main(&options),
+        Command::Exec(_) => unreachable!("`exec` is parsed as `run --exec`"),
+        Command::Hunt { args, flags } => search::hunt_command(&args, &flags.0)?,
+        Command::Shrink(args) => search::shrink(&args)?,
+        Command::Cause(args) => search::cause(&args)?,
+        Command::Explain(args) => explain(&args)?,
+        Command::Bundle(args) => bundle::main(&args).map(|()| Exit::Valid)?,
+        Command::Replay(args) => runs::replay(&args),
+        Command::Bench(args) => bench::main(&args),
+        Command::Matrix { args, hunts } => matrix::with_hunts(&args, hunts),
+        Command::PowerLoss(args) => runs::power_loss(&args),
+        Command::Confidence(args) => harness_results::power::main(&args),
+        Command::Index(args) => harness_results::index::main(&args),
+        Command::Diff(args) => diff::diff(&args),
+        Command::Completions { shell } => pages::completions(shell),
+        Command::Man { command } => pages::manual(command.as_deref()),
+        Command::Pages { dir } => pages::pages(&dir),
+        Command::Heal { out, json } => runs::heal(&out, json),
+        Command::Doctor { json, cluster } if is_given(&cluster) => {
+            runs::doctor_with(&examine(cluster.0, true)?, json)
+        }
+        Command::Doctor { json, .. } => runs::doctor(json),
+        Command::Check {
+            path,
+            json,
+            profile,
+        } => check::check(&path, profile.as_deref(), json),
+        Command::Report { dir, json } => check::report(&dir, json),
+        Command::Client => harness_workload::clients::apart::serve(),
+        Command::List {
+            what,
+            json,
+            details,
+            cluster,
+        } => match what {
+            _ if !is_given(&cluster) => list::list(what, json, details),
+            Listing::Nemeses => list::faults(&examine(cluster.0, false)?, json),
+            _ => {
+                return Err((
+                    Exit::Usage,
+                    "only `list nemeses` depends on a cluster".into(),
+                ));
+            }
+        },
+        Command::Config { run, listed } => {
+            listed.print(run.get(&flags::JSON));
+            Exit::Valid
+        }
+    })
+}
+
+fn explain(args: &Explain) -> Result<Exit, (Exit, String)> {
+    let text = args.run().map_err(|error| match error.downcast_ref() {
+        Some(CheckError::Usage(_)) => (Exit::Usage, format!("{error:#}")),
+        _ => (Exit::BadInput, format!("{error:#}")),
+    })?;
+    to_stdout_raw!("{text}");
+    Ok(Exit::Valid)
+}
+
+/// Simulated brokers run in this process, and would log every fault. librdkafka logs each lost
+/// connection as an error, and faults are meant to cause those. The history has the errors that
+/// reach an operation, and `RUST_LOG` shows the rest.
+fn log_filter(command: &Command) -> &'static str {
+    match command {
+        Command::Run(options) if options.runtime() == RuntimeName::Sim => "off",
+        Command::Hunt { .. } | Command::Shrink(_) | Command::Cause(_) => "off",
+        Command::Replay(_) | Command::Matrix { .. } | Command::PowerLoss(_) => "off",
+        Command::Doctor { .. } | Command::List { .. } => "off",
+        _ => "warn,librdkafka=off,rdkafka=off",
+    }
+}
+
+/// Logs as `RUST_LOG` specifies, or else as `default` does.
+fn log_to_stderr(default: &str) {
+    let filter = tracing_subscriber::EnvFilter::try_from_default_env()
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(default));
+    let subscriber = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_ansi(harness_base::output::colours())
+        .with_writer(|| harness_base::output::Lines);
+    // Fails if the process already has a subscriber (in tests), which then stays.
+    let _ = subscriber.try_init();
+}
+
+#[cfg(test)]
+#[path = "commands_test.rs"]
+mod tests;

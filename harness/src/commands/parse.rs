@@ -1,0 +1,106 @@
+//! From the arguments, the environment and configuration files to a [`Command`]. Nothing runs here.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
+use harness_base::flag::InHunts;
+
+use super::command::{Cli, Command};
+use crate::options::settings::{self, Layer, Origin, RUN, Setting, SettingError, Surroundings};
+use crate::options::{defaults_of_programs, flags};
+
+/// Why there is no command to run.
+#[derive(Debug, thiserror::Error)]
+pub enum ParseError {
+    /// Also `--help` and `--version`.
+    #[error(transparent)]
+    Clap(#[from] clap::Error),
+    #[error(transparent)]
+    Setting(#[from] SettingError),
+    #[error("{0}")]
+    Inapplicable(String),
+}
+
+type Resolved = BTreeMap<String, Setting>;
+
+/// Only the commands that have settings read them. The others work even if a file is invalid.
+pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command, ParseError> {
+    let clap = Cli::command();
+    let (arguments, off) = settings::without_switches(&clap, arguments);
+    let matches = clap.clone().try_get_matches_from(arguments)?;
+    let (name, own) = matches.subcommand().unwrap_or((RUN, &matches));
+    let resolve = |name, layers: &[Layer]| settings::resolve(&clap, name, Some(own), &off, layers);
+    // A setting from another source is another spelling of a flag, so clap checks their conflicts.
+    let with = |name: &str, all: &Resolved| {
+        let words = all.iter().flat_map(|(flag, setting)| setting.words(flag));
+        let line = ["harness", name]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(words);
+        command_of(&clap.clone().try_get_matches_from(line)?)
+    };
+    let layers = || settings::layers(&clap, around);
+    let exec = match command_of(&matches)? {
+        Command::Run(_) => None,
+        Command::Exec(args) => Some(args.line()),
+        Command::Config { run, .. } => {
+            let mut layers = layers()?;
+            layers.extend(defaults(&resolve(RUN, &layers)));
+            let listed = settings::list(&clap, own, &off, &layers);
+            return Ok(Command::Config { run, listed });
+        }
+        Command::Hunt { .. } => {
+            let mut all = settings::resolve(&clap, RUN, None, &[], &layers()?);
+            all.retain(|it, _| flags::named(it).is_some_and(|it| it.in_hunts == InHunts::Anywhere));
+            all.extend(resolve(name, &[]));
+            return Ok(with(name, &all)?);
+        }
+        _ if settings::COMMANDS.contains(&name) => {
+            return Ok(with(name, &resolve(name, &layers()?))?);
+        }
+        command => return Ok(command),
+    };
+
+    let mut layers = layers()?;
+    let mut all = resolve(RUN, &layers);
+    if let Some(path) = all.get("schedule").and_then(|path| path.values.first()) {
+        layers.insert(0, settings::schedule_layer(&clap, path)?);
+        all = resolve(RUN, &layers);
+        // `nemesis` and `overlap` from files or the environment apply only without a schedule.
+        all.retain(|flag, it| {
+            !["nemesis", "overlap"].contains(&&**flag) || it.origin == Origin::Flag
+        });
+    }
+    if let Some(line) = exec {
+        let (values, switch, origin) = (vec![line], false, Origin::Flag);
+        all.insert(
+            flags::EXEC.name.to_owned(),
+            Setting {
+                values,
+                switch,
+                origin,
+            },
+        );
+    }
+    for (flag, setting) in resolve(RUN, &defaults(&all)) {
+        all.entry(flag).or_insert(setting);
+    }
+    let mut command = with(RUN, &all)?;
+    if let Command::Run(options) = &mut command {
+        let origin = |flag: &str| Some(all.get(flag)?.origin.clone());
+        (options.drop_inapplicable(origin)).map_err(ParseError::Inapplicable)?;
+    }
+    Ok(command)
+}
+
+/// The defaults that the workload and the user's programs bring.
+fn defaults(all: &Resolved) -> Vec<Layer> {
+    let of_workload = settings::workload_of(all).into_iter();
+    of_workload.chain([defaults_of_programs(all)]).collect()
+}
+
+fn command_of(matches: &ArgMatches) -> Result<Command, clap::Error> {
+    let cli = Cli::from_arg_matches(matches)?;
+    Ok(cli.command.unwrap_or(Command::Run(Box::new(cli.run))))
+}

@@ -1,0 +1,164 @@
+//! The command line as a type with a variant for each of the first commands.
+
+use std::path::PathBuf;
+
+use clap::error::ErrorKind;
+use clap::{ArgMatches, Error};
+
+pub use super::args::{
+    Choice, CiArgs, DurabilityName, Form, OddList, RunArgs, RuntimeName, Setting, SimArgs, SubVia,
+    Target, TargetArgs, Workload, settings,
+};
+pub use crate::bench::BenchArgs;
+use crate::commands;
+pub use crate::commands::{DiffArgs, Listing, main, main_in};
+pub use crate::matrix::MatrixArgs;
+pub use crate::runs::{PowerLossArgs, ReplayArgs, ReplayTargets, ReplayTimes};
+pub use harness_results::index::IndexArgs;
+pub use harness_results::power::PowerArgs;
+
+/// A parsed command line.
+#[derive(Debug)]
+pub struct Cli {
+    /// `None` for the default command, and for one that [`Command`] has no variant for.
+    pub command: Option<Command>,
+    pub run: RunArgs,
+}
+
+#[derive(Debug)]
+pub enum Command {
+    Run(Box<RunArgs>),
+    Replay(ReplayArgs),
+    Bench(Box<BenchArgs>),
+    Matrix(Box<MatrixArgs>),
+    PowerLoss(PowerLossArgs),
+    Power(PowerArgs),
+    Index(IndexArgs),
+    Diff(DiffArgs),
+    Heal {
+        out: PathBuf,
+        json: bool,
+    },
+    Doctor {
+        json: bool,
+    },
+    Check {
+        path: PathBuf,
+        json: bool,
+        profile: Option<String>,
+    },
+    Report {
+        dir: PathBuf,
+        json: bool,
+    },
+    Config(Box<RunArgs>),
+    Completions {
+        shell: clap_complete::Shell,
+    },
+    Man {
+        command: Option<String>,
+    },
+    Pages {
+        dir: PathBuf,
+    },
+    Client,
+    List {
+        what: Listing,
+        json: bool,
+    },
+}
+
+impl Command {
+    fn of(command: commands::Command) -> Option<Self> {
+        use commands::Command as New;
+        Some(match command {
+            New::Run(run) => Self::Run(Box::new(RunArgs::of(&run))),
+            New::Replay(args) => Self::Replay(args),
+            New::Bench(args) => Self::Bench(args),
+            New::Matrix { args, .. } => Self::Matrix(args),
+            New::PowerLoss(args) => Self::PowerLoss(args),
+            New::Confidence(args) => Self::Power(args),
+            New::Index(args) => Self::Index(args),
+            New::Diff(args) => Self::Diff(args),
+            New::Heal { out, json } => Self::Heal { out, json },
+            New::Doctor { json, .. } => Self::Doctor { json },
+            New::Check {
+                path,
+                json,
+                profile,
+            } => Self::Check {
+                path,
+                json,
+                profile,
+            },
+            New::Report { dir, json } => Self::Report { dir, json },
+            New::Config { run, .. } => Self::Config(Box::new(RunArgs::of(&run))),
+            New::Completions { shell } => Self::Completions { shell },
+            New::Man { command } => Self::Man { command },
+            New::Pages { dir } => Self::Pages { dir },
+            New::Client => Self::Client,
+            New::List { what, json, .. } => Self::List { what, json },
+            _ => return None,
+        })
+    }
+}
+
+impl clap::Parser for Cli {}
+
+impl clap::CommandFactory for Cli {
+    fn command() -> clap::Command {
+        commands::Cli::command()
+    }
+
+    fn command_for_update() -> clap::Command {
+        commands::Cli::command_for_update()
+    }
+}
+
+impl clap::Args for Cli {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        commands::Cli::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        commands::Cli::augment_args_for_update(command)
+    }
+}
+
+impl clap::FromArgMatches for Cli {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let commands::Cli { command, run } = commands::Cli::from_arg_matches(matches)?;
+        let (command, run) = (command.and_then(Command::of), RunArgs::of(&run));
+        Ok(Self { command, run })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
+    }
+}
+
+impl clap::Subcommand for Command {
+    fn augment_subcommands(command: clap::Command) -> clap::Command {
+        commands::Command::augment_subcommands(command)
+    }
+
+    fn augment_subcommands_for_update(command: clap::Command) -> clap::Command {
+        commands::Command::augment_subcommands_for_update(command)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        commands::Command::has_subcommand(name)
+    }
+}
+
+impl clap::FromArgMatches for Command {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let why = "`Command` has no variant for this command; use `harness::cli::main`";
+        let command = Self::of(commands::Command::from_arg_matches(matches)?);
+        command.ok_or_else(|| Error::raw(ErrorKind::InvalidSubcommand, why))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
+    }
+}

@@ -1,0 +1,21 @@
+//! Confidence bounds, under their former name.
+
+pub use harness_results::power::*;
+
+pub mod sort {
+    pub use harness_results::power::sort::*;
+    use serde_json::Value as Json;
+
+    use crate::compat::args::RunArgs;
+    use crate::options::schedule_spec;
+
+    #[deprecated = "use `harness_run::setup`"]
+    pub fn sort(args: &RunArgs, config: &Json, broker: Option<&std::path::Path>) -> Json {
+        let args = args.options();
+        let (seed, spec) = (config["seed"].as_u64().unwrap_or(0), schedule_spec(&args));
+        let drawn = || Some(nemesis::Schedule::generate(seed, &spec).ok()?.faults);
+        let faults = args.faults.clone().or_else(drawn).unwrap_or_default();
+        let schedule = nemesis::Schedule { seed, spec, faults };
+        harness_run::setup(&args.resolve(seed), &schedule, config, broker)
+    }
+}

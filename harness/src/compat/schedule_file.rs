@@ -1,0 +1,3 @@
+//! Schedules as TOML.
+
+pub use crate::schedules::{Limits, ScheduleFile, to_toml};

@@ -1,0 +1,241 @@
+//! The effective value of each setting whose default depends on other flags.
+
+use clap::ValueEnum as _;
+use harness_base::flag::{Flag, Settings};
+use harness_cluster::artifacts::lacks_groups;
+use harness_cluster::runtime::disks;
+use harness_kafka::wire::odd::Oddity;
+use harness_run::MIN_ISR;
+use harness_workload::clients::Acks;
+use nemesis::{FaultKind, Platform};
+
+use super::values::Broker;
+use super::{
+    Choice, DurabilityName, NemesisList, RunOptions, RuntimeName, Setting, SubVia, Target,
+    Workload, flags,
+};
+
+/// Default number of group members: the fewest between which partitions can move.
+const MEMBERS: u32 = 2;
+
+impl RunOptions {
+    /// Returns these flags with the defaults that suit the runtime and the broker binary.
+    #[must_use]
+    pub fn sized(&self) -> Self {
+        if self.runtime() == RuntimeName::Sim {
+            return self.for_simulation();
+        }
+        let mut sized = self.clone();
+        let described = self.target_file().and_then(|file| file.brokers());
+        if let Some(brokers) = described.filter(|_| !self.is_given(&flags::BROKERS)) {
+            sized.derive(&flags::BROKERS, brokers);
+        }
+        sized.groupless = self
+            .get(&flags::BROKER_BINARY)
+            .as_deref()
+            .is_some_and(lacks_groups);
+        sized
+    }
+
+    /// Any target file counts as [`Target::Kafka`], which is itself described by one.
+    #[must_use]
+    pub fn target(&self) -> Target {
+        match self.get(&flags::TARGET) {
+            Broker::Named(target) => target,
+            Broker::File(_) => Target::Kafka,
+        }
+    }
+
+    #[must_use]
+    pub fn nemesis(&self) -> NemesisList {
+        let is_external = self.runtime() == RuntimeName::External;
+        let bare = self.get(&flags::WORKLOAD) == Workload::LargeBatch || is_external;
+        match &self.get(&flags::NEMESIS) {
+            Some(NemesisList(named, Choice::Named)) => NemesisList(named.clone(), Choice::Named),
+            Some(NemesisList(_, choice)) => {
+                // Omit disk faults where the harness cannot provide the disks.
+                let disks =
+                    self.platform() == Platform::Sim || disks::possible_on(self.platform()).is_ok();
+                let (driven, target) = (self.driven.as_ref(), self.target_file());
+                let layout = self.layout();
+                let is_described = target.is_some() || !layout.services.is_empty();
+                let possible = |kind: &FaultKind| {
+                    (disks || !kind.is_of_disks())
+                        && (self.get(&flags::BOOTSTRAP).is_none() || kind.is_of_clients())
+                        && (self.has_places() || !kind.needs_client_ids())
+                        && driven.is_none_or(|kinds| kinds.contains(kind))
+                        && target.as_ref().is_none_or(|it| it.why_not(*kind).is_none())
+                        && (!is_described || layout.rules_out(*kind).is_none())
+                };
+                // A driver with agents can offer what the isolating runtimes do.
+                let platform = driven.map_or(self.platform(), |_| Platform::Namespaces);
+                let kinds = FaultKind::usual(platform).filter(possible);
+                NemesisList(kinds.collect(), *choice)
+            }
+            None if bare => NemesisList::default(),
+            None => NemesisList(vec![FaultKind::Partition], Choice::Named),
+        }
+    }
+
+    /// Number of group members, in addition to the consumers with assigned partitions.
+    #[must_use]
+    pub fn members(&self) -> u32 {
+        // A schedule file sets `members` itself if its run had any.
+        let usual = self.is_our_broker()
+            && !self.groupless
+            && self.get(&flags::SUB_VIA) == SubVia::Assign
+            && self.get(&flags::WORKLOAD) != Workload::LargeBatch
+            && self.get(&flags::SCHEDULE).is_none();
+        self.get(&flags::MEMBERS)
+            .unwrap_or(if usual { MEMBERS } else { 0 })
+    }
+
+    #[must_use]
+    pub fn has_group(&self) -> bool {
+        self.get(&flags::SUB_VIA) == SubVia::Subscribe || self.members() > 0
+    }
+
+    /// Whether the broker under test is known to be the reference broker.
+    #[must_use]
+    pub fn is_our_broker(&self) -> bool {
+        self.target() == Target::Broker && self.runtime() != RuntimeName::External
+    }
+
+    #[must_use]
+    pub fn odd(&self) -> Vec<Oddity> {
+        self.get(&flags::ODD).unwrap_or_default().0
+    }
+
+    /// The platform on which faults are injected. Docker and namespaces support the same faults; if
+    /// `auto` resolves to another runtime, that is detected later.
+    #[must_use]
+    pub fn platform(&self) -> Platform {
+        if let Some(platform) = self.target_platform() {
+            return platform;
+        }
+        match self.runtime() {
+            RuntimeName::Sim => Platform::Sim,
+            name => name
+                .kind()
+                .map_or(Platform::Namespaces, |kind| kind.platform()),
+        }
+    }
+
+    #[must_use]
+    pub fn min_insync_replicas(&self) -> i32 {
+        let most = i32::from(self.replication_factor());
+        let set = |settings: &[Setting]| {
+            let mut all = settings.iter().rev();
+            let (_, value) = all.find(|(name, _)| name.replace('-', ".") == MIN_ISR)?;
+            value.parse().ok()
+        };
+        let own = self.runtime() != RuntimeName::External;
+        let of_brokers = set(&self.get(&flags::BROKER_CONFIG)).filter(|_| own);
+        let given = set(&self.get(&flags::TOPIC_CONFIG)).or(self.get(&flags::MIN_INSYNC_REPLICAS));
+        given.or(of_brokers).unwrap_or(most.min(2))
+    }
+
+    /// When the broker considers a write durable.
+    #[must_use]
+    pub fn durability(&self) -> DurabilityName {
+        let usual = Self::usual_durability(self.target());
+        self.configured_durability()
+            .or(self.get(&flags::DURABILITY))
+            .or_else(|| self.target_file()?.durability())
+            .unwrap_or(usual)
+    }
+
+    /// The reference broker's durability, where `--broker-config` sets it.
+    pub(super) fn configured_durability(&self) -> Option<DurabilityName> {
+        let mut settings = self.get(&flags::BROKER_CONFIG).into_iter().rev();
+        let (_, value) = settings.find(|(name, _)| name == "durability" && self.is_our_broker())?;
+        DurabilityName::from_str(&value, true).ok()
+    }
+
+    /// The default durability: the one the target ships with.
+    #[must_use]
+    pub fn usual_durability(target: Target) -> DurabilityName {
+        match target {
+            Target::Broker => DurabilityName::Fsync,
+            Target::Kafka => DurabilityName::Replicated,
+        }
+    }
+
+    /// Number of messages to be acknowledged.
+    #[must_use]
+    pub fn messages(&self) -> u64 {
+        self.get(&flags::MESSAGES)
+            .unwrap_or(match self.get(&flags::WORKLOAD) {
+                Workload::LargeBatch => 5000,
+                _ => 100_000,
+            })
+    }
+
+    #[must_use]
+    pub fn partitions(&self) -> i32 {
+        self.get(&flags::PARTITIONS)
+            .unwrap_or(match self.get(&flags::WORKLOAD) {
+                Workload::LargeBatch => 3,
+                _ => 6,
+            })
+    }
+
+    /// Messages per second; 0 is unlimited.
+    #[must_use]
+    pub fn rate(&self) -> f64 {
+        let needed = 1.25 * self.messages() as f64 / self.get(&flags::TIME).as_secs_f64().max(1.0);
+        self.get(&flags::RATE).unwrap_or(needed)
+    }
+
+    #[must_use]
+    pub fn replication_factor(&self) -> i16 {
+        let brokers = i16::try_from(self.get(&flags::BROKERS)).unwrap_or(i16::MAX);
+        self.get(&flags::REPLICATION_FACTOR)
+            .unwrap_or(brokers.min(3))
+    }
+
+    /// Whether producers are idempotent, which librdkafka allows only with acks=all.
+    #[must_use]
+    pub fn idempotence(&self) -> bool {
+        self.get(&flags::ACKS) == Acks::All && !self.get(&flags::NO_IDEMPOTENCE)
+    }
+
+    /// Whether the harness can control the broker processes of an external cluster.
+    #[must_use]
+    pub fn is_driven(&self) -> bool {
+        self.get(&flags::DRIVER).is_some() || self.get(&flags::COMPOSE).is_some()
+    }
+
+    /// The runtime, taking `--bootstrap`, `--driver` and `--compose` into account.
+    #[must_use]
+    pub fn runtime(&self) -> RuntimeName {
+        if self.get(&flags::BOOTSTRAP).is_some() || self.is_driven() {
+            return RuntimeName::External;
+        }
+        self.get(&flags::RUNTIME)
+    }
+
+    /// Scales the defaults down for a simulation, where the number of seeds matters most.
+    #[must_use]
+    pub fn for_simulation(&self) -> Self {
+        let mut args = self.clone();
+        args.derive(&flags::MESSAGES, self.get(&flags::MESSAGES).or(Some(3000)));
+        args.derive(&flags::PARTITIONS, self.get(&flags::PARTITIONS).or(Some(3)));
+        args.derive_default(&flags::BATCH, 8);
+        // Batches are already as small as a trickle producer's.
+        args.derive_default(&flags::TRICKLES, 0);
+        args.derive_default(&flags::SIZE, 100..=1000);
+        args
+    }
+
+    /// Replaces the default of a flag that is not set.
+    fn derive_default<T: Clone + PartialEq + Send + Sync>(
+        &mut self,
+        flag: &'static Flag<T>,
+        value: T,
+    ) {
+        if !self.is_given(flag) && self.get(flag) == Settings::default().get(flag) {
+            self.derive(flag, value);
+        }
+    }
+}

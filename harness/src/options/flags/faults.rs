@@ -1,0 +1,106 @@
+//! The flags that choose a run's faults.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use checker::suggest::nearest;
+use clap::ValueEnum;
+use harness_base::flag::{Flag, InHunts, Optional, Shrink};
+use harness_cluster::runtime::sim::Ambush;
+use nemesis::wire::Request;
+
+use crate::options::values::{NEMESES, NemesisList};
+
+harness_base::flags! {
+    Faults;
+
+    /// The faults to inject: one or more names from `harness list nemeses` (partition,kill); all
+    /// (the runtime's faults in turn, which needs a long --time); random (a random subset in each
+    /// period); or none [default: partition; none for large-batch and for an external cluster].
+    NEMESIS: Optional<NemesisList> = Flag::text("nemesis", "LIST", NEMESES.parse)
+        .customized(|arg| NEMESES.listed(arg))
+        .brief("Faults to inject (`harness list nemeses`), all, random or none")
+        .in_hunts(InHunts::CommandLine);
+
+    /// Inject the other faults of --nemesis during its long-lasting ones (such as partition,
+    /// delay-watermark, one-way and slow-disk).
+    OVERLAP: Flag<bool> = Flag::switch("overlap").brief("Inject faults during other faults");
+
+    /// Take the faults from this file instead of --nemesis: the output of --dry-run=toml, or a
+    /// run's schedule.toml. Its settings apply unless a flag overrides them.
+    SCHEDULE: Optional<PathBuf> = Flag::path("schedule", "FILE")
+        .customized(|arg| arg.conflicts_with_all([NEMESIS.name, OVERLAP.name]))
+        .brief("Take the faults from a schedule file");
+
+    /// Print the schedule of faults, and what would be done to an external cluster, but run
+    /// nothing. The TOML form can be edited and passed to --schedule.
+    DRY_RUN: Optional<Form> = Flag::choice("dry-run", "FORM")
+        .customized(|arg| arg.num_args(0..=1).require_equals(true).default_missing_value("text"))
+        .brief("Print the schedule of faults, and run nothing")
+        .of_invocation();
+
+    /// Network partitions also cut off clients, not only other brokers.
+    CUT_CLIENTS: Flag<bool> = Flag::switch("cut-clients");
+
+    /// The Kafka requests that drop-response, delay-response, delay-request, duplicate-request and
+    /// error-code affect, such as end-txn,offset-commit; `all` is what this run's clients send, and
+    /// `brokers` what brokers send each other [default: produce and fetch].
+    REQUESTS: Optional<Vec<Requests>> = Flag::text("requests", "LIST", |list| {
+        list.split(',').map(str::trim).map(parse_requests).collect()
+    });
+
+    /// Seconds that the cluster has to recover after the last fault.
+    RECOVERY_LIMIT: Flag<Duration> = Flag::seconds("recovery-limit")
+        .default("30")
+        .in_hunts(InHunts::Anywhere)
+        .shrunk(Shrink::Keep)
+        .drawn(|draw, _| {
+            // Chains leave more to repair than single faults do, and only a failure waits for ten
+            // failovers.
+            if !draw.is_simulated {
+                let seconds = (draw.speed.slowest_ms() * 10 / 1_000).max(60);
+                draw.set(&RECOVERY_LIMIT, Duration::from_secs(seconds));
+            }
+        });
+}
+
+harness_base::flags! {
+    Simulation;
+
+    /// A scripted sequence of faults that waits for events inside a broker, to hit moments that a
+    /// timed schedule misses.
+    AMBUSH: Optional<Ambush> = Flag::choice("ambush", "NAME");
+}
+
+/// How a schedule is printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Form {
+    /// A table.
+    Text,
+    /// For editing, and for --schedule.
+    Toml,
+    /// As in schedule.json.
+    Json,
+}
+
+/// One name in `--requests`.
+#[derive(Clone, Copy, Debug)]
+pub enum Requests {
+    OfClients,
+    OfBrokers,
+    One(Request),
+}
+
+fn parse_requests(name: &str) -> Result<Requests, String> {
+    match name {
+        "all" => Ok(Requests::OfClients),
+        "brokers" => Ok(Requests::OfBrokers),
+        _ => name.parse().map(Requests::One).map_err(|error| {
+            let names = Request::ALL.iter().map(|request| request.name());
+            match nearest(name, names.chain(["all", "brokers"])) {
+                Some(near) => format!("{error}; did you mean `{near}`?"),
+                None => format!("{error}; use all, brokers, or names of APIs such as end-txn"),
+            }
+        }),
+    }
+}

@@ -1,0 +1,79 @@
+//! The list of all flags of a run. Those of the clients and the run's phases are declared beside
+//! the code that reads them, and the others here. See `docs/dev/add-a-workload.md`.
+
+mod cluster;
+mod faults;
+mod results;
+
+use harness_base::flag::{AnyFlag, Flag, Registry};
+
+pub use harness_run::{COMPARE_REPLICAS, FAILOVER_LIMIT, NO_RESTART};
+pub use harness_workload::workloads::*;
+pub use {cluster::*, faults::*, results::*};
+
+/// A hunt draws them in this order, and the help lists them in it under their headings.
+#[rustfmt::skip]
+pub static ALL: Registry = &[
+    &NEMESIS, &OVERLAP, &SCHEDULE, &DRY_RUN, &CUT_CLIENTS, &REQUESTS,
+    &WORKLOAD, &TIME,
+    &TARGET, &RUNTIME, &IMAGE, &DURABILITY, &BROKERS, &BROKER_CONFIG, &COMPACTION,
+    &REPLICATION_FACTOR, &MIN_INSYNC_REPLICAS, &SEEDED_BUG, &BROKER_BINARY, &ODD, &SECURE, &KEEP,
+    &SEED, &SEEDS, &FAIL_FAST, &JSON, &OUT, &KEEP_GOING, &TUI, &FAIL_ON, &SHARD,
+    &BOOTSTRAP, &COMPOSE, &DRIVER, &CLIENT_CONFIG_FILE, &CLIENT_CONFIG, &PREFIX, &TOPIC,
+    &AMBUSH,
+    &PARTITIONS, &MESSAGES, &CONSUMERS, &PRODUCERS, &BATCH, &RATE, &SIZE, &TRICKLES, &HOT, &REPEAT,
+    &TRANSACTIONS, &TRANSACTION_VERSION, &CLIENT_LIBRARY, &TRANSACTION_KINDS, &TRANSACTION_TIMEOUT,
+    &PROCESSORS,
+    &ACKS, &NO_IDEMPOTENCE, &PIPELINE, &NEW_PRODUCER_EVERY, &DELIVERY_TIMEOUT, &ZOMBIES,
+    &REQUEST_TIMEOUT,
+    &SUB_VIA, &MEMBERS, &GROUP_PROTOCOL, &SLOW_CONSUMERS, &SEEK_BY_TIME, &OFFSET_RESET, &FETCH_WAIT,
+    &CHANGE_TOPICS, &DELETE_RECORDS, &NO_RESTART, &COMPARE_REPLICAS, &TOPIC_CONFIG,
+    &FAILOVER_LIMIT, &RECOVERY_LIMIT,
+    &EXEC, &GUARANTEE, &IN_ORDER, &INPUT_RATE, &EXIT_WITHIN,
+    &VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER,
+];
+
+harness_base::flags! {
+    Workload;
+
+    /// What the producers and consumers do.
+    WORKLOAD: Flag<Workload> =
+        Flag::choice("workload", "WORKLOAD").default("batch").brief("What clients do");
+}
+
+pub fn named(name: &str) -> Option<&'static dyn AnyFlag> {
+    ALL.iter().copied().find(|flag| flag.name == name)
+}
+
+/// Makes a type a part of a clap command, with some of the flags of a run. `$arrange` adapts each
+/// flag to the command, and `$new` builds the type from the settings that were given.
+macro_rules! clap_args {
+    ($type:ty, $flags:expr, $arrange:expr, $new:expr) => {
+        impl clap::Args for $type {
+            fn augment_args(command: clap::Command) -> clap::Command {
+                let arrange: fn(&harness_base::flag::Definition, clap::Arg) -> clap::Arg = $arrange;
+                command.args($flags.map(|flag| arrange(flag, flag.arg())))
+            }
+
+            fn augment_args_for_update(command: clap::Command) -> clap::Command {
+                Self::augment_args(command)
+            }
+        }
+
+        impl clap::FromArgMatches for $type {
+            fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+                let settings = harness_base::flag::Settings::of_matches($flags, matches);
+                let invalid = |why| clap::Error::raw(clap::error::ErrorKind::InvalidValue, why);
+                settings.map($new).map_err(invalid)
+            }
+
+            fn update_from_arg_matches(
+                &mut self,
+                it: &clap::ArgMatches,
+            ) -> Result<(), clap::Error> {
+                Self::from_arg_matches(it).map(|new| *self = new)
+            }
+        }
+    };
+}
+pub(crate) use clap_args;

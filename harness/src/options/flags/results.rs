@@ -1,0 +1,57 @@
+//! The flags that say how many runs there are, and what becomes of their results.
+
+use std::path::PathBuf;
+
+use harness_base::flag::{Flag, InHunts, Optional};
+use harness_results::ci::{FailOn, ShardFlag};
+
+harness_base::flags! {
+    Results;
+
+    /// The seed of all random choices. It is printed and stored [default: a new one].
+    SEED: Optional<u64> = Flag::parsed("seed", "N")
+        .brief("The seed of all random choices")
+        .of_invocation()
+        .in_hunts(InHunts::CommandLine);
+
+    /// Number of runs, with consecutive seeds starting at --seed.
+    SEEDS: Flag<u64> = Flag::number("seeds", "N", 1, 100_000_000)
+        .default("1")
+        .brief("Number of runs, with consecutive seeds")
+        .of_invocation();
+
+    /// Stop at the first alarm during the run: heal the faults, check the history, report, and exit
+    /// with 1.
+    FAIL_FAST: Flag<bool> = Flag::switch("fail-fast").brief("Stop at the first alarm");
+
+    /// Print one JSON object on standard output, or one for each of several runs.
+    JSON: Flag<bool> = Flag::switch("json")
+        .brief("Print JSON on standard output")
+        .of_invocation()
+        .in_hunts(InHunts::Anywhere);
+
+    /// The folder for results. Each run gets a subfolder, and `latest` points to the newest.
+    OUT: Flag<PathBuf> = Flag::path("out", "DIR")
+        .default("results")
+        .brief("The folder for results")
+        .of_invocation()
+        .in_hunts(InHunts::Anywhere);
+
+    /// Continue with the remaining seeds after one has failed.
+    KEEP_GOING: Flag<bool> = Flag::switch("keep-going").of_invocation();
+
+    /// Show the run full-screen: each partition's high watermark, unseen messages, faults and
+    /// alarms. Needs a terminal on standard error.
+    TUI: Flag<bool> = Flag::switch("tui").of_invocation();
+
+    /// Which results exit with their code and so fail a CI job: verdicts (invalid,stalled) or their
+    /// codes, anomalies (lost-write), any, or none. Other results exit with 0.
+    FAIL_ON: Optional<FailOn> =
+        Flag::text("fail-on", "LIST", str::parse).of_invocation().in_hunts(InHunts::CommandLine);
+
+    /// Run the K-th of every N seeds of --seeds, counted from 1 (3/16). `auto` takes K and N from
+    /// the build server, and `auto/16` takes only K, as from an indexed Kubernetes job. Needs
+    /// --seed.
+    SHARD: Optional<ShardFlag> =
+        Flag::text("shard", "K/N", str::parse).of_invocation().in_hunts(InHunts::CommandLine);
+}

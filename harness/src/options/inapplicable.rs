@@ -1,0 +1,113 @@
+//! Flags that have no effect on a given run. On the command line they are an error. Files and
+//! environment variables serve many kinds of runs, so there they are ignored with a warning.
+
+use harness_workload::workloads::GUARANTEE;
+
+use super::RunOptions;
+use super::RuntimeName;
+use super::Workload;
+use super::flags;
+use super::resolve::is_recorded_by_name;
+use super::settings::Origin;
+
+impl RunOptions {
+    fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
+        let external = self.runtime() == RuntimeName::External;
+        let large_batch = self.get(&flags::WORKLOAD) == Workload::LargeBatch;
+        let chosen =
+            ![RuntimeName::Auto, RuntimeName::External].contains(&self.get(&flags::RUNTIME));
+        let values = self.recorded_by_name();
+        let comparison = values.text(&harness_run::COMPARE_REPLICAS);
+        let has_command = self.protocols().command().is_some();
+        let has_pipeline = has_command && values.text(&GUARANTEE).is_some();
+        Some(match flag {
+            "durability" if external => {
+                "the brokers of an external cluster are configured by whoever runs them"
+            }
+            "runtime" if external && chosen => {
+                "--bootstrap, --driver and --compose name an external cluster"
+            }
+            "cut-clients" if self.get(&flags::BOOTSTRAP).is_some() => {
+                "with --bootstrap no link can be cut"
+            }
+            "prefix" if !external => "it names topics on an external cluster only",
+            "topic" if !external => "a cluster that the harness starts has no topic yet",
+            _ if self.is_decided_by_topic(flag) => "--topic uses an existing topic as it is",
+            "keep" if self.runtime() == RuntimeName::Sim => "a simulated cluster ends with its run",
+            "repeat" if !large_batch && self.get(&flags::REPEAT) != 1 => {
+                "it needs --workload large-batch; --seeds repeats other runs"
+            }
+            "batch" | "producers" | "trickles" | "rate" | "slow-consumers" if large_batch => {
+                "--workload large-batch sends one batch of --messages, and reads it at once"
+            }
+            "delete-records" if large_batch => "--workload large-batch reads every record back",
+            "delete-records" if self.has_existing_topic() => {
+                "the records of an existing topic (--topic) are left alone"
+            }
+            "compare-replicas" if self.has_existing_topic() && comparison != Some("off") => {
+                "the leaders of an existing topic (--topic) are left alone"
+            }
+            "compare-replicas"
+                if external && !self.is_driven() && comparison == Some("restart") =>
+            {
+                "`restart` needs control of the brokers (--driver FILE, --compose FILE)"
+            }
+            "new-producer-every" if large_batch => {
+                "--workload large-batch starts a new producer for each batch anyway"
+            }
+            "transaction-version" | "transaction-kinds" | "transaction-timeout" | "processors"
+                if !self.get(&flags::TRANSACTIONS) =>
+            {
+                "it needs --transactions"
+            }
+            "group-protocol" if !self.has_group() && self.protocols().processors() == 0 => {
+                "it needs a consumer group (--members, --sub-via subscribe or --processors)"
+            }
+            "guarantee" | "exit-within" if !has_command => {
+                "it needs an application: harness exec ... -- COMMAND"
+            }
+            "exit-within" if has_pipeline => {
+                "the application of a pipeline runs until it is stopped"
+            }
+            "in-order" | "input-rate" if !has_pipeline => "it needs --guarantee",
+            "size" if self.protocols().has_verifiable_clients() => {
+                "verifiable clients have payloads of a few bytes"
+            }
+            _ => return None,
+        })
+    }
+
+    /// Takes inapplicable flags out of the given ones, and fails if one came from the command line.
+    /// The flags of a stored run or a plan have no `origin`.
+    pub(crate) fn drop_inapplicable(
+        &mut self,
+        origin: impl Fn(&str) -> Option<Origin>,
+    ) -> Result<(), String> {
+        let all = self.clone();
+        for flag in flags::ALL.iter().filter(|flag| all.is_given(flag)) {
+            let name = flag.name;
+            match (all.why_inapplicable(name), origin(name)) {
+                (Some(why), Some(Origin::Flag)) => {
+                    return Err(format!("--{name} cannot be applied: {why}; leave it out"));
+                }
+                (Some(why), Some(origin @ (Origin::File { .. } | Origin::Environment(_)))) => {
+                    to_stderr!("warning: {origin}: `{name}` is not applied: {why}");
+                }
+                (Some(_), _) => {}
+                // An external cluster has its own broker count; only a flag is checked against it.
+                (None, origin)
+                    if name == flags::BROKERS.name
+                        && self.runtime() == RuntimeName::External
+                        && origin != Some(Origin::Flag) => {}
+                (None, _) => continue,
+            }
+            if is_recorded_by_name(flag) {
+                self.retain(|it| !it.is(flag));
+            } else {
+                // The schedule may still depend on it.
+                self.keep_as_derived(flag);
+            }
+        }
+        Ok(())
+    }
+}

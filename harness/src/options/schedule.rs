@@ -1,0 +1,63 @@
+//! Derives the fault schedule from a run's flags and seed.
+
+use nemesis::schedule::SpecError;
+use nemesis::{Chain, Schedule, ScheduleSpec};
+
+use super::{Choice, RunOptions, ambush, flags};
+
+/// The input to schedule generation. It is independent of the broker under test.
+#[must_use]
+pub fn schedule_spec(args: &RunOptions) -> ScheduleSpec {
+    ScheduleSpec {
+        kinds: args.nemesis().0,
+        nodes: args.get(&flags::BROKERS),
+        partitions: u32::try_from(args.partitions()).unwrap_or(1),
+        main_ms: u64::try_from(args.get(&flags::TIME).as_millis()).unwrap_or(u64::MAX),
+        clients: args.get(&flags::CUT_CLIENTS),
+        overlap: args.get(&flags::OVERLAP),
+        random: args.nemesis().1 == Choice::Random,
+        coordinators: [args.coordinators(), args.layout().service_targets()].concat(),
+    }
+}
+
+/// Returns the faults that the run was given, or else generates them from `seed`.
+pub fn schedule_of(args: &RunOptions, seed: u64) -> Result<Schedule, SpecError> {
+    let mut schedule = without_ambush(args, seed)?;
+    if args.chains.is_empty() {
+        ambush::add(args, seed, &mut schedule.faults);
+    }
+    Ok(schedule)
+}
+
+/// The chains of [`schedule_of`].
+pub(crate) fn chains_of(args: &RunOptions, seed: u64) -> Vec<Chain> {
+    let given = args.chains.clone();
+    if !given.is_empty() || args.get(&flags::AMBUSH).is_none() {
+        return given;
+    }
+    let schedule = without_ambush(args, seed);
+    schedule.map_or(given, |mut it| ambush::add(args, seed, &mut it.faults))
+}
+
+fn without_ambush(args: &RunOptions, seed: u64) -> Result<Schedule, SpecError> {
+    let spec = schedule_spec(args);
+    match &args.faults {
+        None => {
+            let mut schedule = Schedule::generate(seed, &spec)?;
+            schedule.aim_at(&args.requests());
+            args.layout().aim_at_disks(&mut schedule.faults);
+            Ok(schedule)
+        }
+        Some(faults) => {
+            let mut kinds = faults.iter().map(|fault| fault.action.kind());
+            match kinds.find(|kind| spec.nodes < 2 && args.layout().rules_out(*kind).is_some()) {
+                Some(kind) => Err(SpecError::TooFewNodes { kind }),
+                None => Ok(Schedule {
+                    seed,
+                    spec,
+                    faults: faults.clone(),
+                }),
+            }
+        }
+    }
+}

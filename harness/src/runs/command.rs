@@ -1,0 +1,212 @@
+//! `harness run`: from its flags to an exit code.
+
+use std::sync::Arc;
+
+use harness_base::exit::{Exit, exit_of};
+use harness_base::folder::Folder;
+use harness_base::seed;
+use harness_cluster::runtime::{disks, namespaces};
+use harness_results::ci::Shard;
+use harness_run::{Config, footprint};
+use harness_search::Plan;
+use nemesis::{Platform, Schedule};
+use serde_json::json;
+
+use super::console::{Console, print_next_steps, print_not_checked, print_verdict};
+use super::{driven, publish, repeat, seeds, series, store};
+use crate::options::{Choice, Form, RunOptions, RuntimeName, chains_of, flags, schedule_of};
+
+#[must_use]
+pub fn main(args: &RunOptions) -> Exit {
+    // The defaults and the schedule's targets depend on the target file.
+    if let Err(error) = args.read_target() {
+        to_stderr!("error: {error}");
+        return Exit::BadInput;
+    }
+    let mut args = args.sized();
+    if let Err(error) = args.read_schedule() {
+        to_stderr!("error: {error:#}");
+        return Exit::Usage;
+    }
+    carry_out(&args)
+}
+
+/// Validates the flags and executes the run or series. Any schedule file must already be read.
+pub(super) fn carry_out(args: &RunOptions) -> Exit {
+    try_carry_out(args.clone()).unwrap_or_else(|(exit, why)| {
+        to_stderr!("error: {why}");
+        exit
+    })
+}
+
+fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {
+    let usage = |why| (Exit::Usage, why);
+    args.validate().map_err(usage)?;
+    args.read_secrets().map_err(usage)?;
+    args.resolve(0).check_broker_config().map_err(usage)?;
+    let shard = shard_of(&args).map_err(usage)?;
+    let base = args.get(&flags::SEED).unwrap_or_else(seed::fresh);
+    let first = shard.seeds(base, args.get(&flags::SEEDS)).next();
+    if first.is_none() && args.get(&flags::SEEDS) == 1 {
+        to_stderr!("shard {shard} has no seed to run");
+        return Ok(Exit::Valid);
+    }
+    let seed = first.unwrap_or(base);
+    let driver = match driven::open(&mut args) {
+        Err((Exit::Infrastructure, why)) if args.get(&flags::DRY_RUN).is_none() => {
+            let folder =
+                || assigned_folder().or_else(|| Folder::create(&args.get(&flags::OUT), seed).ok());
+            let folder = driven::keep_container_logs(&args, folder);
+            return Ok(testbed_failed(&args, seed, folder, &why));
+        }
+        opened => opened?,
+    };
+    let args = &args;
+    let schedule = schedule_of(args, seed).map_err(|error| usage(error.to_string()))?;
+    let mut config = args.resolve(seed);
+    config.cluster.open_driver = driver;
+    config.folder = std::env::var_os(seeds::FOLDER).map(Into::into);
+    if let Some(form) = args.get(&flags::DRY_RUN) {
+        let form = if args.get(&flags::JSON) {
+            Form::Json
+        } else {
+            form
+        };
+        to_stdout_raw!("{}", shown(args, &schedule, form));
+        args.access.report();
+        if args.runtime() == RuntimeName::External {
+            // Standard output has only the schedule.
+            to_stderr!("{}", footprint::describe(&config));
+            driven::describe(&config, &schedule);
+        }
+        return Ok(Exit::Valid);
+    }
+    let console = Console::new(args, &schedule);
+    let exit = match config.is_simulated() || args.get(&flags::SEEDS) > 1 {
+        true => series::run(args, base, shard),
+        false => run_one(args, &config, &schedule, console.clone()),
+    };
+    Ok(exit.unwrap_or_else(|error| {
+        testbed_failed(args, seed, console.finish(), &format!("{error:#}"))
+    }))
+}
+
+/// Executes one real run, stores it, and prints its verdict.
+fn run_one(
+    args: &RunOptions,
+    config: &Config,
+    schedule: &Schedule,
+    console: Arc<Console>,
+) -> anyhow::Result<Exit> {
+    if args.nemesis().1 != Choice::Named
+        && matches!(args.platform(), Platform::Docker | Platform::Namespaces)
+        && !namespaces::inside()
+        && let Err(why) = disks::possible_on(args.platform())
+    {
+        to_stderr!("disk faults are left out: {why}");
+    }
+    let start = store::Start::now();
+    let outcome = harness_run::run(config, schedule, Arc::new(move |event| console.show(event)))?;
+    let mut file = store::run_file(args, config.seed, &start, &outcome);
+    let stored = store::outcome(args, Some(schedule), &outcome, &mut file)?;
+    let (verdict, report) = (&outcome.verdict, stored.folder.shown("report.html"));
+    if args.get(&flags::JSON) {
+        let mut object = json!(verdict);
+        object["replay"] = json!(stored.replay);
+        object["report"] = json!(report);
+        object["folder"] = json!(stored.folder.path());
+        object["power"] = json!(stored.confidence.map(|it| it.to_json()));
+        to_stdout!("{object}");
+    } else {
+        if !config.workload.stays_up() {
+            print_not_checked(verdict);
+        }
+        print_verdict(verdict, "");
+        if let Some(confidence) = stored.confidence.filter(|it| it.has_bound()) {
+            to_stdout!("confidence: {}", confidence.sentence());
+        }
+        to_stdout!("replay: {}\nreport: {report}", stored.replay);
+        print_next_steps(verdict, &stored.folder);
+    }
+    Ok(publish::one(
+        args,
+        stored.folder.path(),
+        exit_of(verdict.verdict),
+    ))
+}
+
+pub(crate) fn shard_of(args: &RunOptions) -> Result<Shard, String> {
+    let Some(flag) = args.get(&flags::SHARD) else {
+        return Ok(Shard::WHOLE);
+    };
+    if args.get(&flags::SEED).is_none() {
+        return Err("--shard needs --seed, with the same value in every shard".to_owned());
+    }
+    flag.resolve(|name| std::env::var(name).ok())
+        .map_err(|why| format!("--shard: {why}"))
+}
+
+/// The folder that a parent harness has created for this run.
+fn assigned_folder() -> Option<Folder> {
+    Folder::open(std::env::var_os(seeds::FOLDER)?.as_ref()).ok()
+}
+
+/// Reports and stores a failure of the test bed that left nothing to check.
+fn testbed_failed(args: &RunOptions, seed: u64, folder: Option<Folder>, why: &str) -> Exit {
+    to_stderr!("error: {why}");
+    let own = folder.or_else(assigned_folder);
+    let stored = own.and_then(|own| store::failure(args, seed, Some(&own), why).ok());
+    // The run's own history may be what is broken.
+    let stored = stored.map_or_else(|| store::failure_in_new_folder(args, seed, why), Ok);
+    if args.get(&flags::JSON) {
+        let sentence = match &stored {
+            Ok(outcome) => outcome.verdict.sentence.clone(),
+            Err(_) => format!("Infrastructure: {why}"),
+        };
+        to_stdout!(
+            "{}",
+            json!({"verdict": "infrastructure", "sentence": sentence})
+        );
+    }
+    let mut args = args.clone();
+    if args.get(&flags::SEEDS) > 1 {
+        // `--fail-on` cannot excuse it, since the series' earlier runs are not considered here.
+        args.derive(&flags::FAIL_ON, None);
+    }
+    match stored.map(|outcome| outcome.folder) {
+        Ok(Some(folder)) => return publish::one(&args, folder.path(), Exit::Infrastructure),
+        Ok(None) => {}
+        Err(error) => to_stderr!(
+            "nothing can be stored in {}: {error:#}",
+            args.get(&flags::OUT).display()
+        ),
+    }
+    Exit::Infrastructure
+}
+
+fn shown(args: &RunOptions, schedule: &Schedule, form: Form) -> String {
+    let chains = chains_of(args, schedule.seed);
+    match form {
+        Form::Text if chains.is_empty() => schedule.to_text(),
+        Form::Json if chains.is_empty() => schedule.to_json(),
+        Form::Text => {
+            let mut plan = Plan::default();
+            (plan.faults, plan.chains) = (schedule.faults.clone(), chains);
+            format!(
+                "schedule of seed {}:\n{}\n",
+                schedule.seed,
+                plan.describe().join("\n")
+            )
+        }
+        Form::Json => {
+            let mut object = json!(schedule);
+            object["chains"] = json!(chains);
+            format!("{object:#}\n")
+        }
+        Form::Toml => repeat::to_toml(args, schedule),
+    }
+}
+
+#[cfg(test)]
+#[path = "run_test.rs"]
+mod tests;

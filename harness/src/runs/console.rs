@@ -1,0 +1,239 @@
+//! Shows the events of a run on the terminal.
+
+use std::io::IsTerminal as _;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+
+use checker::Verdict;
+use checker::cli::print;
+use checker::report::text::plural;
+use harness_base::folder::Folder;
+use harness_base::invocation::called;
+use harness_base::threads::block_on;
+use harness_run::{Event, Observer, Shutdown};
+use harness_security::secrets;
+use nemesis::Schedule;
+use tokio::sync::watch;
+
+use super::progress::Progress;
+use super::repeat::quoted;
+use super::{store, wording};
+use crate::options::{RunOptions, RuntimeName, flags};
+
+/// Prints only alarms and interrupts, for runs of many seeds.
+pub fn brief() -> Observer {
+    Arc::new(print_brief)
+}
+
+fn print_brief(event: Event<'_>) {
+    brief_line(event).inspect(|line| to_stderr!("{line}"));
+}
+
+fn brief_line(event: Event<'_>) -> Option<&str> {
+    match event {
+        Event::Notice(text) => Some(text),
+        Event::Interrupted(Shutdown::Graceful) => Some(
+            "interrupted: healing faults, then a final read, the check and clean-up (interrupt \
+             again to clean up at once)",
+        ),
+        Event::Interrupted(_) => Some("interrupted again: cleaning up at once"),
+        _ => None,
+    }
+}
+
+/// Shows one real run: a lasting line for each phase, fault and alarm, above the progress bar.
+pub struct Console {
+    args: RunOptions,
+    schedule: Schedule,
+    board: Progress,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    folder: Option<Folder>,
+    stays_up: bool,
+    drawing: Option<(watch::Sender<bool>, JoinHandle<()>)>,
+}
+
+impl Console {
+    pub fn new(args: &RunOptions, schedule: &Schedule) -> Arc<Self> {
+        Arc::new(Self {
+            args: args.clone(),
+            schedule: schedule.clone(),
+            board: Progress::new(args.messages(), args.get(&flags::TIME), schedule),
+            state: Mutex::default(),
+        })
+    }
+
+    pub fn show(&self, event: Event<'_>) {
+        match event {
+            Event::Started {
+                folder,
+                runtime,
+                reason,
+                broker,
+            } => {
+                to_stderr!(
+                    "seed {}; results in {}",
+                    self.schedule.seed,
+                    folder.shown("")
+                );
+                reason.inspect(|reason| to_stderr!("runtime {runtime}: {reason}"));
+                broker.inspect(|broker| to_stderr!("broker: {broker}"));
+                self.state().folder = Some(folder.clone());
+                self.store_schedule(None);
+                self.start_drawing(runtime);
+                self.board.say(&match self.args.runtime() {
+                    RuntimeName::External => "connecting to the external cluster".to_owned(),
+                    _ => {
+                        let brokers =
+                            plural(self.args.get(&flags::BROKERS).into(), "broker", "brokers");
+                        format!("starting {brokers}")
+                    }
+                });
+            }
+            Event::Ready(bootstrap) => {
+                self.board.say(&format!("brokers at {bootstrap}"));
+                // Print the addresses before the faults begin.
+                if self.args.protocols().stays_up() && !self.schedule.faults.is_empty() {
+                    self.print_addresses(bootstrap);
+                }
+            }
+            Event::StaysUp(bootstrap) => {
+                self.finish();
+                self.state().stays_up = true;
+                to_stderr!("the cluster stays up until Ctrl-C");
+                if self.schedule.faults.is_empty() {
+                    self.print_addresses(bootstrap);
+                }
+            }
+            Event::Interrupted(_) if self.state().stays_up => {}
+            Event::Phase(name) => {
+                if self.board.phase(name) {
+                    self.board.say(&self.phase_line(name));
+                }
+            }
+            Event::Clients(clients, high_watermarks) => self.board.watch(clients, high_watermarks),
+            Event::Fault(step) => {
+                self.board.fault(step);
+                wording::fault_line(step).inspect(|line| self.board.say(line));
+            }
+            Event::FaultsEnded(executed) => self.store_schedule(Some(executed)),
+            Event::LargeBatch(result) => {
+                if self.args.get(&flags::JSON)
+                    || self.args.get(&flags::TUI)
+                    || !std::io::stdout().is_terminal()
+                {
+                    self.board.say(&result.to_string());
+                }
+                if !self.args.get(&flags::JSON) {
+                    to_stdout!("{result}");
+                }
+            }
+            Event::FailFast(violation) => self.board.say(&format!(
+                "--fail-fast: stopping at {violation}; healing faults, then a final read and the \
+                 check"
+            )),
+            Event::BrokerFailed(text) | Event::Irregular(text) => self.board.say(text),
+            Event::NotRecovered(missing) => self.board.say(&format!("not recovered: {missing}")),
+            Event::Checking(failures) => {
+                self.finish();
+                for failure in failures {
+                    self.board.say(&format!("test bed: {failure}"));
+                }
+                self.board.say("checking the history and cleaning up");
+            }
+            other => _ = brief_line(other).inspect(|line| self.board.say(&secrets::hidden(line))),
+        }
+    }
+
+    fn print_addresses(&self, bootstrap: &str) {
+        let line = format!("KAFKA_BOOTSTRAP_SERVERS={bootstrap}");
+        match self.args.get(&flags::JSON) {
+            true => to_stderr!("{line}"),
+            false => to_stdout!("{line}"),
+        }
+    }
+
+    fn phase_line(&self, name: &str) -> String {
+        let phase = wording::phase(name);
+        if name != wording::MAIN {
+            return phase.line.to_owned();
+        }
+        let faults = plural(self.schedule.faults.len() as u64, "fault", "faults");
+        format!("{}, with {faults} scheduled", phase.line)
+    }
+
+    /// Removes the progress display before the final output. Returns the run's folder, if any.
+    pub fn finish(&self) -> Option<Folder> {
+        let drawing = self.state().drawing.take();
+        if let Some((stop, thread)) = drawing {
+            stop.send_replace(true);
+            // A panic in the display has already been printed, and the run continues without it.
+            let _ = thread.join();
+        }
+        self.state().folder.clone()
+    }
+
+    /// Stores the schedule early, so that a killed run can be replayed. It is stored again at the
+    /// end, where an error is reported.
+    fn store_schedule(&self, executed: Option<&[nemesis::executor::ExecutedFault]>) {
+        if let Some(folder) = &self.state().folder {
+            let _ = store::schedule(folder, &self.args, &self.schedule, executed);
+        }
+    }
+
+    fn start_drawing(&self, runtime: &str) {
+        let (seed, nemesis) = (self.schedule.seed, self.args.nemesis());
+        let title = format!("seed {seed}, {runtime}, nemesis {nemesis}");
+        self.board.begin(title);
+        let (board, tui, (stop, stopped)) = (
+            self.board.clone(),
+            self.args.get(&flags::TUI),
+            watch::channel(false),
+        );
+        let thread = std::thread::spawn(move || _ = block_on(board.show(stopped, tui)));
+        self.state().drawing = Some((stop, thread));
+    }
+
+    fn state(&self) -> std::sync::MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Prints the headline after `prefix`, and the incidents.
+pub fn print_verdict(verdict: &Verdict, prefix: &str) {
+    to_stdout_raw!(
+        "{prefix}{}",
+        print::incidents(verdict, print::INCIDENTS_SHOWN)
+    );
+}
+
+/// Prints the commands that lead from a failed run to a bug report.
+pub fn print_next_steps(verdict: &Verdict, folder: &Folder) {
+    if verdict.incidents.is_empty() {
+        return;
+    }
+    let report = folder.shown("report.html");
+    let folder = quoted(report.trim_end_matches("/report.html"));
+    to_stdout!("next:");
+    for (command, purpose) in [
+        ("explain", "every incident, step by step"),
+        ("shrink", "the fewest faults that cause it"),
+        ("bundle", "an archive for a bug report"),
+    ] {
+        if command != "shrink" || !verdict.faults.is_empty() {
+            to_stdout!("  {} {command:7} {folder}  # {purpose}", called());
+        }
+    }
+}
+
+/// Prints the checks that could not have failed, with the reasons.
+pub fn print_not_checked(verdict: &Verdict) {
+    if verdict.counts.acknowledged > 0 {
+        for line in verdict.not_checked_lines() {
+            to_stdout!("not checked: {line}");
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! The runner for many seeds, used by `--seeds`, `matrix` and `power-loss`.
+//!
+//! A simulation runs in this process. A real run gets a process of its own: a hang or a crash then
+//! takes no other run with it, and namespaces can be entered only once.
+
+use std::collections::BTreeMap;
+use std::process::Stdio;
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use anyhow::Context as _;
+use harness_base::exit::{Exit, exit_of};
+use harness_base::folder::Folder;
+use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
+use harness_kafka::secure::concealed;
+use harness_run::{Event, Outcome, Shutdown, ShutdownSignal};
+use nemesis::Schedule;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::store::{self, Start};
+use super::{console, repeat};
+use crate::options::{RunOptions, RuntimeName, flags, settings};
+
+/// The variable that passes a child the folder that the runner created for its run.
+pub const FOLDER: &str = "HARNESS_INTERNAL_FOLDER";
+/// The stack size of a main thread: an unoptimised simulation has large frames.
+const STACK_BYTES: usize = 8 << 20;
+
+/// The number of simulations to run at once.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+}
+
+/// One run. A real run regenerates its schedule from the flags.
+pub struct Job<'a> {
+    pub args: &'a RunOptions,
+    pub schedule: Schedule,
+}
+
+pub struct Finished {
+    pub schedule: Schedule,
+    pub start: Start,
+    pub outcome: Outcome,
+    /// The verdict's exit code, or the child's if it produced no verdict.
+    pub exit: Exit,
+}
+
+/// What the threads of [`Runner::in_order`] share.
+struct Queue<Jobs, T, Each> {
+    /// `None` once no more may start.
+    jobs: Option<Jobs>,
+    /// The results that wait for an earlier one, by index.
+    waiting: BTreeMap<usize, T>,
+    /// The index of the next result for `each`.
+    due: usize,
+    each: Each,
+}
+
+pub struct Runner {
+    parallelism: usize,
+    /// Whether the output of child processes is hidden.
+    quiet: bool,
+    /// Forwards signals to children. Set up with the first child, so Ctrl-C still ends a
+    /// simulation.
+    signals: OnceLock<std::io::Result<(tokio::runtime::Runtime, ShutdownSignal)>>,
+}
+
+impl Runner {
+    pub fn new(parallelism: usize, quiet: bool) -> Self {
+        let signals = OnceLock::new();
+        Self {
+            parallelism,
+            quiet,
+            signals,
+        }
+    }
+
+    pub fn is_interrupted(&self) -> bool {
+        matches!(self.signals.get(), Some(Ok((_, shutdown))) if shutdown.is_requested())
+    }
+
+    /// Runs the jobs, and passes each result with its index to `each`, in the order of the jobs.
+    /// No job starts after `each` has returned false, after an error, or after a signal.
+    pub fn run_all<'a>(
+        &self,
+        jobs: impl Iterator<Item = anyhow::Result<Job<'a>>> + Send,
+        each: impl FnMut(usize, Finished) -> anyhow::Result<bool> + Send,
+    ) -> anyhow::Result<()> {
+        self.in_order(jobs, |job| self.run(job?), each)
+    }
+
+    /// Like [`Runner::run_all`], for any kind of job. A job without a result ends the series.
+    pub fn in_order<J, T: Send>(
+        &self,
+        jobs: impl Iterator<Item = J> + Send,
+        run: impl Fn(J) -> anyhow::Result<Option<T>> + Sync,
+        each: impl FnMut(usize, T) -> anyhow::Result<bool> + Send,
+    ) -> anyhow::Result<()> {
+        let queue = Mutex::new(Queue {
+            jobs: Some(jobs.enumerate()),
+            waiting: BTreeMap::new(),
+            due: 0,
+            each,
+        });
+        let lock = || queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let step = || {
+            let next = lock().jobs.as_mut().and_then(Iterator::next);
+            let Some((index, job)) = next else {
+                return Ok(false);
+            };
+            let Some(finished) = run(job)? else {
+                return Ok(false);
+            };
+            let queue = &mut *lock();
+            queue.waiting.insert(index, finished);
+            while let Some(finished) = queue.waiting.remove(&queue.due) {
+                if !(queue.each)(queue.due, finished)? {
+                    return Ok(false);
+                }
+                queue.due += 1;
+            }
+            anyhow::Ok(!self.is_interrupted())
+        };
+        let work = || loop {
+            let result = step();
+            if !matches!(result, Ok(true)) {
+                lock().jobs = None;
+                return result.map(drop);
+            }
+        };
+        std::thread::scope(|scope| {
+            let thread = || std::thread::Builder::new().stack_size(STACK_BYTES);
+            let workers = (0..self.parallelism).map(|_| thread().spawn_scoped(scope, work));
+            let workers = workers.collect::<Result<Vec<_>, _>>()?;
+            let mut ends = workers.into_iter().map(|worker| worker.join());
+            ends.try_for_each(|end| end.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        })
+    }
+
+    /// Runs one job. Returns `None` if a signal ended it before it had begun.
+    pub fn run(&self, Job { args, schedule }: Job<'_>) -> anyhow::Result<Option<Finished>> {
+        let (start, seed) = (Start::now(), schedule.seed);
+        let ended = if args.runtime() == RuntimeName::Sim {
+            let outcome = harness_run::run(&args.resolve(seed), &schedule, console::brief())?;
+            Some((exit_of(outcome.verdict.verdict), outcome))
+        } else {
+            self.run_child(args, seed)?
+        };
+        Ok(ended.map(|(exit, outcome)| Finished {
+            schedule,
+            start,
+            outcome,
+            exit,
+        }))
+    }
+
+    /// Handles signals from now on, so that they end the series rather than the process.
+    pub fn signals(&self) -> anyhow::Result<&(tokio::runtime::Runtime, ShutdownSignal)> {
+        let signals = self.signals.get_or_init(|| {
+            let mut tokio = tokio::runtime::Builder::new_multi_thread();
+            let tokio = tokio.worker_threads(1).enable_all().build()?;
+            let print = |level| console::brief()(Event::Interrupted(level));
+            let shutdown = tokio.block_on(async { ShutdownSignal::listen(print) })?;
+            Ok((tokio, shutdown))
+        });
+        let signals = signals.as_ref().map_err(|error| anyhow::anyhow!("{error}"));
+        signals.context("cannot install signal handlers")
+    }
+
+    fn run_child(&self, args: &RunOptions, seed: u64) -> anyhow::Result<Option<(Exit, Outcome)>> {
+        let (tokio, shutdown) = self.signals()?;
+        let folder = Folder::create(&args.get(&flags::OUT), seed);
+        let folder = folder.with_context(|| {
+            format!(
+                "cannot create a folder in {}",
+                args.get(&flags::OUT).display()
+            )
+        })?;
+
+        let program =
+            std::env::current_exe().context("cannot find the harness's own executable")?;
+        let mut command = tokio::process::Command::new(program);
+        command.args(repeat::flags(args, seed)).arg("--out");
+        command
+            .arg(args.get(&flags::OUT))
+            .args(args.get(&flags::JSON).then_some("--json"));
+        command
+            .env(settings::NONE, "1")
+            .env(PROGRAM_NAME_VARIABLE, called());
+        command.env(FOLDER, folder.path()).stdin(Stdio::null());
+        let settings = [
+            args.get(&flags::BROKER_CONFIG),
+            args.get(&flags::TOPIC_CONFIG),
+        ]
+        .concat();
+        let secret = settings
+            .iter()
+            .filter(|(key, value)| concealed::value(key, value) != value);
+        command.envs(secret.map(|(key, value)| (concealed::variable(key), value)));
+        if self.quiet {
+            command.stdout(Stdio::null()).stderr(Stdio::piped());
+        }
+        let output = tokio.block_on(async {
+            let child = command.spawn().context("a run cannot be started")?;
+            let pid = child.id().map(|id| Pid::from_raw(id.cast_signed()));
+            // A signal to the process group has reached the child too, which counts both as one.
+            let forward = async {
+                for level in [Shutdown::Graceful, Shutdown::Abort] {
+                    shutdown.reached(level).await;
+                    pid.map(|pid| kill(pid, Signal::SIGINT));
+                }
+                std::future::pending().await
+            };
+            tokio::select! {
+                output = child.wait_with_output() => output.context("waiting for a run failed"),
+                never = forward => never,
+            }
+        })?;
+
+        let is_its = |exit: &Exit| Some(i32::from(exit.code())) == output.status.code();
+        let exit = Exit::ALL.iter().copied().find(is_its);
+        if exit.is_none() && shutdown.is_requested() {
+            // Removes only empty folders.
+            let _ = [folder.file("brokers"), folder.file("")].map(std::fs::remove_dir);
+            return Ok(None);
+        }
+        let exit = exit.unwrap_or(Exit::Internal);
+        if let Some(outcome) = Outcome::load(&folder) {
+            return Ok(Some((exit, outcome)));
+        }
+        let mut why = format!("the run ended without a verdict ({})", exit.meaning());
+        if let Some(last) = String::from_utf8_lossy(&output.stderr).lines().last() {
+            why = format!("{why}: {last}");
+        }
+        let outcome = store::failure(args, seed, Some(&folder), &why)?;
+        Ok(Some((exit, outcome)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::schedule_of;
+
+    #[test]
+    fn results_come_in_order_and_no_job_starts_after_a_stop() {
+        let flags = "--runtime=sim --nemesis=none --time=1 --messages=1 --brokers=1 --members=0";
+        let args = &RunOptions::parsed(flags.split(' ').map(str::to_owned))
+            .unwrap()
+            .sized();
+        let (mut started, mut seeds) = (0, Vec::new());
+        let jobs = (10..1000).map(|seed| {
+            started += 1;
+            let schedule = schedule_of(args, seed)?;
+            Ok(Job { args, schedule })
+        });
+        let each = |index, finished: Finished| {
+            seeds.push(finished.schedule.seed);
+            Ok(index < 2)
+        };
+        Runner::new(2, true).run_all(jobs, each).unwrap();
+        assert_eq!(seeds, [10, 11, 12]);
+        assert!(started < 990, "{started}");
+    }
+}

@@ -1,0 +1,310 @@
+//! `--seeds`: consecutive seeds with the same flags. A single simulation is a series of one.
+//!
+//! Every real run has a folder. In a simulated series only failing seeds have one; the others are a
+//! line in the series' record.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use checker::report::digest::Digest;
+use checker::report::text::plural;
+use harness_base::exit::Exit;
+use harness_base::folder::Folder;
+use harness_cluster::artifacts::{Artifacts, Executable};
+use harness_kafka::secure::concealed;
+use harness_results::ci::Shard;
+use harness_results::power::bound;
+use harness_results::stored::{Run, Setup, Setups};
+use harness_run::{IS_DETERMINISTIC, Outcome};
+use serde_json::{Value as Json, json};
+
+use super::console::{print_next_steps, print_not_checked, print_verdict};
+use super::publish::{self, Series};
+use super::seeds::{Finished, Job, Runner, cores};
+use super::store::{self, Stored};
+use crate::options::{RunOptions, RuntimeName, flags, schedule_of};
+
+/// Runs this shard's seeds, starting at `first`. The first failure ends the series unless
+/// `--keep-going` is set. A vacuous run is not a failure.
+pub fn run(args: &RunOptions, first: u64, shard: Shard) -> anyhow::Result<Exit> {
+    let record = (args.get(&flags::SEEDS) > 1).then(|| Series::begin(args, first, shard));
+    let (mut record, mut tally) = (record.transpose()?, Tally::new());
+    let simulated_broker = if args.runtime() == RuntimeName::Sim {
+        let harness = Executable::this().context("cannot find the harness's own executable")?;
+        let broker = Artifacts::of_itself(&harness, None);
+        to_stderr!("broker: {broker}");
+        Some(broker.describe())
+    } else {
+        concealed::wipe_command_line();
+        None
+    };
+    let seeds = shard.seeds(first, args.get(&flags::SEEDS));
+    let count = seeds.clone().count();
+    let jobs = (1..).zip(seeds).map(|(number, seed)| {
+        if simulated_broker.is_none() {
+            to_stderr!("run {number} of {count}: seed {seed}");
+        }
+        let schedule = schedule_of(args, seed)?;
+        Ok(Job { args, schedule })
+    });
+    let mut last_folder = None;
+    // Real clusters would disturb each other.
+    let parallelism = if simulated_broker.is_some() {
+        cores()
+    } else {
+        1
+    };
+    Runner::new(parallelism, false).run_all(jobs, |_, mut finished| {
+        let run = if simulated_broker.is_some() {
+            let summary = &mut finished.outcome.summary;
+            summary.broker.clone_from(&simulated_broker);
+            tally.add_simulated(args, &finished)?
+        } else {
+            tally.add(finished.exit, finished.schedule.seed);
+            let folder = finished.outcome.folder.as_ref().map(Folder::path);
+            let run = folder.and_then(|dir| Run::read(dir, &mut Setups::default()));
+            run.context("the folder of a run is gone")?
+        };
+        last_folder.clone_from(&run.folder);
+        record.as_mut().map_or(Ok(true), |record| record.add(run))
+    })?;
+    match (&simulated_broker, args.get(&flags::JSON)) {
+        (None, _) => to_stderr!("{}", tally.by_verdict()),
+        (_, true) => to_stdout!("{}", tally.to_json()),
+        (_, false) => to_stdout!("{}", tally.sentence()),
+    }
+    // There may be more shards than seeds.
+    let usual = if count == 0 {
+        Exit::Valid
+    } else {
+        tally.worst()
+    };
+    Ok(match (record, last_folder) {
+        (Some(record), _) => record.end(usual),
+        (None, Some(folder)) => publish::one(args, &folder, usual),
+        (None, None) => usual,
+    })
+}
+
+/// The results of a series so far.
+struct Tally {
+    began: Instant,
+    /// The seeds by their exit code.
+    seeds: BTreeMap<u8, Vec<u64>>,
+    /// Valid simulations with enough activity to count towards the confidence bound.
+    counted: u64,
+    /// Vacuous simulations. They do not fail a series, so `seeds` has them as valid.
+    vacuous: u64,
+    /// Simulated seeds that failed, in order.
+    failed: Vec<u64>,
+    simulated: Duration,
+    /// What `--json` prints of each stored simulation.
+    stored: Vec<Json>,
+}
+
+impl Tally {
+    fn new() -> Self {
+        Self {
+            began: Instant::now(),
+            seeds: BTreeMap::new(),
+            counted: 0,
+            vacuous: 0,
+            failed: Vec::new(),
+            simulated: Duration::ZERO,
+            stored: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, exit: Exit, seed: u64) {
+        self.seeds.entry(exit.code()).or_default().push(seed);
+    }
+
+    fn runs(&self) -> usize {
+        self.seeds.values().map(Vec::len).sum()
+    }
+
+    /// Counts a simulation, and stores and prints it if it failed or is the only one.
+    fn add_simulated(&mut self, args: &RunOptions, finished: &Finished) -> anyhow::Result<Run> {
+        let (outcome, seed) = (&finished.outcome, finished.schedule.seed);
+        let failed = !matches!(finished.exit, Exit::Valid | Exit::Vacuous);
+        let substantial = outcome.summary.is_substantial();
+        self.add(if failed { finished.exit } else { Exit::Valid }, seed);
+        self.failed.extend(failed.then_some(seed));
+        self.counted += u64::from(finished.exit == Exit::Valid && substantial);
+        self.vacuous += u64::from(finished.exit == Exit::Vacuous);
+        self.simulated += outcome.summary.elapsed;
+
+        let mut file = store::run_file(args, seed, &finished.start, outcome);
+        let setup = Setup::new(file.setup.clone().unwrap_or_default());
+        // A run stored only because it failed would bias the statistics of its setup.
+        file.setup.take_if(|_| args.get(&flags::SEEDS) > 1);
+        let mut folder = None;
+        if failed || args.get(&flags::SEEDS) == 1 {
+            let stored = store::outcome(args, Some(&finished.schedule), outcome, &mut file)?;
+            self.print(args, seed, outcome, &stored);
+            folder = Some(stored.folder);
+        }
+        if self.runs().is_multiple_of(50) {
+            to_stderr!("{}", self.sentence());
+        }
+        let name = folder.as_ref().map(Folder::name).unwrap_or_default();
+        let history = outcome.history.as_ref().map(|it| &it.parsed);
+        Ok(Run {
+            digest: Digest::of(&name, &json!(file), Some(&outcome.verdict), history),
+            sort: setup,
+            sample: true,
+            slight: !substantial,
+            folder: folder.map(|folder| folder.path().to_owned()),
+        })
+    }
+
+    fn print(&mut self, args: &RunOptions, seed: u64, outcome: &Outcome, stored: &Stored) {
+        let (verdict, report) = (&outcome.verdict, stored.folder.shown("report.html"));
+        if args.get(&flags::JSON) {
+            return self.stored.push(json!({
+                "seed": seed,
+                "verdict": verdict,
+                "replay": stored.replay,
+                "report": report,
+                "folder": stored.folder.path(),
+            }));
+        }
+        print_not_checked(verdict);
+        print_verdict(verdict, &format!("seed {seed}: "));
+        let summary = &outcome.summary;
+        for lines in [&summary.panics, &summary.testbed_failures, &summary.exits] {
+            lines.iter().for_each(|line| to_stdout!("  {line}"));
+        }
+        to_stdout!("replay: {}", stored.replay);
+        print_next_steps(verdict, &stored.folder);
+        if !IS_DETERMINISTIC {
+            to_stdout!(
+                "  (this build repeats a seed's faults, but not the order of its tasks; for that, \
+                 build with RUSTFLAGS=\"--cfg tokio_unstable\")"
+            );
+        }
+        to_stdout!("report: {report}");
+    }
+
+    /// Returns the failures and trials for the confidence bound. A failed seed always counts.
+    fn trials(&self) -> Option<(u64, u64)> {
+        let failed = self.failed.len() as u64;
+        Some((failed, self.counted + failed)).filter(|(_, trials)| *trials > 0)
+    }
+
+    fn to_json(&self) -> Json {
+        json!({
+            "seeds": self.runs(),
+            "repeats-exactly": IS_DETERMINISTIC,
+            "counted": self.counted,
+            "failed": self.failed,
+            "simulated-seconds": self.simulated.as_secs_f64(),
+            "seconds": self.began.elapsed().as_secs_f64(),
+            "failure-probability-below": self.trials().map(|(k, n)| bound::upper(k, n)),
+            "confidence": bound::CONFIDENCE,
+            "stored": self.stored,
+        })
+    }
+
+    /// The summary of a simulated series.
+    fn sentence(&self) -> String {
+        let simulated = self.simulated.as_secs_f64();
+        let took = self.began.elapsed().as_secs_f64();
+        let verdicts = self.by_verdict();
+        let mut text = format!("{verdicts}; simulated {simulated:.0} s in {took:.1} s");
+        if let Some((failed, trials)) = self.trials().filter(|it| bound::is_informative(it.0, it.1))
+        {
+            text += &format!("; {}", bound::sentence("a run", failed, trials));
+        }
+        // A short series gets no bound anyway, so what it lacks for one does not matter.
+        let slight = self.valid().saturating_sub(self.counted);
+        if slight > 0 && self.runs() as u64 >= bound::RUNS_MIN {
+            text += &format!(
+                "; {} did too little to count towards a confidence bound, which takes 1,000 \
+                 acknowledged messages, a leader election and 30 s per run",
+                plural(slight, "valid run", "valid runs")
+            );
+        }
+        text
+    }
+
+    fn valid(&self) -> u64 {
+        self.seeds.get(&Exit::Valid.code()).map_or(0, Vec::len) as u64 - self.vacuous
+    }
+
+    /// How many runs had each verdict, with the seeds of those that failed the series.
+    fn by_verdict(&self) -> String {
+        let passed = [(self.valid(), "valid"), (self.vacuous, "vacuous")].into_iter();
+        let passed = passed.filter(|(runs, _)| *runs > 0);
+        let passed = passed.map(|(runs, word)| format!("{runs} {word}"));
+        let others = Exit::ALL.iter().filter(|exit| **exit != Exit::Valid);
+        let others = others.filter_map(|exit| {
+            let seeds = self.seeds.get(&exit.code())?;
+            let word = exit.meaning().split(':').next()?;
+            let noun = if seeds.len() == 1 { "seed" } else { "seeds" };
+            let listed = Vec::from_iter(seeds.iter().map(u64::to_string)).join(", ");
+            Some(format!("{} {word} ({noun} {listed})", seeds.len()))
+        });
+        let runs = plural(self.runs() as u64, "run", "runs");
+        format!(
+            "{runs}: {}",
+            Vec::from_iter(passed.chain(others)).join(", ")
+        )
+    }
+
+    /// The worst exit code: errors of the harness first, then in the order of verdicts.
+    fn worst(&self) -> Exit {
+        use Exit::{BadInput, Infrastructure, Internal, Invalid, Stalled, Unknown, Usage, Vacuous};
+        let errors = [Usage, BadInput, Internal].into_iter();
+        let mut all = errors.chain([
+            Invalid,
+            Infrastructure,
+            Stalled,
+            Vacuous,
+            Unknown,
+            Exit::Valid,
+        ]);
+        let worst = all.find(|exit| self.seeds.contains_key(&exit.code()));
+        worst.unwrap_or(Unknown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_simulated_series_gives_its_verdicts_and_only_a_bound_that_says_something() {
+        let of = |runs, vacuous, counted| {
+            let mut tally = Tally::new();
+            (1..=runs).for_each(|seed| tally.add(Exit::Valid, seed));
+            (tally.vacuous, tally.counted) = (vacuous, counted);
+            tally.sentence()
+        };
+        let few = of(3, 1, 2);
+        assert!(few.starts_with("3 runs: 2 valid, 1 vacuous; "), "{few}");
+        assert!(!few.contains("confidence"), "{few}");
+        assert!(of(10, 0, 10).ends_with("below 26 %"));
+        let slight = of(12, 0, 0);
+        assert!(slight.contains("12 valid runs did too little"), "{slight}");
+    }
+
+    #[test]
+    fn a_series_names_the_runs_that_were_not_valid_and_exits_as_the_worst() {
+        let of = |exits: &[Exit]| {
+            let mut tally = Tally::new();
+            (1..).zip(exits).for_each(|(seed, it)| tally.add(*it, seed));
+            (tally.by_verdict(), tally.worst())
+        };
+        let (text, worst) = of(&[Exit::Valid, Exit::Vacuous, Exit::Invalid, Exit::Invalid]);
+        assert_eq!(
+            text,
+            "4 runs: 1 valid, 2 invalid (seeds 3, 4), 1 vacuous (seed 2)"
+        );
+        assert_eq!(worst, Exit::Invalid);
+        assert_eq!(of(&[Exit::Valid]).1, Exit::Valid);
+        assert_eq!(of(&[Exit::Valid, Exit::Vacuous]).1, Exit::Vacuous);
+        assert_eq!(of(&[Exit::Unknown, Exit::Stalled]).1, Exit::Stalled);
+    }
+}

@@ -1,0 +1,166 @@
+//! Properties of all drawn plans.
+
+use std::collections::BTreeSet;
+
+use harness_base::flag::{Need, Settings, Shrink, Timer};
+use harness_kafka::wire::odd::Oddity;
+use harness_search::draw::{Capabilities, Validator, draw};
+use harness_search::{Facts, Plan};
+use harness_workload::clients::Acks;
+use nemesis::wire::Request;
+use nemesis::{FaultKind, Platform};
+
+use crate::options::flags::*;
+use crate::options::{DurabilityName, RunOptions};
+
+fn simulated() -> Capabilities {
+    let mut cluster = Capabilities::default();
+    cluster.kinds = FaultKind::offered(Platform::Sim).collect();
+    cluster.timers = vec![Timer::new("session-ms", 500..=9_000)];
+    (cluster.flags, cluster.is_simulated) = (ALL, true);
+    cluster
+}
+
+fn facts(settings: &Settings) -> Facts {
+    let (run, mut facts) = (RunOptions::new(settings.clone()), Facts::default());
+    (facts.brokers, facts.partitions) = (run.get(&BROKERS), run.partitions().unsigned_abs());
+    facts.replicas = run.replication_factor().unsigned_abs().into();
+    facts.min_isr = run.min_insync_replicas().unsigned_abs();
+    facts.syncs = run.durability() == DurabilityName::Fsync;
+    facts.requests = vec![Request::Produce, Request::Fetch];
+    facts
+}
+
+/// Refuses a few plans, as a real cluster's flags do.
+struct Cluster;
+
+impl Validator for Cluster {
+    fn facts(&self, settings: &Settings) -> Result<Facts, String> {
+        Ok(facts(settings))
+    }
+
+    fn validate(&self, plan: &Plan) -> Result<(), String> {
+        match plan.settings.get(&ACKS) {
+            Acks::Zero => Err("acks=0 is refused".to_owned()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn plans(cluster: &Capabilities) -> Vec<Plan> {
+    let plan = |seed| draw(seed, cluster, &Cluster).expect("a plan");
+    (0..2_000).map(plan).collect()
+}
+
+#[test]
+fn a_plan_depends_on_its_seed_alone() {
+    assert_eq!(plans(&simulated()), plans(&simulated()));
+}
+
+#[test]
+fn every_plan_is_one_that_the_cluster_must_survive() {
+    for plan in plans(&simulated()) {
+        assert!(facts(&plan.settings).promises(&plan), "{plan:?}");
+        assert_eq!(Cluster.validate(&plan), Ok(()));
+        for timing in plan.chains.iter().flat_map(|chain| &chain.faults) {
+            let fault = &plan.faults[timing.fault as usize - 1];
+            assert!(fault.action.kind().can_be_chained());
+        }
+    }
+}
+
+#[test]
+fn every_offered_kind_is_drawn_and_no_other() {
+    let few = vec![FaultKind::Pause, FaultKind::Partition, FaultKind::ErrorCode];
+    for kinds in [simulated().kinds, few] {
+        let mut cluster = simulated();
+        cluster.kinds = kinds;
+        let drawn = BTreeSet::from_iter(plans(&cluster).iter().flat_map(Plan::kinds));
+        assert_eq!(drawn, BTreeSet::from_iter(cluster.kinds));
+    }
+}
+
+#[test]
+fn a_fixed_setting_is_never_drawn() {
+    let mut cluster = simulated();
+    cluster.fixed = vec![ACKS.name, DURABILITY.name, PARTITIONS.name];
+    for plan in plans(&cluster) {
+        assert!(
+            plan.settings
+                .iter()
+                .all(|it| !cluster.fixed.contains(&it.flag.name))
+        );
+    }
+}
+
+#[test]
+fn consecutive_seeds_share_their_cluster() {
+    let mut cluster = simulated();
+    cluster.seeds_per_cluster = 8;
+    let timers = Vec::from_iter(
+        plans(&cluster)
+            .iter()
+            .map(|it| it.settings.get(&BROKER_CONFIG)),
+    );
+    assert!(
+        timers
+            .chunks(8)
+            .all(|it| it.iter().all(|one| *one == it[0]))
+    );
+    assert!(BTreeSet::from_iter(timers).len() > 100);
+}
+
+#[test]
+fn some_plans_have_a_compacted_topic_and_all_do_on_request() {
+    let has_timers = |plan: &Plan| plan.settings.is_given(&TOPIC_CONFIG);
+    let compacts = |plan: &Plan| plan.settings.get(&COMPACTION);
+    let mut cluster = simulated();
+    let drawn = plans(&cluster);
+    assert!(drawn.iter().all(|it| compacts(it) == has_timers(it)));
+    assert!((200..400).contains(&drawn.iter().filter(|it| compacts(it)).count()));
+    cluster.given.set(&COMPACTION, true);
+    assert!(plans(&cluster).iter().all(has_timers));
+}
+
+/// A stored run is replayed from the text of its settings.
+#[test]
+fn every_drawn_flag_occurs_and_the_command_line_takes_its_values() {
+    let mut real = simulated();
+    real.is_simulated = false;
+    let plans = [plans(&simulated()), plans(&real)].concat();
+    let settings = Vec::from_iter(plans.iter().flat_map(|plan| plan.settings.iter()));
+    for flag in ALL.iter().filter(|flag| flag.draw.is_some()) {
+        let values = settings.iter().filter(|it| it.is(flag));
+        let words = BTreeSet::from_iter(values.map(ToString::to_string));
+        assert!(!words.is_empty(), "--{} is never drawn", flag.name);
+        for word in words.iter().take(3).chain(words.last()) {
+            let parsed = RunOptions::parsed([word.clone()]).expect(word);
+            assert_eq!(parsed.words(), std::slice::from_ref(word));
+        }
+    }
+}
+
+#[test]
+fn a_definition_names_only_oddities_and_values_that_exist() {
+    for flag in ALL {
+        for need in flag.needs {
+            if let Need::Without(name) = need {
+                assert!(Oddity::ALL.iter().any(|it| it.name() == *name), "{name}");
+            }
+        }
+        if let Shrink::To(text) | Shrink::WithTime(text) = flag.shrink {
+            assert!(flag.setting(text).is_ok(), "--{}={text}", flag.name);
+        }
+    }
+}
+
+#[test]
+fn an_application_and_its_guarantee_are_not_optional() {
+    let words = "--exec=app --guarantee=exactly-once --in-order --acks=1".split(' ');
+    let mut plan = Plan::default();
+    plan.settings = RunOptions::parsed(words.map(str::to_owned))
+        .unwrap()
+        .settings;
+    let changes = harness_search::cause::changes(&plan).into_iter();
+    assert_eq!(Vec::from_iter(changes.map(|it| it.0)), ["without --acks=1"]);
+}

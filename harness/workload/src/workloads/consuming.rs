@@ -1,0 +1,70 @@
+//! The flags that set how consumers and their group behave.
+
+use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
+
+use super::producing::waits_for_all;
+use super::transactional::{PROCESSORS, one_of};
+use super::{SubVia, WorkloadSpec};
+use crate::clients::OffsetReset;
+
+harness_base::flags! {
+    Workload;
+
+    /// How consumers get their partitions.
+    SUB_VIA: Flag<SubVia> = Flag::choice("sub-via", "SUB_VIA").default("assign");
+
+    /// Extra consumers that form a consumer group and commit their offsets, in addition to those of
+    /// --sub-via assign [default: 2 on the reference broker; 0 on others, for large-batch and with
+    /// --schedule].
+    MEMBERS: Optional<u32> = Flag::number("members", "N", 0, 256)
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::Groups])
+        .shrunk(Shrink::To("0"))
+        .drawn(|draw, rng| draw.set(&MEMBERS, if rng.percent(18) { 2 } else { 0 }));
+
+    /// The members' group.protocol: classic, or consumer (KIP-848) [default: classic].
+    GROUP_PROTOCOL: Optional<String> =
+        Flag::text("group-protocol", "NAME", |text| one_of(text, &["classic", "consumer"]))
+            .shown(String::clone)
+            .needs(&[Need::ConsumerProtocol, Need::NoOddity])
+            .drawn(|draw, rng| {
+                let has_group = draw.plan.get(&MEMBERS) > Some(0) || draw.plan.get(&PROCESSORS) > 0;
+                if has_group && rng.percent(40) {
+                    draw.set(&GROUP_PROTOCOL, "consumer".to_owned());
+                }
+            });
+
+    /// How many of the consumers pause for half a second after each poll.
+    SLOW_CONSUMERS: Flag<u32> = Flag::number("slow-consumers", "N", 0, 256).default("0");
+}
+
+harness_base::flags! {
+    Simulation;
+
+    /// Consumers sometimes forget their offset, and look it up by timestamp with ListOffsets.
+    SEEK_BY_TIME: Flag<bool> = Flag::switch("seek-by-time")
+        .drawn(|draw, rng| draw.switch(&SEEK_BY_TIME, draw.is_simulated && rng.percent(12)));
+
+    /// What a consumer does when its offset is out of range (auto.offset.reset) [default: error].
+    OFFSET_RESET: Optional<OffsetReset> = Flag::choice("offset-reset", "HOW").drawn(|draw, rng| {
+        if draw.is_simulated && waits_for_all(draw) && rng.percent(60) {
+            draw.set(&OFFSET_RESET, OffsetReset::Earliest);
+        }
+    });
+
+    /// Milliseconds that a consumer's fetch may wait for records [default: 200].
+    FETCH_WAIT: Optional<u64> = Flag::number("fetch-wait", "MS", 1, 60_000).drawn(|draw, rng| {
+        if draw.is_simulated && (draw.theme == Theme::Calm || rng.percent(20)) {
+            draw.set(&FETCH_WAIT, rng.log_uniform(1_000, 20_000));
+        }
+    });
+}
+
+impl WorkloadSpec {
+    /// Whether there are members, and they use the consumer protocol (KIP-848).
+    #[must_use]
+    pub fn uses_consumer_protocol(&self) -> bool {
+        self.flags.text(&GROUP_PROTOCOL) == Some("consumer")
+            && (self.has_group() || self.processors() > 0)
+    }
+}

@@ -1,0 +1,143 @@
+//! The flags that set the amount and the shape of a run's traffic.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
+use harness_base::payload::MIN_BYTES;
+
+harness_base::flags! {
+    Workload;
+
+    /// Length of the main phase, in which faults are injected. It is extended until --messages are
+    /// acknowledged.
+    TIME: Flag<Duration> = Flag::seconds("time").default("36").brief("Length of the main phase");
+
+    /// Partitions of the topic [default: 6; large-batch: 3].
+    PARTITIONS: Optional<i32> = Flag::number("partitions", "N", 1, 1000)
+        .brief("Partitions of the topic")
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::OwnTopic])
+        .shrunk(Shrink::To("1"))
+        .drawn(|draw, rng| {
+            let partitions = match draw.theme {
+                Theme::Outage => 1,
+                Theme::Calm => rng.pick(&[2, 3, 9]),
+                // Each further partition is another order of replicas, at almost no cost.
+                _ if !draw.is_simulated => rng.pick(&[1, 3, 6, 6]),
+                _ => rng.pick(&[1, 1, 1, 2, 3]),
+            };
+            draw.set(&PARTITIONS, partitions);
+        });
+
+    /// Minimum number of acknowledged messages [default: 100000; large-batch: 5000].
+    MESSAGES: Optional<u64> = Flag::number("messages", "N", 1, 100_000_000)
+        .brief("Minimum number of acknowledged messages")
+        .shrunk(Shrink::WithTime("1"))
+        .drawn(|draw, _| draw.set(&MESSAGES, 1));
+
+    /// Number of consumers, which share the partitions.
+    CONSUMERS: Flag<u32> = Flag::number("consumers", "N", 1, 256)
+        .default("2")
+        .shrunk(Shrink::To("1"))
+        .drawn(|draw, rng| draw.set(&CONSUMERS, rng.pick(&[1, 1, 2])));
+
+    /// Number of producers. Each has its own thread and librdkafka client.
+    PRODUCERS: Flag<u32> = Flag::number("producers", "N", 1, 256)
+        .default("4")
+        .shrunk(Shrink::To("1"))
+        .drawn(|draw, rng| match draw.theme {
+            Theme::Requests | Theme::Calm => draw.set(&PRODUCERS, rng.pick(&[4, 8])),
+            _ => draw.set(&PRODUCERS, rng.pick(&[1, 2, 4])),
+        });
+
+    /// Messages per batch. A batch is one operation in the history.
+    BATCH: Flag<u32> = Flag::number("batch", "N", 1, 100_000)
+        .default("5000")
+        .shrunk(Shrink::Keep)
+        .drawn(|draw, rng| {
+            let (batch, per_second) = match draw.theme {
+                Theme::Calm if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(2, 60)),
+                _ if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(5, 30)),
+                Theme::Requests => (rng.pick(&[4, 8]), rng.log_uniform(40, 100)),
+                _ if rng.percent(15) => (5_000, 1),
+                _ => (rng.pick(&[1, 8, 20]), rng.log_uniform(5, 50)),
+            };
+            draw.set(&BATCH, batch);
+            draw.set(&RATE, f64::from(batch) * per_second as f64);
+        });
+
+    /// Messages per second, over all large batches; 0 is as fast as possible [default: 1.25 times
+    /// the rate that reaches --messages in --time].
+    RATE: Optional<f64> =
+        Flag::text("rate", "N", parse_rate).shown(f64::to_string).shrunk(Shrink::Keep);
+
+    /// The range of payload sizes in bytes; most payloads are small. The suffixes K and M are
+    /// accepted.
+    SIZE: Flag<RangeInclusive<usize>> = Flag::text("size", "MIN..MAX", parse_size)
+        .shown(|size| format!("{}..{}", size.start(), size.end()))
+        .default("100..10240")
+        .shrunk(Shrink::Keep)
+        .drawn(|draw, rng| draw.set(&SIZE, rng.pick(&[100..=200, 100..=4000])));
+
+    /// Extra producers that each send 20 messages to one partition ten times per second, so that
+    /// writes are in flight between large batches too.
+    TRICKLES: Flag<u32> = Flag::number("trickles", "N", 0, 256)
+        .default("6")
+        .shrunk(Shrink::Keep)
+        .drawn(|draw, _| {
+            // A batch waits for all its partitions, so these keep the others busy while one has no
+            // leader.
+            let partitions = draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs();
+            let is_useful = !draw.is_simulated && draw.theme != Theme::Requests && partitions > 1;
+            draw.set(&TRICKLES, if is_useful { partitions } else { 0 });
+        });
+
+    /// The fraction of the messages in large batches that goes to one partition, which the seed
+    /// chooses.
+    HOT: Flag<f64> = Flag::text("hot", "SHARE", parse_share).default("0");
+
+    /// Repetitions of the large-batch workload, each on a new topic.
+    REPEAT: Flag<u32> = Flag::number("repeat", "N", 1, 1000).default("1");
+}
+
+fn parse_rate(text: &str) -> Result<f64, String> {
+    match text.parse::<f64>() {
+        Ok(rate) if (0.0..=1e9).contains(&rate) => Ok(rate),
+        _ => Err(format!("`{text}` is not a number of messages per second")),
+    }
+}
+
+fn parse_share(text: &str) -> Result<f64, String> {
+    match text.parse::<f64>() {
+        Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
+        _ => Err(format!("`{text}` is not a fraction from 0 to 1")),
+    }
+}
+
+fn parse_size(text: &str) -> Result<RangeInclusive<usize>, String> {
+    let (min, max) = text.split_once("..").unwrap_or((text, text));
+    let max = max.strip_prefix('=').unwrap_or(max);
+    let (min, max) = (parse_bytes(min)?, parse_bytes(max)?);
+    if min < MIN_BYTES || min > max || max > 900_000 {
+        return Err(format!(
+            "`{text}` is not a range within {MIN_BYTES} to 900000 bytes, with the smaller size \
+             first"
+        ));
+    }
+    Ok(min..=max)
+}
+
+fn parse_bytes(text: &str) -> Result<usize, String> {
+    let text = text.trim();
+    let upper = text.to_ascii_uppercase();
+    let (digits, factor) = match (upper.strip_suffix('K'), upper.strip_suffix('M')) {
+        (Some(digits), _) => (digits, 1024),
+        (_, Some(digits)) => (digits, 1024 * 1024),
+        _ => (upper.as_str(), 1),
+    };
+    let number: usize = digits
+        .parse()
+        .map_err(|_| format!("`{text}` is not a number of bytes"))?;
+    Ok(number.saturating_mul(factor))
+}

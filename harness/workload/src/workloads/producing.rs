@@ -1,0 +1,93 @@
+//! The flags that set how producers behave.
+
+use std::time::Duration;
+
+use harness_base::flag::{Draw, Flag, InHunts, Need, Optional, Theme};
+
+use super::transactional::TRANSACTIONS;
+use crate::clients::Acks;
+
+harness_base::flags! {
+    Workload;
+
+    /// The producers' acks: 0, 1 or all.
+    ACKS: Flag<Acks> = Flag::parsed("acks", "ACKS")
+        .default("all")
+        .brief("The producers' acks: 0, 1 or all")
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::Without("lagging-ends")])
+        .drawn(|draw, rng| {
+            let is_timed = matches!(draw.theme, Theme::Outage | Theme::Calm);
+            let may_be_weak = draw.is_free(&ACKS) && !is_timed && !draw.is_on(&TRANSACTIONS);
+            // With one replica, acks=1 promises as much as acks=all.
+            if may_be_weak && rng.percent(if draw.replicas == 1 { 55 } else { 10 }) {
+                use Acks::{One, Zero};
+                draw.set(&ACKS, rng.pick(&[One, One, One, One, Zero]));
+            }
+        });
+
+    /// Turn off producer idempotence. It is always off unless acks=all.
+    NO_IDEMPOTENCE: Flag<bool> = Flag::switch("no-idempotence").drawn(|draw, rng| {
+        let is_off = waits_for_all(draw) && rng.percent(8) && !draw.is_on(&TRANSACTIONS);
+        draw.switch(&NO_IDEMPOTENCE, is_off);
+    });
+
+    /// Produce requests in flight per producer and partition, up to 5. In real runs each then
+    /// carries one message [default: 1].
+    PIPELINE: Optional<u16> = Flag::number("pipeline", "N", 1, 5)
+        .needs(&[Need::Idempotence])
+        .drawn(|draw, rng| {
+            if is_idempotent(draw) && rng.percent(if is_about_sequences(draw) { 85 } else { 25 }) {
+                draw.set(&PIPELINE, rng.pick(&[2, 5, 5]));
+            }
+        });
+
+    /// Replace each producer after N batches with a new one, whose sequence numbers start at 0.
+    /// With 0, only after a failure.
+    NEW_PRODUCER_EVERY: Flag<u32> = Flag::number("new-producer-every", "N", 0, 1_000_000)
+        .default("0")
+        .needs(&[Need::Idempotence])
+        .drawn(|draw, rng| {
+            let share = if is_about_sequences(draw) { 80 } else { 20 };
+            if draw.drawn.is_given(&PIPELINE) && rng.percent(share) {
+                draw.set(&NEW_PRODUCER_EVERY, rng.pick(&[1, 1, 3]));
+            }
+        });
+
+    /// Seconds after which a producer gives up on an unacknowledged message.
+    DELIVERY_TIMEOUT: Flag<Duration> = Flag::seconds("delivery-timeout").default("30");
+}
+
+harness_base::flags! {
+    Simulation;
+
+    /// Add a producer that is repeatedly replaced by a new instance, while the old instances keep
+    /// sending.
+    ZOMBIES: Flag<bool> = Flag::switch("zombies").drawn(|draw, rng| {
+        draw.switch(&ZOMBIES, draw.is_simulated && is_idempotent(draw) && rng.percent(10));
+    });
+
+    /// Milliseconds without a response after which a producer retries a batch [default: 4000].
+    REQUEST_TIMEOUT: Optional<u64> = Flag::number("request-timeout", "MS", 50, 60_000)
+        .drawn(|draw, rng| {
+            let may_retry = draw.is_simulated && waits_for_all(draw) && draw.theme != Theme::Outage;
+            if may_retry && rng.percent(40) {
+                draw.set(&REQUEST_TIMEOUT, rng.log_uniform(100, 2_000));
+            }
+        });
+}
+
+/// Whether the plan leaves `acks` at its default.
+pub(super) fn waits_for_all(draw: &Draw<'_>) -> bool {
+    !draw.plan.is_given(&ACKS)
+}
+
+fn is_idempotent(draw: &Draw<'_>) -> bool {
+    waits_for_all(draw) && !draw.drawn.get(&NO_IDEMPOTENCE)
+}
+
+/// Sequence numbers matter most with several requests in flight, and for a first batch. A
+/// transactional producer that is replaced at once would never meet its own late requests.
+fn is_about_sequences(draw: &Draw<'_>) -> bool {
+    draw.theme == Theme::Requests && !draw.is_on(&TRANSACTIONS)
+}
