@@ -7,6 +7,3 @@ pub mod ci;
 pub mod confidence;
 pub mod index;
 pub mod stored;
-
-#[doc(hidden)]
-pub use confidence as power;

@@ -18,8 +18,8 @@ use crate::runs::availability::ClusterFlags;
 use crate::runs::{PowerLossArgs, ReplayArgs};
 use crate::search::{HuntArgs, HuntFlags, OnRunArgs};
 use harness_base::exit;
+use harness_results::confidence::ConfidenceArgs;
 use harness_results::index::IndexArgs;
-use harness_results::power::PowerArgs;
 
 /// Tests a Kafka-compatible cluster under faults, and checks everything that its clients saw.
 #[derive(Debug, Parser)]
@@ -91,7 +91,7 @@ pub enum Command {
     /// Runs have the same setup if they differ only in their seed. A bound needs ten clean runs.
     /// `harness power` is another name for this command.
     #[command(alias = "power")]
-    Confidence(PowerArgs),
+    Confidence(ConfidenceArgs),
     /// Summarize a folder of runs: one page with trends, junit.xml and summary.md.
     Index(IndexArgs),
     /// Compare two runs on one time axis.

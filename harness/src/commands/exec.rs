@@ -3,11 +3,11 @@
 
 use clap::{Arg, Args};
 use harness_base::exit;
+use harness_base::program::quoted;
 
 use super::help;
 use crate::options::RunOptions;
 use crate::options::flags::{EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER};
-use crate::runs::quoted;
 
 const EXAMPLES: &str = "\
 The command gets the brokers' addresses in $KAFKA_BOOTSTRAP_SERVERS. The harness's own clients watch

@@ -80,7 +80,7 @@ fn dispatch(command: Command) -> Result<Exit, (Exit, String)> {
         Command::Bench(args) => bench::main(&args),
         Command::Matrix { args, hunts } => matrix::with_hunts(&args, hunts),
         Command::PowerLoss(args) => runs::power_loss(&args),
-        Command::Confidence(args) => harness_results::power::main(&args),
+        Command::Confidence(args) => harness_results::confidence::main(&args),
         Command::Index(args) => harness_results::index::main(&args),
         Command::Diff(args) => diff::diff(&args),
         Command::Completions { shell } => pages::completions(shell),

@@ -9,13 +9,13 @@ pub use super::args::{
     Choice, CiArgs, DurabilityName, Form, OddList, RunArgs, RuntimeName, Setting, SimArgs, SubVia,
     Target, TargetArgs, Workload, settings,
 };
+pub use super::power::PowerArgs;
 pub use crate::bench::BenchArgs;
 use crate::commands;
 pub use crate::commands::{DiffArgs, Listing, main, main_in};
 pub use crate::matrix::MatrixArgs;
 pub use crate::runs::{PowerLossArgs, ReplayArgs, ReplayTargets, ReplayTimes};
 pub use harness_results::index::IndexArgs;
-pub use harness_results::power::PowerArgs;
 
 /// A parsed command line.
 #[derive(Debug)]

@@ -20,5 +20,5 @@ pub use {
     harness_kafka::{kafka, metrics, secure, wire},
     harness_results::{ci, index, stored},
     harness_run::roles,
-    harness_workload::{clients, sampler, workload},
+    harness_workload::{clients, sampler, traffic as workload},
 };

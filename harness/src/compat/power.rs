@@ -1,9 +1,9 @@
 //! Confidence bounds, under their former name.
 
-pub use harness_results::power::*;
+pub use harness_results::confidence::{ConfidenceArgs as PowerArgs, *};
 
 pub mod sort {
-    pub use harness_results::power::sort::*;
+    pub use harness_results::confidence::sort::*;
     use serde_json::Value as Json;
 
     use crate::compat::args::RunArgs;

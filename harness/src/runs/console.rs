@@ -1,7 +1,7 @@
 //! Shows the events of a run on the terminal.
 
 use std::io::IsTerminal as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use checker::Verdict;
@@ -9,6 +9,7 @@ use checker::cli::print;
 use checker::report::text::plural;
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
+use harness_base::program::quoted;
 use harness_base::threads::block_on;
 use harness_run::{Event, Observer, Shutdown};
 use harness_security::secrets;
@@ -16,7 +17,6 @@ use nemesis::Schedule;
 use tokio::sync::watch;
 
 use super::progress::Progress;
-use super::repeat::quoted;
 use super::{store, wording};
 use crate::options::{RunOptions, RuntimeName, flags};
 
@@ -198,7 +198,7 @@ impl Console {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        harness_base::threads::lock(&self.state)
     }
 }
 

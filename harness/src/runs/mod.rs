@@ -32,7 +32,6 @@ pub(crate) use housekeeping::doctor_with;
 pub use housekeeping::{doctor, heal};
 pub use power_loss::power_loss;
 pub use power_loss_args::PowerLossArgs;
-pub(crate) use repeat::quoted;
 pub use repeat::replay_command;
 pub use replay::replay;
 pub use replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use harness_base::output;
 use harness_workload::sampler::Ends;
-use harness_workload::workload::{Clients, Stats};
+use harness_workload::traffic::{Clients, Stats};
 use nemesis::{Fault, Schedule, Step, StepKind};
 use tokio::sync::watch;
 
@@ -136,7 +136,7 @@ impl Progress {
         let ends = shown
             .high_watermarks
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
             .clone();
         let status = shown.status(Instant::now());
         let mut view = View {
@@ -184,7 +184,7 @@ impl Progress {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Shown> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        harness_base::threads::lock(&self.inner)
     }
 
     /// Shows progress until `stop` is true; full screen if `whole` is set and there is a terminal.

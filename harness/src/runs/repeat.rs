@@ -5,6 +5,7 @@
 
 use harness_base::flag::{AnyFlag, Scope, Setting, Settings};
 use harness_base::invocation::called;
+use harness_base::program::quoted;
 use nemesis::Schedule;
 
 use crate::options::settings::without_secrets;
@@ -49,14 +50,6 @@ pub fn replay_command(args: &RunOptions, seed: u64, folder: &str) -> String {
         }
     }
     command
-}
-
-pub(crate) fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=.,:/@+%".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Formats the flags for `run.json`.
@@ -123,16 +116,4 @@ pub(super) fn command_of_seed(args: &RunOptions, seed: u64) -> String {
         .into_iter()
         .chain([format!("--schedule={}", path.display())]);
     words.fold(called(), |line, word| format!("{line} {}", quoted(&word)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_word_that_a_shell_would_read_otherwise_is_quoted() {
-        assert_eq!(quoted("a.b=1"), "a.b=1");
-        assert_eq!(quoted("a=$(reboot)"), "'a=$(reboot)'");
-        assert_eq!(quoted("it's"), r"'it'\''s'");
-    }
 }

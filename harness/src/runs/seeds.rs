@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::process::Stdio;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 use anyhow::Context as _;
 use harness_base::exit::{Exit, exit_of};
@@ -102,7 +102,7 @@ impl Runner {
             due: 0,
             each,
         });
-        let lock = || queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || harness_base::threads::lock(&queue);
         let step = || {
             let next = lock().jobs.as_mut().and_then(Iterator::next);
             let Some((index, job)) = next else {

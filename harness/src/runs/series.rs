@@ -14,7 +14,7 @@ use harness_base::folder::Folder;
 use harness_cluster::artifacts::{Artifacts, Executable};
 use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
-use harness_results::power::bound;
+use harness_results::confidence::bound;
 use harness_results::stored::{Run, Setup, Setups};
 use harness_run::{IS_DETERMINISTIC, Outcome};
 use serde_json::{Value as Json, json};

@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::Context as _;
 use harness_base::folder::Folder;
 use harness_kafka::secure::concealed;
-use harness_results::power::{self, Tally};
+use harness_results::confidence::{self, Tally};
 use harness_results::stored::RunFile;
 use harness_run::{IS_DETERMINISTIC, Outcome, environment};
 use nemesis::Schedule;
@@ -117,7 +117,7 @@ pub fn outcome(
     folder.write_json(RunFile::NAME, file)?;
     folder.write_json("verdict.json", &json!(outcome.verdict))?;
     // The verdict holds even if the bound or the report cannot be written.
-    let confidence = power::store(folder.path()).unwrap_or_else(|error| {
+    let confidence = confidence::store(folder.path()).unwrap_or_else(|error| {
         to_stderr!("power.json cannot be written: {error}");
         None
     });

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use harness_run::{Config, Event, Outcome};
 use nemesis::Schedule;
@@ -74,7 +74,7 @@ struct Collector(Arc<Mutex<State>>);
 
 impl Collector {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        harness_base::threads::lock(&self.0)
     }
 }
 

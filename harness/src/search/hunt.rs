@@ -9,6 +9,7 @@ use harness_base::exit::{Exit, exit_of};
 use harness_base::flag::{Scope, Settings};
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
+use harness_base::program::quoted;
 use harness_base::seed;
 use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
@@ -25,7 +26,6 @@ use super::record::Record;
 use super::{Refusal, infrastructure, shrink, survey};
 use crate::options::settings::Origin;
 use crate::options::{Choice, NemesisList, RunOptions, flags};
-use crate::runs::quoted;
 pub(crate) use summary::Summary;
 
 /// A hunt gives up after this many runs in a row whose test bed failed.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
+use harness_base::program::quoted;
 use harness_search::shrink::Effort;
 use harness_search::statistics::Rate;
 use harness_search::{Plan, Trial};
@@ -16,7 +17,6 @@ use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish};
 use super::investigation::{Failure, Investigation};
 use super::{Refusal, infrastructure};
 use crate::options::flags;
-use crate::runs::quoted;
 
 pub fn usual_time(is_simulated: bool) -> Duration {
     Duration::from_secs(if is_simulated { 60 } else { 1_800 })

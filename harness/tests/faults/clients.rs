@@ -14,9 +14,9 @@ use harness_cluster::runtime::RuntimeKind;
 use harness_workload::clients::{
     Acks, ClientIdentity, ClientOptions, ClientSettings, ClientSlots, Library,
 };
-use harness_workload::workload::pace::Pace;
-use harness_workload::workload::plan::{Plan, PlanSpec};
-use harness_workload::workload::{Clients, consumers, producers};
+use harness_workload::traffic::pace::Pace;
+use harness_workload::traffic::plan::{Plan, PlanSpec};
+use harness_workload::traffic::{Clients, consumers, producers};
 use nemesis::{Action, Blow, Client, ClientControl, NodeState, Target, WireFault};
 use serde_json::Value;
 use tokio::time::Instant;

@@ -11,6 +11,3 @@ pub mod clients;
 pub mod sampler;
 pub mod traffic;
 pub mod workloads;
-
-#[doc(hidden)]
-pub use traffic as workload;

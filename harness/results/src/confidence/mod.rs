@@ -18,8 +18,6 @@ use crate::stored::{self, Run, Setups};
 use harness_base::exit::Exit;
 
 pub use args::ConfidenceArgs;
-#[doc(hidden)]
-pub use args::ConfidenceArgs as PowerArgs;
 
 /// A key of `left-out` in `power.json`.
 const REPEATED: &str = "of a seed that was counted";

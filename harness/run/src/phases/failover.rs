@@ -51,7 +51,7 @@ impl FailoverWatch {
         // A transaction also waits for its coordinator, which has timeouts of its own.
         let applies = seconds > 0 && can_lose_one && spec.acks != Acks::Zero && !spec.transactions;
         Self {
-            limit: applies.then(|| Duration::from_secs(seconds.into())),
+            limit: applies.then(|| Duration::from_secs(seconds)),
             has_one_partition: number("partitions") == Some(1),
             ..Self::default()
         }

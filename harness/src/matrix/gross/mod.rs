@@ -17,9 +17,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
 use crate::options::{RunOptions, schedule_of};
-use crate::runs::quoted;
 use crate::runs::seeds::{Job, Runner};
 pub(super) use cases::{CASES, Case};
+use harness_base::program::quoted;
 use harness_kafka::wire::KafkaProxy;
 use harness_kafka::wire::gross::Gross;
 

@@ -9,10 +9,10 @@ use checker::report::text::plural;
 use checker::verdict::Conclusion;
 use harness_base::flag::Speed;
 use harness_base::invocation::called;
+use harness_base::program::quoted;
 use harness_search::situations;
 use serde::Serialize;
 
-use crate::runs::quoted;
 use crate::search::accepted::{self, Accepted};
 use crate::search::args::shown_time;
 use crate::search::executor::Ran;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use harness_base::history;
 use harness_kafka::kafka::{Conn, list_offsets};
 use harness_workload::clients::expect_ready;
-use harness_workload::workload::drain::{Drained, Ranges, Waits, drain};
-use harness_workload::workload::pace::Pace;
-use harness_workload::workload::plan::{Plan, PlanSpec};
-use harness_workload::workload::{Clients, consumers, probe, producers};
+use harness_workload::traffic::drain::{Drained, Ranges, Waits, drain};
+use harness_workload::traffic::pace::Pace;
+use harness_workload::traffic::plan::{Plan, PlanSpec};
+use harness_workload::traffic::{Clients, consumers, probe, producers};
 use serde_json::Value as Json;
 use tokio::time::Instant;
 

@@ -13,7 +13,7 @@ use super::processing::Processing;
 use super::spec::VERIFIABLE_CONSUMER;
 use super::verifiable::CatchUp;
 use super::{Activity, Context, Stage, WorkloadSpec};
-use crate::workload::{committed, topics};
+use crate::traffic::{committed, topics};
 
 harness_base::flags! {
     Workload;

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 
 use super::{Activity, Context, DELETE_RECORDS, Stage, WorkloadSpec};
 use crate::clients::{OffsetReset, run_concurrently};
-use crate::workload::Clients;
-use crate::workload::consumers::{POLL, assign, poll};
+use crate::traffic::Clients;
+use crate::traffic::consumers::{POLL, assign, poll};
 
 harness_base::flags! {
     Workload;

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::clients::Library;
 use crate::sampler::Sampler;
-use crate::workload::{Clients, consumers, members, producers, transactions};
+use crate::traffic::{Clients, consumers, members, producers, transactions};
 
 /// What the clients and activities of one topic share.
 #[non_exhaustive]

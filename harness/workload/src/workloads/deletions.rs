@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 use super::transactional::PROCESSORS;
 use super::{Activity, Context, Stage};
-use crate::workload::Clients;
+use crate::traffic::Clients;
 
 harness_base::flags! {
     Workload;

@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{Context, WorkloadSpec};
 use crate::clients::{Reader, run_concurrently};
-use crate::workload::Clients;
-use crate::workload::consumers::POLL;
+use crate::traffic::Clients;
+use crate::traffic::consumers::POLL;
 
 harness_base::flags! {
     External;

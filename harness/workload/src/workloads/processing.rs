@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use super::{Activity, Context, PROCESSORS, Stage, Workers, compaction};
 use crate::clients::{Library, expect_ready};
-use crate::workload::members::MemberChurn;
-use crate::workload::plan::{Plan, PlanSpec};
-use crate::workload::processors::{self, Processor};
-use crate::workload::{Clients, committed};
+use crate::traffic::members::MemberChurn;
+use crate::traffic::plan::{Plan, PlanSpec};
+use crate::traffic::processors::{self, Processor};
+use crate::traffic::{Clients, committed};
 
 /// The messages that one transaction writes, however many it has read.
 const OUTPUT_BATCH: usize = 4;

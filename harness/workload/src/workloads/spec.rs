@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Workload;
 use crate::clients::Acks;
-use crate::workload::pace::Pace;
-use crate::workload::plan::{Plan, PlanSpec};
+use crate::traffic::pace::Pace;
+use crate::traffic::plan::{Plan, PlanSpec};
 
 /// The size of a trickle producer's batches, and the time between two of them.
 const TRICKLE_BATCH: usize = 20;

@@ -7,7 +7,7 @@ use harness_kafka::kafka::TransactionVersion::{self, V1, V2};
 
 use super::WorkloadSpec;
 use crate::clients::TRANSACTION_SLACK;
-use crate::workload::transactions::Variant;
+use crate::traffic::transactions::Variant;
 
 harness_base::flags! {
     Workload;

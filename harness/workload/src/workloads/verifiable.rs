@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::spec::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};
 use super::{Activity, Context, Stage, Workers, WorkloadSpec};
 use crate::clients::expect_ready;
-use crate::workload::{Clients, threads};
+use crate::traffic::{Clients, threads};
 use client::{Launcher, Reports};
 
 /// Before a program that ended is started again.

@@ -4,7 +4,7 @@
 //! brokers kept. No recorded client sends the outputs, so they are observations instead of polls.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use checker::history::application::{
@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep};
 
 use super::process::Application;
 use crate::clients::{Outgoing, Reader, run_concurrently};
-use crate::workload::consumers::{self, POLL};
-use crate::workload::drain::{Waits, drain};
-use crate::workload::{Clients, producers};
+use crate::traffic::consumers::{self, POLL};
+use crate::traffic::drain::{Waits, drain};
+use crate::traffic::{Clients, producers};
 use crate::workloads::Context;
 
 /// Small batches give the application work in progress whenever a fault strikes.
@@ -53,7 +53,7 @@ struct Shared(Arc<Mutex<Progress>>);
 
 impl Shared {
     fn get(&self) -> MutexGuard<'_, Progress> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        harness_base::threads::lock(&self.0)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -66,7 +66,7 @@ impl Application {
     }
 
     fn current(&self) -> MutexGuard<'_, Option<Instance>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        harness_base::threads::lock(&self.current)
     }
 
     fn process(&self) -> Option<Process> {

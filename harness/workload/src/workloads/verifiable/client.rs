@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::clients::subprocess::{ClientSlot, Work};
-use crate::workload::Clients;
+use crate::traffic::Clients;
 
 const LINE_BYTES_MAX: u64 = 1 << 20;
 /// A program whose reports pile up beyond this is blocked.

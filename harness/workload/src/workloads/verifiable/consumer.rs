@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::client::{Launcher, Report, Reports};
 use crate::clients::{AssignmentChange, Received};
-use crate::workload::{Clients, consumers, members};
+use crate::traffic::{Clients, consumers, members};
 
 /// Starts the program, and records its reports until it ends.
 pub(super) fn run(clients: &Clients, launcher: &Launcher) -> io::Result<Reports> {

@@ -15,7 +15,7 @@ use serde_json::{Value as Json, json};
 
 use super::client::{Launcher, Report, Reports};
 use crate::clients::Acks;
-use crate::workload::Clients;
+use crate::traffic::Clients;
 
 /// An operation ends with the first report that comes this long after its invocation.
 const SPAN: Duration = Duration::from_millis(100);
