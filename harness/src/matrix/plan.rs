@@ -194,6 +194,7 @@ mod tests {
     use broker::chaos::catalogue;
 
     use super::*;
+    use crate::options::flags;
 
     #[test]
     fn every_bug_that_is_built_can_be_run_in_a_simulation() {
@@ -201,8 +202,8 @@ mod tests {
             let Some(bug) = entry.bug else { continue };
             let experiment = of(entry, bug, RuntimeName::Sim).expect("a simulation has all faults");
             let args = experiment.run_args(RuntimeName::Sim, 7).expect("valid");
-            assert_eq!(args.seeded_bug, Some(bug));
-            assert_eq!(args.seed, Some(7));
+            assert_eq!(args.get(&flags::SEEDED_BUG), Some(bug));
+            assert_eq!(args.get(&flags::SEED), Some(7));
         }
     }
 
