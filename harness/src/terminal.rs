@@ -8,7 +8,7 @@ const WIDTH_IN_FILES: usize = 100;
 const LAST_COLUMN_MIN: usize = 20;
 
 pub fn width() -> Option<usize> {
-    let size = ratatui::crossterm::terminal::window_size().ok()?;
+    let size = crossterm::terminal::window_size().ok()?;
     // A pseudo-terminal has no size until somebody sets one.
     Some(usize::from(size.columns)).filter(|columns| *columns > 0)
 }

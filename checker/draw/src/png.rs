@@ -27,23 +27,28 @@ pub fn write(scene: &Scene, theme: Theme, path: &Path) -> std::io::Result<()> {
         (scene.size.0 * SCALE).ceil().max(1.0) as u32,
         (scene.size.1 * SCALE).ceil().max(1.0) as u32,
     );
-    // plotters picks the format by extension, and reports file system errors poorly.
+    // Readers never see half a file.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let part = path.with_file_name(format!(".{}.{name}.png", std::process::id()));
-    std::fs::File::create(&part)?;
-    let small = paint(scene, theme, size);
-    let mut file = BitMapBackend::new(&part, size);
-    let drawn = file
-        .blit_bitmap((0, 0), size, &small)
-        .and_then(|()| file.present())
-        .map_err(|error| std::io::Error::other(error.to_string()));
-    drop(file);
-    let written = drawn.and_then(|()| std::fs::rename(&part, path));
+    let bytes = encode(&paint(scene, theme, size), size)?;
+    let written = std::fs::write(&part, bytes).and_then(|()| std::fs::rename(&part, path));
     if written.is_err() {
         // Report the first error, not this one.
         let _ = std::fs::remove_file(&part);
     }
     written
+}
+
+fn encode(pixels: &[u8], (width, height): (u32, u32)) -> Result<Vec<u8>, png::EncodingError> {
+    let mut bytes = Vec::new();
+    let mut encoder = png::Encoder::new(&mut bytes, width, height);
+    encoder.set_color(png::ColorType::Rgb);
+    encoder.set_compression(png::Compression::Fast);
+    encoder.set_adaptive_filter(png::AdaptiveFilterType::Adaptive);
+    let mut writer = encoder.write_header()?;
+    writer.write_image_data(pixels)?;
+    writer.finish()?;
+    Ok(bytes)
 }
 
 /// The picture's pixels, three bytes each.

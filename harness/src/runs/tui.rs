@@ -3,21 +3,15 @@
 //!
 //! Output to standard error is shown in the view, and written out when the terminal is restored.
 
-use std::io::{self, Stderr};
+use std::io::{self, Write as _};
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
+use crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
+use crossterm::style::{Color, ContentStyle, PrintStyledContent, StyledContent, Stylize as _};
+use crossterm::terminal::{self, EnterAlternateScreen, LeaveAlternateScreen};
+use crossterm::{cursor, execute, queue};
 use nix::sys::signal::{Signal, raise};
-use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
-use ratatui::crossterm::terminal::{
-    EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode,
-};
-use ratatui::crossterm::{cursor, execute};
-use ratatui::layout::{Constraint, Layout, Rect};
-use ratatui::prelude::{CrosstermBackend, Frame, Terminal};
-use ratatui::style::{Color, Modifier, Style};
-use ratatui::text::{Line, Span};
-use ratatui::widgets::{Block, Cell, Gauge, Paragraph, Row, Table};
 use tokio::sync::watch;
 
 use harness_base::output;
@@ -82,33 +76,52 @@ pub fn show(current: impl Fn() -> View, stop: &watch::Receiver<bool>) -> io::Res
         screen.listen()?;
         let mut view = current();
         view.lines.clone_from(&screen.kept);
-        screen.terminal.draw(|frame| draw(frame, &view))?;
+        screen.draw(&view)?;
     }
     Ok(())
 }
 
 /// Owns the terminal, and restores it on drop.
 struct Screen {
-    terminal: Terminal<CrosstermBackend<Stderr>>,
+    /// The terminal's size, and the rows on it.
+    shown: ((u16, u16), Vec<Row>),
     said: Receiver<String>,
     kept: Vec<String>,
 }
 
 impl Screen {
     fn take(said: Receiver<String>) -> io::Result<Self> {
-        enable_raw_mode()?;
+        terminal::enable_raw_mode()?;
         // From here on, every error must restore the terminal.
-        let given_back = |error| {
-            give_back();
-            error
-        };
-        execute!(io::stderr(), EnterAlternateScreen).map_err(given_back)?;
-        let terminal = Terminal::new(CrosstermBackend::new(io::stderr())).map_err(given_back)?;
-        Ok(Self {
-            terminal,
+        let screen = Self {
+            shown: Default::default(),
             said,
             kept: Vec::new(),
-        })
+        };
+        // A row with wide characters must not spill into the next.
+        execute!(
+            io::stderr(),
+            EnterAlternateScreen,
+            terminal::DisableLineWrap,
+            cursor::Hide
+        )?;
+        Ok(screen)
+    }
+
+    /// Writes the rows that have changed.
+    fn draw(&mut self, view: &View) -> io::Result<()> {
+        let size = terminal::size()?;
+        let (rows, mut bytes) = (rows(view, size.0.into(), size.1.into()), Vec::new());
+        for (at, row) in (0..).zip(&rows) {
+            if size != self.shown.0 || self.shown.1.get(usize::from(at)) != Some(row) {
+                queue!(bytes, cursor::MoveTo(0, at))?;
+                for span in row {
+                    queue!(bytes, PrintStyledContent(span.clone()))?;
+                }
+            }
+        }
+        self.shown = (size, rows);
+        io::stderr().write_all(&bytes)
     }
 
     /// Waits up to one frame for a key, then collects captured output.
@@ -132,7 +145,14 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        give_back();
+        // Nothing can be done about errors here.
+        let _ = terminal::disable_raw_mode();
+        let _ = execute!(
+            io::stderr(),
+            terminal::EnableLineWrap,
+            LeaveAlternateScreen,
+            cursor::Show
+        );
         output::undivert();
         self.kept.extend(self.said.try_iter());
         for line in &self.kept {
@@ -141,162 +161,141 @@ impl Drop for Screen {
     }
 }
 
-/// Restores the terminal. Errors are ignored, since nothing can be done about them.
-fn give_back() {
-    let _ = disable_raw_mode();
-    let _ = execute!(io::stderr(), LeaveAlternateScreen, cursor::Show);
-    output::undivert();
+type Row = Vec<StyledContent<String>>;
+
+/// The rows of a terminal of this size. The partitions get the room that the rest leaves.
+fn rows(view: &View, width: usize, height: usize) -> Vec<Row> {
+    let inner = width.saturating_sub(2);
+    let time = format!(" {:.1} s  {} ", view.seconds, view.phase);
+    let mut rows = boxed(&view.title, vec![gauge(view, inner)], 1, inner, &time);
+
+    let room_of_faults = view.faults.len().clamp(1, 4);
+    let room = height.saturating_sub(room_of_faults + 11);
+    let room = room.min(view.partitions.len());
+    let (title, table) = partitions(view, room);
+    rows.extend(boxed(&title, table, room + 1, inner, ""));
+
+    let title = format!("faults: {} of {} done", view.over.0, view.over.1);
+    rows.extend(boxed(&title, faults(view), room_of_faults, inner, ""));
+
+    let room = height.saturating_sub(rows.len() + 2);
+    let (title, lines) = captured(view, room);
+    rows.extend(boxed(&title, lines, room, inner, ""));
+    rows.truncate(height);
+    rows
 }
 
-fn draw(frame: &mut Frame<'_>, view: &View) {
-    let lines = u16::try_from(view.partitions.len()).unwrap_or(u16::MAX);
-    let faults = u16::try_from(view.faults.len()).unwrap_or(u16::MAX);
-    let areas = Layout::vertical([
-        Constraint::Length(3),
-        Constraint::Max(lines.saturating_add(3)),
-        Constraint::Length(faults.clamp(1, 4) + 2),
-        Constraint::Min(3),
-    ]);
-    let [head, partitions, faults, said] = areas.areas(frame.area());
-    draw_head(frame, head, view);
-    draw_partitions(frame, partitions, view);
-    draw_faults(frame, faults, view);
-    draw_said(frame, said, view);
-}
-
-fn block(title: String) -> Block<'static> {
-    Block::bordered().title(title)
+/// A border around `height` rows of `width` columns.
+fn boxed(title: &str, mut body: Vec<Row>, height: usize, width: usize, footer: &str) -> Vec<Row> {
+    body.resize(height, Row::new());
+    let sides = body.into_iter().map(|row| {
+        let (mut cut, mut left) = (vec!["│".to_owned().stylize()], width);
+        for span in row {
+            let visible = span.content().chars().filter(|it| !it.is_control());
+            let text: String = visible.take(left).collect();
+            left -= text.chars().count();
+            cut.push(span.style().apply(text));
+        }
+        cut.push(format!("{:left$}│", "").stylize());
+        cut
+    });
+    let top = format!("┌{:─<width$.width$}┐", format!(" {title} "));
+    let bottom = format!("└{footer:─>width$.width$}┘");
+    let rows = [vec![top.stylize()]].into_iter().chain(sides);
+    rows.chain([vec![bottom.stylize()]]).collect()
 }
 
 /// Applies colour only if enabled. The text always carries the same information.
-fn ink(colour: Color) -> Style {
-    let style = Style::new().add_modifier(Modifier::BOLD);
-    if output::colours() {
-        style.fg(colour)
-    } else {
-        style
-    }
+fn ink(colour: Color, text: String) -> StyledContent<String> {
+    let mut style = ContentStyle::new().bold();
+    style.foreground_color = output::colours().then_some(colour);
+    style.apply(text)
 }
 
-fn draw_head(frame: &mut Frame<'_>, area: Rect, view: &View) {
-    let title = format!(" {} ", view.title);
-    let time = format!(" {:.1} s  {} ", view.seconds, view.phase);
+/// The counts, on a bar that shows how much of the run is over.
+fn gauge(view: &View, width: usize) -> Row {
     let counts = view.counts.iter();
     let label = Vec::from_iter(counts.map(|(name, count)| format!("{name} {count}"))).join(", ");
-    let gauge = Gauge::default()
-        .block(block(title).title_bottom(Line::from(time).right_aligned()))
-        .gauge_style(ink(Color::Blue))
-        .use_unicode(true)
-        .label(label)
-        .ratio(view.done.clamp(0.0, 1.0));
-    frame.render_widget(gauge, area);
+    let label = format!("{label:^width$}");
+    let done = (view.done.clamp(0.0, 1.0) * width as f64).round() as usize;
+    vec![
+        ink(Color::DarkBlue, label.chars().take(done).collect()).reverse(),
+        ink(Color::DarkBlue, label.chars().skip(done).collect()),
+    ]
 }
 
-fn draw_partitions(frame: &mut Frame<'_>, area: Rect, view: &View) {
-    let room = usize::from(area.height.saturating_sub(3));
+/// A title, and a table of at most `room` partitions.
+fn partitions(view: &View, room: usize) -> (String, Vec<Row>) {
     let mut shown: Vec<&PartitionLine> = view.partitions.iter().collect();
-    let title = if shown.len() > room {
+    let (all, mut title) = (shown.len(), "partitions".to_owned());
+    if all > room {
         shown.sort_by_key(|line| (std::cmp::Reverse(line.unseen()), line.partition));
         shown.truncate(room);
-        let all = view.partitions.len();
-        format!(
-            " {} of {all} partitions, most unseen messages first ",
-            shown.len()
-        )
-    } else {
-        " partitions ".to_owned()
-    };
+        title = format!("{room} of {all} partitions, most unseen messages first");
+    }
     let or_dash = |known: Option<String>| known.unwrap_or_else(|| "-".to_owned());
     let rows = shown.iter().map(|line| {
-        let unseen = line.unseen();
-        let style = if unseen > 0 {
-            ink(Color::Yellow)
-        } else {
-            Style::new()
+        let cells = format!(
+            "{:<9} {:<10} {:<12} {:<12} {:<14} {:<9} ",
+            line.partition,
+            or_dash(line.leader.map(|leader| format!("broker {leader}"))),
+            or_dash(line.epoch.map(|epoch| epoch.to_string())),
+            line.acknowledged,
+            or_dash(line.watermark.map(|watermark| watermark.to_string())),
+            line.read,
+        );
+        let unseen = match line.unseen() {
+            0 => "0".to_owned().stylize(),
+            unseen => ink(Color::DarkYellow, unseen.to_string()),
         };
-        Row::new([
-            Cell::new(line.partition.to_string()),
-            Cell::new(or_dash(
-                line.leader.map(|leader| format!("broker {leader}")),
-            )),
-            Cell::new(or_dash(line.epoch.map(|epoch| epoch.to_string()))),
-            Cell::new(line.acknowledged.to_string()),
-            Cell::new(or_dash(
-                line.watermark.map(|watermark| watermark.to_string()),
-            )),
-            Cell::new(line.read.to_string()),
-            Cell::new(unseen.to_string()).style(style),
-        ])
+        vec![cells.stylize(), unseen]
     });
-    let widths = [9, 10, 12, 12, 14, 9, 6].map(Constraint::Length);
-    let names = [
-        "partition",
-        "leader",
-        "leader epoch",
-        "acknowledged",
-        "high watermark",
-        "read",
-        "unseen",
-    ];
-    let head = Row::new(names).style(Style::new().add_modifier(Modifier::BOLD));
-    let table = Table::new(rows, widths).header(head).block(block(title));
-    frame.render_widget(table, area);
+    let head = "partition leader     leader epoch acknowledged high watermark read      unseen";
+    let head = vec![head.to_owned().bold()];
+    (title, [head].into_iter().chain(rows).collect())
 }
 
-fn draw_faults(frame: &mut Frame<'_>, area: Rect, view: &View) {
-    let (over, all) = view.over;
-    let title = format!(" faults: {over} of {all} done ");
-    let mut lines: Vec<Line<'_>> = view
-        .faults
-        .iter()
-        .map(|fault| {
-            if fault.now {
-                Line::from(Span::styled(
-                    format!("now   {}", fault.words),
-                    ink(Color::Red),
-                ))
-            } else {
-                Line::from(format!("next  {}", fault.words))
-            }
-        })
-        .collect();
-    if lines.is_empty() {
-        lines.push(Line::from("none"));
+fn faults(view: &View) -> Vec<Row> {
+    if view.faults.is_empty() {
+        return vec![vec!["none".to_owned().stylize()]];
     }
-    frame.render_widget(Paragraph::new(lines).block(block(title)), area);
+    let row = |fault: &FaultLine| {
+        if fault.now {
+            vec![ink(Color::DarkRed, format!("now   {}", fault.words))]
+        } else {
+            vec![format!("next  {}", fault.words).stylize()]
+        }
+    };
+    view.faults.iter().map(row).collect()
 }
 
-/// Draws alarms first, then the newest other output.
-fn draw_said(frame: &mut Frame<'_>, area: Rect, view: &View) {
-    let room = usize::from(area.height.saturating_sub(2));
-    let is_alarm = |line: &&String| line.contains(ALARM);
-    let alarms: Vec<&String> = view.lines.iter().filter(is_alarm).collect();
-    let others: Vec<&String> = view.lines.iter().filter(|line| !is_alarm(line)).collect();
+/// A title, and at most `room` lines: alarms first, then the newest other output.
+fn captured(view: &View, room: usize) -> (String, Vec<Row>) {
+    let (alarms, others): (Vec<_>, Vec<_>) = view.lines.iter().partition(|it| it.contains(ALARM));
     let shown = alarms.len().min(room.saturating_sub(1).max(1));
-    let left = room.saturating_sub(shown);
-    let newest = &others[others.len().saturating_sub(left)..];
-    let red = |line: &&String| Line::from(Span::styled((*line).clone(), ink(Color::Red)));
-    let lines = alarms.iter().take(shown).map(red);
-    let lines = lines.chain(newest.iter().map(|line| Line::from((*line).clone())));
-    let title = match alarms.len() {
-        0 => " no alarm; q: stop, heal, check ".to_owned(),
-        1 => " 1 ALARM; q: stop, heal, check ".to_owned(),
-        n => format!(" {n} ALARMS; q: stop, heal, check "),
+    let newest = &others[others.len().saturating_sub(room.saturating_sub(shown))..];
+    let lines = alarms[..shown]
+        .iter()
+        .map(|&line| vec![ink(Color::DarkRed, line.clone())]);
+    let lines = lines.chain(newest.iter().map(|&line| vec![line.clone().stylize()]));
+    let count = match alarms.len() {
+        0 => "no alarm".to_owned(),
+        1 => "1 ALARM".to_owned(),
+        n => format!("{n} ALARMS"),
     };
-    let text: Vec<Line<'_>> = lines.collect();
-    frame.render_widget(Paragraph::new(text).block(block(title)), area);
+    (format!("{count}; q: stop, heal, check"), lines.collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use ratatui::backend::TestBackend;
-
     use super::*;
 
-    fn drawn(view: &View, width: u16, height: u16) -> String {
-        let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("in memory");
-        terminal.draw(|frame| draw(frame, view)).expect("in memory");
-        terminal.backend().to_string()
+    fn drawn(view: &View, width: usize, height: usize) -> String {
+        let text = |row: &Row| String::from_iter(row.iter().map(|span| span.content().as_str()));
+        let lines = Vec::from_iter(rows(view, width, height).iter().map(text));
+        assert_eq!(lines.len(), height);
+        assert!(lines.iter().all(|it| it.chars().count() == width.max(2)));
+        lines.join("\n")
     }
 
     fn view(partitions: i32) -> View {

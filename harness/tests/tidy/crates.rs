@@ -206,7 +206,7 @@ fn a_planted_forbidden_dependency_is_found_in_each_crate() {
 fn the_run_crate_has_no_command_line() {
     let manifest = std::fs::read_to_string(source::root().join("harness/run/Cargo.toml"));
     let named = dependencies(&manifest.expect("it exists").parse().expect("TOML"));
-    for library in ["clap", "indicatif", "ratatui"] {
+    for library in ["clap", "indicatif", "crossterm"] {
         assert!(!named.iter().any(|name| name == library), "{library}");
     }
 }

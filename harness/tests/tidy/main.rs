@@ -3,6 +3,7 @@
 //! Each rule reads the sources that git tracks, and reports file, line and fix for every violation.
 //! Each has its own small test, so that a rule that stops working is noticed.
 
+mod builds;
 mod circles;
 mod crates;
 mod guards;
