@@ -415,8 +415,9 @@ impl FaultTask {
             targets,
             about,
             effect,
+            ..
         } = resolved;
-        self.take_lease(effect.as_ref())?;
+        self.take_lease(resolved)?;
         self.report(StepKind::Asked, targets, about, None);
         let (applied, until) = if effect.waits_for_traffic() {
             self.apply_and_wait(context, effect.as_ref()).await
@@ -447,7 +448,7 @@ impl FaultTask {
 
     /// Verifies that the healed fault is gone, and releases its lease.
     async fn finish(&mut self, context: &Context, resolved: &Resolved) -> Result<(), NemesisError> {
-        let gone = self.verify_healed(context, resolved.effect.as_ref()).await;
+        let gone = self.verify_healed(context, resolved).await;
         if let Err(Failure::Unavailable(node, _)) = &gone
             && !context.is_service(*node)
         {
@@ -460,7 +461,8 @@ impl FaultTask {
         released.map_err(|reason| self.unwritten(reason))
     }
 
-    async fn verify_healed(&self, context: &Context, effect: &dyn Effect) -> Measured {
+    async fn verify_healed(&self, context: &Context, resolved: &Resolved) -> Measured {
+        let effect = resolved.effect.as_ref();
         let mut gone = if self.order.outer.is_empty() && !self.order.is_chained {
             context.until_healed(effect).await?
         } else {
@@ -469,7 +471,10 @@ impl FaultTask {
         let may_have_lost_a_service = if self.fault.action.kind().is_of_links() {
             !context.service_nodes().is_empty()
         } else {
-            effect.nodes().iter().any(|node| context.is_service(*node))
+            resolved
+                .changed
+                .iter()
+                .any(|node| context.is_service(*node))
         };
         if may_have_lost_a_service {
             let exited = restart_exited(context).await?;
@@ -491,12 +496,12 @@ impl FaultTask {
         }
     }
 
-    fn take_lease(&self, effect: &dyn Effect) -> Result<(), NemesisError> {
+    fn take_lease(&self, resolved: &Resolved) -> Result<(), NemesisError> {
         let lasting = self.fault.for_ms + LEASE_MARGIN.as_millis() as u64;
         let lease = Lease {
             fault: self.fault.id,
             kind: self.kind().to_owned(),
-            nodes: effect.nodes(),
+            nodes: resolved.changed.clone(),
             tag: self.tag.clone(),
             deadline_ms: unix_ms() + lasting,
         };

@@ -145,6 +145,8 @@ pub struct Fault {
 pub(crate) struct Resolved {
     /// The nodes that had the role, or that the action names.
     pub targets: Vec<NodeId>,
+    /// The nodes that the effect changes, for the journal.
+    pub changed: Vec<NodeId>,
     /// Fields for the history: role, partition, epoch, ...
     pub about: Map<String, Value>,
     pub effect: Box<dyn Effect>,
@@ -191,6 +193,7 @@ impl Fault {
             effect = Box::new(Inapplicable(why));
         }
         Some(Resolved {
+            changed: effect.changed_nodes(&resolution.targets),
             targets: resolution.targets,
             about: resolution.about,
             effect,

@@ -51,8 +51,10 @@ impl From<ClusterError> for Failure {
 /// A fault that has been resolved to nodes, and can be applied.
 #[async_trait]
 pub(crate) trait Effect: Send + Sync {
-    /// Returns the nodes that it changes, for the journal.
-    fn nodes(&self) -> Vec<NodeId>;
+    /// Returns the nodes that it changes, given the fault's targets.
+    fn changed_nodes(&self, targets: &[NodeId]) -> Vec<NodeId> {
+        targets.to_vec()
+    }
 
     /// Whether it shows only in traffic that may be rare, or caused by a nested fault. It then
     /// lasts for its full time before it is skipped, and [`Effect::verify_active`] must not wait.
@@ -83,7 +85,7 @@ pub(crate) struct Inapplicable(pub String);
 
 #[async_trait]
 impl Effect for Inapplicable {
-    fn nodes(&self) -> Vec<NodeId> {
+    fn changed_nodes(&self, _: &[NodeId]) -> Vec<NodeId> {
         Vec::new()
     }
 

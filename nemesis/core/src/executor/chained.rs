@@ -17,7 +17,7 @@ use super::{FaultTask, NemesisError, Outcome, Progress, StepKind};
 use crate::chain::{Chain, Timing, Trigger};
 use crate::cluster::NodeState;
 use crate::effect::process::state;
-use crate::effect::{Context, Effect, Failure, NOTHING};
+use crate::effect::{Context, Failure, NOTHING};
 use crate::fault::{Action, Resolved};
 use crate::node::NodeId;
 
@@ -157,7 +157,7 @@ impl Running<'_> {
         let Some(mut resolved) = task.fault.resolve(context, &task.tag).await else {
             return task.skip(format!("no {}", task.fault.action.describe()));
         };
-        if let Some(why) = self.obstacle(&task.fault.action, &*resolved.effect).await {
+        if let Some(why) = self.obstacle(&task.fault.action, &resolved.changed).await {
             return task.skip(why);
         }
         let name = context.roles.partition_name(self.chain.partition);
@@ -187,11 +187,11 @@ impl Running<'_> {
     ) -> Result<(), NemesisError> {
         let (context, effect) = (&self.context, &*resolved.effect);
         let (targets, about) = (&resolved.targets, &resolved.about);
-        task.take_lease(effect)?;
+        task.take_lease(resolved)?;
         task.report(StepKind::Asked, targets, about, None);
         let counts = self.observed.borrow().counts;
         let applied = effect.apply(context).await;
-        let active = Some((task.fault.action.clone(), effect.nodes()));
+        let active = Some((task.fault.action.clone(), resolved.changed.clone()));
         self.stages.send_modify(|stages| {
             (stages[at].started, stages[at].active) = (Some(counts), active);
         });
@@ -210,7 +210,7 @@ impl Running<'_> {
                 let end = self.end_of(at, counts, task.fault.for_ms);
                 task.halt.unless(end).await;
                 about.extend(
-                    self.packets(task, effect)
+                    self.packets(task, &resolved.changed)
                         .await
                         .map(|it| ("packets".to_owned(), json!(it))),
                 );
@@ -223,19 +223,19 @@ impl Running<'_> {
     }
 
     /// The packets that the rules of a network fault have matched.
-    async fn packets(&self, task: &FaultTask, effect: &dyn Effect) -> Option<u64> {
+    async fn packets(&self, task: &FaultTask, nodes: &[NodeId]) -> Option<u64> {
         let context = &self.context;
         if !task.fault.action.kind().is_of_links() || context.cluster.firewall().is_some() {
             return None;
         }
-        let each = effect.nodes().into_iter();
-        let each = join_all(each.map(|node| context.packets(node, &task.tag))).await;
+        let each = nodes.iter().map(|node| context.packets(*node, &task.tag));
+        let each = join_all(each).await;
         Some(each.into_iter().flatten().sum())
     }
 
     /// Returns the reason why the fault cannot be applied now, if there is one.
-    async fn obstacle(&self, action: &Action, effect: &dyn Effect) -> Option<String> {
-        for node in effect.nodes() {
+    async fn obstacle(&self, action: &Action, nodes: &[NodeId]) -> Option<String> {
+        for &node in nodes {
             let is_held = |stage: &Stage| {
                 let mut active = stage.active.iter();
                 active.any(|(other, nodes)| nodes.contains(&node) && action.excludes(other))

@@ -13,7 +13,6 @@ use crate::clients::ApplicationControl;
 use crate::cluster::{NodeState, ProcessCommand};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
-use crate::node::NodeId;
 
 const HOW: &str = "exact: the signal, to the command of `harness exec` and all its descendants";
 
@@ -78,10 +77,6 @@ fn application(context: &Context) -> Result<(&dyn ApplicationControl, NodeState)
 
 #[async_trait]
 impl Effect for ApplicationEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        Vec::new()
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let applied = application(context)?.0.apply(self.command).await;
         applied.map_err(Failure::Measured)

@@ -22,7 +22,6 @@ use crate::cluster::NodeState;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
-use crate::node::NodeId;
 use crate::shape::Target;
 
 const HOW: &str = "exact: SIGKILL or SIGSTOP to a librdkafka client that runs in its own process";
@@ -124,10 +123,6 @@ impl ClientEffect {
 
 #[async_trait]
 impl Effect for ClientEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        Vec::new()
-    }
-
     fn extra_healing_time(&self, context: &Context) -> Duration {
         let clients = context.clients.as_ref();
         clients.map_or(Duration::ZERO, |it| it.startup_time())

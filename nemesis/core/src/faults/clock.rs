@@ -131,10 +131,6 @@ fn is_ahead(reading: &ClockReading, ahead_ms: i64, slack_ms: u64) -> bool {
 
 #[async_trait]
 impl Effect for ClockEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         self.set(context, self.skew).await
     }

@@ -186,10 +186,6 @@ struct ResetEffect(Ports);
 
 #[async_trait]
 impl Effect for ResetEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.0.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let command = AgentCommand::Reset(self.0.command(context)?);
         context.agent(self.0.node, command).await.map(|_| ())
@@ -240,10 +236,6 @@ struct HalfOpenEffect(Ports);
 
 #[async_trait]
 impl Effect for HalfOpenEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.0.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let command = AgentCommand::Strand(self.0.command(context)?);
         let began = Instant::now();

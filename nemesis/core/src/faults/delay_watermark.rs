@@ -109,10 +109,6 @@ impl PortDelay {
 
 #[async_trait]
 impl Effect for PortDelay {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         // On a shared port, only the sender's address shows that traffic is not a client's.
         let others = [Listener::Client, Listener::Admin];
@@ -140,9 +136,7 @@ impl Effect for PortDelay {
                 self.both().as_millis()
             )));
         }
-        let response = context.agent(self.node, AgentCommand::Status).await?;
-        let own = response.rules.iter().filter(|rule| rule.tag == self.tag);
-        let packets: u64 = own.map(|rule| rule.packets).sum();
+        let packets = context.packets(self.node, &self.tag).await?;
         Ok(json!({
             "connect-us": took.as_micros() as u64,
             "expected-us": self.both().as_micros() as u64,
@@ -151,9 +145,7 @@ impl Effect for PortDelay {
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
-        let tag = Some(self.tag.clone());
-        let command = AgentCommand::Heal { tag };
-        context.agent(self.node, command).await.map(|_| ())
+        context.remove_rules(self.node, &self.tag).await
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {

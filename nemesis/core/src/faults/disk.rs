@@ -145,10 +145,6 @@ struct DiskFullEffect {
 
 #[async_trait]
 impl Effect for DiskFullEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let before = report(context, self.node).await?.unwrap_or_default();
         self.refused.store(before.refused, Ordering::Relaxed);
@@ -212,10 +208,6 @@ struct SyncErrorEffect {
 
 #[async_trait]
 impl Effect for SyncErrorEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let fail = context.cluster.disk(self.node, DiskOrder::FailSync(true));
         with_timeout(self.node, "failing an fsync", fail).await
@@ -286,10 +278,6 @@ impl SlowDiskEffect {
 
 #[async_trait]
 impl Effect for SlowDiskEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         self.set(context, self.sync).await
     }
@@ -346,10 +334,6 @@ struct ReadErrorEffect {
 
 #[async_trait]
 impl Effect for ReadErrorEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         command(context, self.node, DiskOrder::FailReads(true)).await
     }
@@ -388,10 +372,6 @@ struct BitFlipEffect {
 
 #[async_trait]
 impl Effect for BitFlipEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         command(context, self.node, DiskOrder::FlipBit).await
     }
@@ -431,10 +411,6 @@ struct TruncationEffect {
 
 #[async_trait]
 impl Effect for TruncationEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         with_timeout(self.node, "kill", context.cluster.kill(self.node)).await?;
         command(context, self.node, DiskOrder::CutTail).await

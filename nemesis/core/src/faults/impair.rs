@@ -293,10 +293,6 @@ fn summary(took: &[u64]) -> Value {
 
 #[async_trait]
 impl Effect for Link {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         // Health checks and metrics are spared, unless their port also carries the broker's work.
         let working = [

@@ -63,10 +63,6 @@ struct KillEffect {
 
 #[async_trait]
 impl Effect for KillEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         with_timeout(self.node, "kill", context.cluster.kill(self.node)).await
     }
@@ -145,10 +141,6 @@ impl KillAllEffect {
 
 #[async_trait]
 impl Effect for KillAllEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.clone()
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let killed = self
             .each()

@@ -113,10 +113,6 @@ impl NewDiskEffect {
 
 #[async_trait]
 impl Effect for NewDiskEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let node = self.node;
         self.until_safe(context).await?;

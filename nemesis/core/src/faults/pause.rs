@@ -53,10 +53,6 @@ struct PauseEffect {
 
 #[async_trait]
 impl Effect for PauseEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         with_timeout(self.node, "pause", context.cluster.pause(self.node)).await
     }

@@ -119,10 +119,6 @@ struct PowerLossEffect {
 
 #[async_trait]
 impl Effect for PowerLossEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.clone()
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let command = DiskOrder::LosePower { torn: self.torn };
         for node in &self.nodes {

@@ -102,10 +102,6 @@ impl PressureEffect {
 
 #[async_trait]
 impl Effect for PressureEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let command = AgentCommand::Press(agent::Press {
             tag: self.tag.clone(),

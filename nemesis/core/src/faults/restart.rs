@@ -121,10 +121,6 @@ impl StopEffect {
 
 #[async_trait]
 impl Effect for StopEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        vec![self.node]
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let code = stop(context, self.node).await?;
         *self.code.lock().unwrap_or_else(PoisonError::into_inner) = Some(code);
@@ -185,10 +181,6 @@ impl RollingEffect {
 
 #[async_trait]
 impl Effect for RollingEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.order.clone()
-    }
-
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         for node in &self.order {
             let began = Instant::now();
@@ -298,7 +290,7 @@ impl ChaseEffect {
 
 #[async_trait]
 impl Effect for ChaseEffect {
-    fn nodes(&self) -> Vec<NodeId> {
+    fn changed_nodes(&self, _: &[NodeId]) -> Vec<NodeId> {
         self.all.clone()
     }
 

@@ -388,10 +388,6 @@ fn affected(counts: &WireStatus, request: Request) -> Measured {
 
 #[async_trait]
 impl Effect for WireEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.clone()
-    }
-
     fn waits_for_traffic(&self) -> bool {
         self.occasional_request().is_some()
     }

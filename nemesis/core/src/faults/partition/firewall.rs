@@ -45,14 +45,19 @@ impl Cut {
         });
         Ok(json!(try_join_all(each).await?))
     }
-}
 
-#[async_trait]
-impl Effect for Cut {
+    /// The nodes on which the cut is installed.
     fn nodes(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.links.iter().map(|(from, _)| *from).collect();
         nodes.dedup();
         nodes
+    }
+}
+
+#[async_trait]
+impl Effect for Cut {
+    fn changed_nodes(&self, _: &[NodeId]) -> Vec<NodeId> {
+        self.nodes()
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {

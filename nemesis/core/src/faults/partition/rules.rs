@@ -188,6 +188,15 @@ impl Cut {
         }
         Ok(dropped)
     }
+
+    /// The nodes on which the cut is installed.
+    fn nodes(&self) -> Vec<NodeId> {
+        let mut nodes: Vec<NodeId> = self.plan.links.iter().map(|(_, to)| *to).collect();
+        nodes.extend(&self.clients_of);
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
 }
 
 fn seen(result: &agent::ProbeResult) -> String {
@@ -200,12 +209,8 @@ fn seen(result: &agent::ProbeResult) -> String {
 
 #[async_trait]
 impl Effect for Cut {
-    fn nodes(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.plan.links.iter().map(|(_, to)| *to).collect();
-        nodes.extend(&self.clients_of);
-        nodes.sort_unstable();
-        nodes.dedup();
-        nodes
+    fn changed_nodes(&self, _: &[NodeId]) -> Vec<NodeId> {
+        self.nodes()
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {

@@ -136,10 +136,6 @@ impl PeerEffect {
 
 #[async_trait]
 impl Effect for PeerEffect {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.clone()
-    }
-
     fn waits_for_traffic(&self) -> bool {
         true
     }
