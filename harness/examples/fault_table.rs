@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use nemesis::{FaultKind, Platform};
+use nemesis_core::{FaultKind, Platform};
 use serde_json::Value;
 
 const TABLE: &str = "| kind | what it does |";

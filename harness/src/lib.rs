@@ -22,3 +22,9 @@ mod terminal;
 
 pub use commands::main;
 pub use compat::*;
+
+/// For the workspace's own tests. It may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::options::{RunOptions, schedule_of};
+}

@@ -23,8 +23,8 @@ fn main() -> ExitCode {
         }
         Some(Role::Broker) => return broker::process::main(arguments),
         Some(Role::Agent) => {
-            nemesis::agent::intercept::provide(harness_kafka::wire::peers::start_in_agent);
-            return nemesis::agent::process::main(arguments);
+            nemesis_core::agent::intercept::provide(harness_kafka::wire::peers::start_in_agent);
+            return nemesis_core::agent::process::main(arguments);
         }
         None => {}
     }

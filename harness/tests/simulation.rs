@@ -23,18 +23,18 @@ mod search;
 mod transactions;
 
 use checker::verdict::Conclusion;
-use clap::Parser as _;
-use harness::cli::{Cli, RunArgs};
-use harness::run::schedule_of;
+use harness::internal::{RunOptions, schedule_of};
 use harness_run::Outcome;
 
-fn arguments(flags: &str) -> RunArgs {
-    let words = ["harness", "--runtime", "sim"].into_iter();
-    let cli = Cli::try_parse_from(words.chain(flags.split_whitespace())).expect("flags");
-    cli.run.for_simulation()
+fn arguments(flags: &str) -> RunOptions {
+    let words = ["--runtime", "sim"]
+        .into_iter()
+        .chain(flags.split_whitespace());
+    let options = RunOptions::parsed(words.map(str::to_owned));
+    options.expect("flags").for_simulation()
 }
 
-fn run(args: &RunArgs, seed: u64) -> Outcome {
+fn run(args: &RunOptions, seed: u64) -> Outcome {
     let schedule = schedule_of(args, seed).expect("a schedule");
     let outcome = harness_run::run(&args.resolve(seed), &schedule, std::sync::Arc::new(|_| {}));
     outcome.expect("a runtime")

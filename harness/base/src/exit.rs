@@ -3,7 +3,7 @@
 //! They are part of the interface: scripts and nightly jobs decide by them. Usage errors are 64,
 //! never clap's own 2, because 2 means that a verdict could not be reached.
 
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]

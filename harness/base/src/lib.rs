@@ -13,6 +13,7 @@ pub mod output;
 #[macro_use]
 pub mod notice;
 
+mod compat;
 pub mod exit;
 pub mod flag;
 pub mod folder;

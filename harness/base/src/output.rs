@@ -6,7 +6,7 @@ use std::io::Write;
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use checker::report::text::{visible, without_runner_commands};
+use checker_base::text::{visible, without_runner_commands};
 
 use crate::threads::lock;
 

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use checker::report::text::{clip, visible};
+use checker_base::text::{clip, visible};
 use nix::sys::signal::Signal;
 
 use crate::process::{Process, Spawner};

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use nemesis::NodeState;
+use nemesis_core::NodeState;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::time::{Instant, sleep};

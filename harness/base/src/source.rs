@@ -7,7 +7,7 @@ use std::{fmt, io};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
 
 /// Reads a file in UTF-8, or in UTF-16 as Windows saves it.
 pub fn read(path: &Path) -> io::Result<String> {

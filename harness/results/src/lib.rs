@@ -4,6 +4,8 @@
 extern crate harness_base;
 
 pub mod ci;
+#[doc(hidden)]
+pub mod compat;
 pub mod confidence;
 pub mod index;
 pub mod stored;

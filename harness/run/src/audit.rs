@@ -11,8 +11,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use broker::log::dump::{Found, scan_log};
 use broker::types::Offset;
-use checker::history::record_keys::READ_MS;
-use nemesis::NodeId;
+use checker_history::record_keys::READ_MS;
+use nemesis_core::NodeId;
 use serde_json::{Value as Json, json};
 use uuid::Uuid;
 

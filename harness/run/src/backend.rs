@@ -9,7 +9,7 @@ use harness_base::history::Recorder;
 use harness_cluster::runtime::sim::Ended;
 use harness_workload::traffic::Clients;
 use harness_workload::workloads::Activity;
-use nemesis::{Cluster, Journal, NodeId};
+use nemesis_core::{Cluster, Journal, NodeId};
 use serde_json::Value as Json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

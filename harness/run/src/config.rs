@@ -18,7 +18,7 @@ use harness_kafka::secure::{Access, concealed};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 use harness_workload::workloads::WorkloadSpec;
-use nemesis::{Chain, FaultKind};
+use nemesis_core::{Chain, FaultKind};
 use serde::{Deserialize, Serialize};
 
 use crate::driver::OpenDriver;

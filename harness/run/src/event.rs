@@ -7,8 +7,8 @@ use harness_cluster::artifacts::Artifacts;
 use harness_workload::sampler::Ends;
 use harness_workload::traffic::Clients;
 use harness_workload::traffic::large_batch::LargeBatch;
-use nemesis::Step;
-use nemesis::executor::ExecutedFault;
+use nemesis_core::Step;
+use nemesis_core::executor::ExecutedFault;
 
 use crate::shutdown::Shutdown;
 

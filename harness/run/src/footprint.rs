@@ -1,6 +1,6 @@
 //! The topics and groups that a run creates, and their description for `--dry-run`.
 
-use nemesis::FaultKind;
+use nemesis_core::FaultKind;
 
 use harness_kafka::secure::claim::{self, Names};
 use harness_workload::workloads::{Workload, activities};
@@ -81,7 +81,7 @@ pub fn describe(config: &Config) -> String {
     if let Some(driver) = driver {
         steps.push("start brokers that are down, and stop those again at the end".to_owned());
         steps.push(format!("inject the scheduled faults ({})", config.nemesis));
-        if driver.offers(FaultKind::Kill) {
+        if driver.why_not(FaultKind::Kill).is_none() {
             steps.push("KILL ALL BROKERS at once, and start them again".to_owned());
         }
     }

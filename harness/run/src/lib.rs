@@ -35,7 +35,7 @@ mod source;
 pub mod testbed;
 
 use harness_base::notice::{self, Scope};
-use nemesis::Schedule;
+use nemesis_core::Schedule;
 
 pub use config::{Branch, ClientConfig, ClusterConfig, Config, MIN_ISR, NO_RESTART, TopicConfig};
 pub use driver::OpenDriver;

@@ -4,11 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use checker::{History, Options, Verdict};
+use checker_base::Options;
+use checker_history::History;
+use checker_verdict::Verdict;
 use harness_base::folder::Folder;
 use harness_base::history;
 use harness_workload::clients::ProtocolViolation;
-use nemesis::executor::ExecutedFault;
+use nemesis_core::executor::ExecutedFault;
 use serde_json::{Map, Value as Json, json};
 
 use crate::config::Config;
@@ -135,6 +137,6 @@ impl Config {
 
 /// Checks a history file, as `harness check` and `checker check` do.
 pub(crate) fn check(history: &Path) -> anyhow::Result<Verdict> {
-    checker::check_path(history, &Options::default())
+    checker_verdict::check_path(history, &Options::default())
         .context("the harness recorded an invalid history")
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use async_trait::async_trait;
-use checker::history::observation::TESTBED_FAILURE;
+use checker_history::observation::TESTBED_FAILURE;
 use harness_base::folder::Folder;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::payload;
@@ -23,8 +23,8 @@ use harness_kafka::secure::claim::Claim;
 use harness_kafka::secure::concealed;
 use harness_kafka::wire::odd::Odd;
 use harness_workload::sampler;
-use nemesis::journal::Owner;
-use nemesis::{Cluster, Journal, NodeId, Schedule};
+use nemesis_core::journal::Owner;
+use nemesis_core::{Cluster, Journal, NodeId, Schedule};
 use serde_json::{Value as Json, json};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -222,7 +222,7 @@ impl RealCluster {
                 kinds.extend(
                     schedule
                         .needs_peer_proxy()
-                        .then_some(nemesis::FaultKind::Reset),
+                        .then_some(nemesis_core::FaultKind::Reset),
                 );
                 let run = DriverRun::new(run_id, folder.path(), journal.path(), kinds);
                 let testbed = Testbed::driven(driver, &run, &journal, config).await;

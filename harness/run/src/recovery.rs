@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use checker::history::observation::RECOVERED;
+use checker_history::observation::RECOVERED;
 use serde_json::json;
 use tokio::time::Instant;
 

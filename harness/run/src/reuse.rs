@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use checker::analysis::Kind;
-use checker::verdict::Conclusion;
+use checker_analysis::Kind;
+use checker_verdict::Conclusion;
 use harness_base::folder::Folder;
 use harness_base::notice::{self, Scope};
 use harness_kafka::secure::concealed;
 use kafka_protocol::messages as api;
-use nemesis::wire::Request;
-use nemesis::{Fault, FaultKind, NodeState, Schedule};
+use nemesis_core::wire::Request;
+use nemesis_core::{Fault, FaultKind, NodeState, Schedule};
 use rand::SeedableRng as _;
 use serde_json::{Value as Json, json};
 
@@ -280,16 +280,10 @@ fn with_every_kind(schedule: &Schedule, kinds: &[FaultKind]) -> Schedule {
         between_brokers.aim_at(Request::ReplicaFetch, rng);
         actions.push(between_brokers);
     }
-    let fault = |action| Fault {
-        id: 0,
-        at_ms: 0,
-        for_ms: 0,
-        action,
-    };
-    Schedule {
-        faults: actions.into_iter().map(fault).collect(),
-        ..schedule.clone()
-    }
+    let faults = actions
+        .into_iter()
+        .map(|action| Fault::new(0, 0, 0, action));
+    Schedule::new(schedule.seed, schedule.spec.clone(), faults.collect())
 }
 
 fn log_lengths(cluster: &Folder) -> BTreeMap<PathBuf, u64> {

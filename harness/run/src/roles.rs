@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis::{Leadership, NodeId, PartitionState, ReplicaSet, Roles};
+use nemesis_core::{Leadership, NodeId, PartitionState, ReplicaSet, Roles};
 
 use harness_cluster::runtime::driver::Driven;
 use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest};

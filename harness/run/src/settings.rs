@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use checker::analysis::retention::UNKNOWN;
-use checker::history::LATE_INVOCATIONS;
-use checker::history::transactions::TIMEOUT_MS;
+use checker_analysis::retention::UNKNOWN;
+use checker_history::LATE_INVOCATIONS;
+use checker_history::transactions::TIMEOUT_MS;
 use serde_json::{Value as Json, json};
 
 use harness_base::history::{FINAL_PHASE, OnlineChecker, Recorder};
@@ -137,11 +137,8 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
 
 /// Creates the checker for events as they are recorded. It uses the final verdict's profile.
 pub fn online_checker(config: &Config) -> OnlineChecker {
-    let options = checker::Options {
-        profile: config.profile().to_owned(),
-        ..checker::Options::default()
-    };
-    let checker = OnlineChecker::new(
+    let options = checker_base::Options::default().with_profile(config.profile());
+    let checker = OnlineChecker::watching(
         options,
         usize::try_from(config.topic.partitions).unwrap_or(1),
     );

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use harness_cluster::artifacts::Executable;
 use harness_results::stored::is_drawn;
-use nemesis::Schedule;
+use nemesis_core::Schedule;
 use serde_json::{Value as Json, json};
 
 use crate::config::Config;

@@ -9,7 +9,7 @@ use harness_cluster::artifacts::{self, Artifacts, Executable, Wanted};
 use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
 use harness_cluster::target::Target;
 use harness_cluster::target_file::{TargetCluster, TargetFile};
-use nemesis::FaultKind;
+use nemesis_core::FaultKind;
 
 use crate::config::Config;
 use crate::driver::OpenDriver;
@@ -77,7 +77,9 @@ impl ClusterSource {
     pub fn can_restart(&self) -> bool {
         match self {
             Self::Managed(_) => self.target_file().is_none_or(TargetFile::keeps_data),
-            Self::Driver(it) => it.driver.offers(FaultKind::Kill) && it.driver.reaches_brokers(),
+            Self::Driver(it) => {
+                it.driver.why_not(FaultKind::Kill).is_none() && it.driver.reaches_brokers()
+            }
             Self::Bootstrap(_) => false,
         }
     }

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 use harness_cluster::runtime::RuntimeName;
 use harness_run::{Config, Event};
-use nemesis::{FaultKind, Schedule, ScheduleSpec};
+use nemesis_core::{FaultKind, Schedule, ScheduleSpec};
 
 #[test]
 fn a_deserialised_configuration_gives_the_same_events_and_history() {
@@ -15,16 +15,7 @@ fn a_deserialised_configuration_gives_the_same_events_and_history() {
     let spec = &mut config.workload;
     (spec.messages, spec.rate, spec.batch, spec.trickles) = (100, 20.0, 4, 0);
     spec.time = Duration::from_secs(12);
-    let spec = ScheduleSpec {
-        kinds: vec![FaultKind::Kill],
-        nodes: 3,
-        partitions: 6,
-        main_ms: 12_000,
-        clients: false,
-        overlap: false,
-        random: false,
-        coordinators: Vec::new(),
-    };
+    let spec = ScheduleSpec::new(vec![FaultKind::Kill], 3, 6, 12_000);
     let schedule = Schedule::generate(config.seed, &spec).unwrap();
     let run = |config: &Config| {
         let events = Arc::new(Mutex::new(Vec::new()));

@@ -220,7 +220,7 @@ fn sentence(points: &[Point], step: Option<(Point, Point)>) -> String {
 #[cfg(test)]
 mod tests {
     use harness_base::flag::Setting;
-    use nemesis::FaultKind;
+    use nemesis_core::FaultKind;
 
     use super::*;
     use crate::experiment::tests::model;

@@ -1,7 +1,7 @@
 //! A plan: the settings and faults of one run, and the edits that keep it well formed.
 
 use harness_base::flag::{Setting, Settings, Shrink};
-use nemesis::{Action, Chain, Fault, FaultKind, Timing, Trigger};
+use nemesis_core::{Action, Chain, Fault, FaultKind, Timing, Trigger};
 
 /// The main phase lasts this much longer than its last fault is scheduled to.
 const TAIL_MS: u64 = 1_000;
@@ -55,12 +55,8 @@ impl Step {
 impl Plan {
     /// Appends a fault that is not part of a chain.
     pub fn push(&mut self, at_ms: u64, for_ms: u64, action: Action) {
-        self.faults.push(Fault {
-            id: self.faults.len() as u32 + 1,
-            at_ms,
-            for_ms,
-            action,
-        });
+        let id = self.faults.len() as u32 + 1;
+        self.faults.push(Fault::new(id, at_ms, for_ms, action));
     }
 
     /// Appends a chain, and fills it with `steps`.
@@ -184,7 +180,7 @@ impl Plan {
 #[cfg(test)]
 pub(crate) mod tests {
     use harness_base::flag::{Flag, Optional, Registry};
-    use nemesis::Target;
+    use nemesis_core::Target;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Which plans a correct cluster must survive; see `docs/durability.md`. A loss under any other
 //! plan would be a false alarm.
 
-use nemesis::wire::Request;
-use nemesis::{Action, FaultKind};
+use nemesis_core::wire::Request;
+use nemesis_core::{Action, Capability};
 
 use crate::Plan;
 
@@ -28,15 +28,9 @@ impl Facts {
     /// Without fsync, a broker that restarts without a graceful shutdown is not trusted, whether or
     /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them.
     pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
-        let unclean_restarts = |action: &Action| match action {
-            Action::Blackout { nodes, .. } => nodes.len() as u32,
-            Action::KillFollowers { .. } => self.replicas.saturating_sub(1),
-            Action::Pause { .. } => 0,
-            // A graceful shutdown may time out.
-            _ => u32::from(action.kind().stops_brokers() || loses_unsynced(action)),
-        };
+        let unclean_restarts = |action: &Action| action.unclean_restarts(self.replicas);
         self.syncs
-            || !actions.clone().any(loses_unsynced)
+            || !actions.clone().any(|it| it.kind().loses_unsynced())
             || actions.map(unclean_restarts).sum::<u32>() < self.min_isr
     }
 
@@ -46,18 +40,13 @@ impl Facts {
         let action = |id: &u32| &plan.faults[*id as usize - 1].action;
         let is_redundant = self.replicas >= 3 && self.min_isr >= 2;
         (plan.episodes().iter()).all(|ids| self.survives(ids.iter().map(action)))
-            && (is_redundant || !plan.kinds().contains(&FaultKind::NewDisk))
+            && (is_redundant || !plan.kinds().iter().any(|it| it.needs(Capability::Replicas)))
     }
-}
-
-fn loses_unsynced(action: &Action) -> bool {
-    // The kernel discards the pages of a failed fsync.
-    action.kind().is_power_loss() || matches!(action, Action::SyncError { .. })
 }
 
 #[cfg(test)]
 mod tests {
-    use nemesis::Target;
+    use nemesis_core::Target;
 
     use super::*;
     use crate::plan::tests::{kill, pause};

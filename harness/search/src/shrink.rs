@@ -3,7 +3,7 @@
 //! calls for. A wrong rejection merely leaves the plan larger.
 
 use harness_base::flag::{Registry, Shrink};
-use nemesis::{Action, Listener, Shape, Trigger};
+use nemesis_core::Trigger;
 
 use crate::statistics::Rate;
 use crate::{Experiments, Plan, Trial};
@@ -260,7 +260,7 @@ fn fewer_settings(plan: &Plan, flags: Registry) -> Vec<Plan> {
 fn weaker_faults(plan: &Plan) -> Vec<Plan> {
     let mut candidates = Vec::new();
     for (at, fault) in plan.faults.iter().enumerate() {
-        if let Some(action) = milder(&fault.action) {
+        if let Some(action) = fault.action.milder() {
             let mut candidate = plan.clone();
             candidate.faults[at].action = action;
             candidates.push(candidate);
@@ -278,29 +278,9 @@ fn weaker_faults(plan: &Plan) -> Vec<Plan> {
     candidates
 }
 
-fn milder(action: &Action) -> Option<Action> {
-    let mut milder = action.clone();
-    match &mut milder {
-        Action::PowerLoss { torn, .. } | Action::Blackout { torn, .. } if *torn => *torn = false,
-        Action::PowerLoss { target, .. } => {
-            let target = target.clone();
-            return Some(Action::Kill { target });
-        }
-        Action::Partition { clients, .. } if *clients => *clients = false,
-        Action::Partition {
-            shape: Shape::Isolate { .. },
-            spares,
-            only,
-            ..
-        } if only.is_empty() && spares.is_empty() => only.push(Listener::Replication),
-        _ => return None,
-    }
-    Some(milder)
-}
-
 #[cfg(test)]
 mod tests {
-    use nemesis::{Chain, FaultKind, Target};
+    use nemesis_core::{Action, Chain, FaultKind, Target};
 
     use super::*;
     use crate::Step;

@@ -1,8 +1,8 @@
 //! The situations that a run's faults reached, as far as Metadata responses show them. A hunt that
 //! never reached one says nothing about bugs that need it.
 
-use nemesis::executor::ExecutedFault;
-use nemesis::{FaultKind, NodeId};
+use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{FaultKind, NodeId};
 use serde::Deserialize;
 
 /// A state of a chain's partition, as the nemesis recorded it.

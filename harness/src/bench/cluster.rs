@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use nemesis::Journal;
-use nemesis::journal::Owner;
+use nemesis_core::Journal;
+use nemesis_core::journal::Owner;
 use tokio::time::Instant;
 
 use super::args::BenchArgs;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use nemesis::{NodeId, Roles as _};
+use nemesis_core::{NodeId, Roles as _};
 use serde::Serialize;
 use tokio::time::Instant;
 

@@ -23,7 +23,7 @@ mod usage;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use checker::report::text::plural;
+use checker_base::text::plural;
 
 use crate::options::{DurabilityName, Target};
 use cluster::BenchCluster;

@@ -8,9 +8,9 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
 use anyhow::Context as _;
-use checker::report::broker_log::time_of;
-use checker::report::text::clip;
-use checker::verdict::Incident;
+use checker_base::text::clip;
+use checker_report::broker_log::time_of;
+use checker_verdict::Incident;
 use harness_security::secrets::{HIDDEN, is_secret, masked};
 use serde_json::Value as Json;
 

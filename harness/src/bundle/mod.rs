@@ -7,9 +7,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use checker::Verdict;
-use checker::cli::Explain;
-use checker::report::broker_log;
+use checker::command_line::Explain;
+use checker_report::broker_log;
+use checker_verdict::Verdict;
 use clap::{Args, Parser};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -98,11 +98,8 @@ fn failed_verdict(dir: &Path) -> Result<Verdict, (Exit, String)> {
     let text = std::fs::read(&path).map_err(|error| unusable(error.to_string()))?;
     let stored: Verdict = serde_json::from_slice(&text).map_err(|it| unusable(it.to_string()))?;
     // The stored verdict may be older than incidents.
-    let options = checker::Options {
-        profile: stored.profile,
-        ..checker::Options::default()
-    };
-    let verdict = checker::check_path(dir, &options);
+    let options = checker_base::Options::default().with_profile(stored.profile);
+    let verdict = checker_verdict::check_path(dir, &options);
     let verdict = verdict.map_err(|error| (Exit::BadInput, error.to_string()))?;
     if verdict.totals != stored.totals {
         to_stderr!(
@@ -169,8 +166,8 @@ fn explained(dir: &Path, verdict: &Verdict) -> anyhow::Result<Files> {
         .unwrap_or_default();
     (explain.witness, explain.shown.png) = (Some(path("witness.jsonl")), Some(path("finding.png")));
     let text = explain.run()?;
-    let history = checker::history::read::read_path(dir)?;
-    checker::report::draw_incident(verdict, &history, &path("incident.png"))?;
+    let history = checker_history::read::read_path(dir)?;
+    checker_report::draw_incident(verdict, &history, &path("incident.png"))?;
     let mut files = vec![("finding.txt".to_owned(), redacted(&text).into_bytes())];
     // The second picture quotes the same messages as the text, and cannot be masked.
     let pictures = if redacted(&text) == text { 2 } else { 1 };

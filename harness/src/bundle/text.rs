@@ -1,8 +1,8 @@
 //! The text of a bug report, as Markdown that can be pasted into an issue.
 
-use checker::Verdict;
-use checker::report::ci::markdown::{block, prose};
-use checker::report::text::{capitalised, in_words};
+use checker_base::text::{capitalised, in_words};
+use checker_report::ci::markdown::{block, prose};
+use checker_verdict::Verdict;
 use serde_json::Value as Json;
 
 use crate::search::ShrinkFile;

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use checker::{CheckError, Options, Verdict};
+use checker_base::{CheckError, Options};
+use checker_verdict::Verdict;
 
 use harness_base::exit::{Exit, exit_of};
 
@@ -12,12 +13,9 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
     // Older histories do not record the profile that their run was checked with.
     let judged_by = || Some(stored(path)?["profile"].as_str()?.to_owned());
     let profile = profile.map(str::to_owned).or_else(judged_by);
-    let options = Options {
-        // Empty selects the profile that fits the history's settings.
-        profile: profile.unwrap_or_default(),
-        ..Options::default()
-    };
-    match checker::check_path(path, &options) {
+    // Empty selects the profile that fits the history's settings.
+    let options = Options::default().with_profile(profile.unwrap_or_default());
+    match checker_verdict::check_path(path, &options) {
         Ok(verdict) => {
             print(&verdict, json);
             if let Some(stored) = stored(path).filter(|_| !chosen) {
@@ -72,7 +70,7 @@ pub fn report(dir: &Path, json: bool) -> Exit {
         );
         return Exit::BadInput;
     }
-    match checker::report::render(dir) {
+    match checker_report::render(dir) {
         Ok(files) => {
             match json {
                 true => to_stdout!("{}", serde_json::json!({ "report": files.html })),

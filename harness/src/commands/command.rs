@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use checker::cli::Explain;
+use checker::command_line::Explain;
 use clap::{Arg, Parser, Subcommand};
 
 use super::diff::DiffArgs;

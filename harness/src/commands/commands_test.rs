@@ -2,7 +2,7 @@
 
 use clap::CommandFactory as _;
 use clap::Parser as _;
-use nemesis::FaultKind;
+use nemesis_core::FaultKind;
 
 use super::*;
 use crate::options::{DurabilityName, NemesisList, RunOptions, Workload};
@@ -160,7 +160,7 @@ fn groups_are_for_brokers_that_have_them() {
     assert!(sized("").coordinators().is_empty());
     assert_eq!(
         sized("--members 2").coordinators(),
-        [nemesis::Target::GroupCoordinator]
+        [nemesis_core::Target::GroupCoordinator]
     );
     for flags in [
         "--members 0",

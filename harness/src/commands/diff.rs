@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use checker::report::diff;
-use checker::report::text::visible;
+use checker_base::text::visible;
+use checker_report::diff;
 use clap::Args;
 use serde_json::json;
 

@@ -2,9 +2,9 @@
 
 use broker::chaos::catalogue;
 use broker::chaos::seeded_bug::SeededBug;
-use checker::report::glossary;
+use checker_report::glossary;
 use clap::ValueEnum;
-use nemesis::{FaultKind, Platform};
+use nemesis_core::{FaultKind, Platform};
 use serde_json::json;
 
 use crate::options::Workload;

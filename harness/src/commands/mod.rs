@@ -14,8 +14,8 @@ mod parse;
 
 use std::ffi::OsString;
 
-use checker::CheckError;
-use checker::cli::Explain;
+use checker::command_line::Explain;
+use checker_base::CheckError;
 use clap::error::ErrorKind;
 use harness_base::exit::Exit;
 use harness_security::secrets;

@@ -28,7 +28,7 @@ pub fn manual(command: Option<&str>) -> Exit {
                 let names: Vec<&str> = whole.get_subcommands().map(Command::get_name).collect();
                 to_stderr!(
                     "error: {}",
-                    checker::suggest::unknown("command", name, &names)
+                    checker_base::suggest::unknown("command", name, &names)
                 );
                 return Exit::Usage;
             }
@@ -61,7 +61,7 @@ fn write(dir: &Path) -> io::Result<()> {
     let programs = [
         ("harness", Cli::command()),
         ("broker", broker::config::cli::command()),
-        ("checker", checker::cli::Cli::command()),
+        ("checker", checker::command_line::Cli::command()),
     ];
     for (name, mut command) in programs {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {

@@ -13,12 +13,13 @@ use harness_workload::clients::{Acks, ClientOptions, OffsetReset};
 use nemesis::schedule::SpecError;
 use nemesis::{Fault, FaultKind, Layout, Platform, Schedule, ScheduleSpec};
 
+use super::{current, frozen, released};
 use crate::bench::BenchArgs;
 use crate::options::flags::{self, clap_args};
 use crate::options::{self, Broker, RunOptions};
 pub use crate::options::{
-    Ambush, Choice, ClientArgs, DurabilityName, Form, NemesisList, OddList, RuntimeName, Setting,
-    SubVia, Target, Workload,
+    Ambush, Choice, ClientArgs, DurabilityName, Form, OddList, RuntimeName, Setting, SubVia,
+    Target, Workload,
 };
 use crate::runs::PowerLossArgs;
 use crate::schedules::Limits;
@@ -60,6 +61,26 @@ pub mod settings {
     }
 }
 
+/// The faults of `--nemesis`; empty is `none`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NemesisList(pub Vec<FaultKind>, pub Choice);
+
+impl NemesisList {
+    fn of(list: options::NemesisList) -> Self {
+        Self(frozen(&list.0), list.1)
+    }
+
+    fn current(&self) -> options::NemesisList {
+        options::NemesisList(current(&self.0), self.1)
+    }
+}
+
+impl std::fmt::Display for NemesisList {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.current().fmt(f)
+    }
+}
+
 /// The entry of [`RunArgs::given`] that holds the chains of a schedule file, as JSON.
 const CHAINS: &str = "chains";
 
@@ -75,7 +96,7 @@ macro_rules! fields {
         }
 
         impl $name {
-            pub(super) fn of($options: &RunOptions) -> Self {
+            fn of($options: &RunOptions) -> Self {
                 Self { $($field: $options.get(&flags::$flag),)* $($more: $value,)* }
             }
 
@@ -136,14 +157,14 @@ fields! {
         driver: Option<PathBuf> = DRIVER,
         compose: Option<PathBuf> = COMPOSE,
     }
-    nemesis: Option<NemesisList> = options.get(&flags::NEMESIS),
+    nemesis: Option<NemesisList> = options.get(&flags::NEMESIS).map(NemesisList::of),
     target: TargetArgs = TargetArgs::of(options),
     clients: ClientArgs = options.clients(),
     ci: CiArgs = CiArgs::of(options),
     sim: SimArgs = SimArgs::of(options),
     groupless: bool = options.groupless,
-    driven: Option<Vec<FaultKind>> = options.driven.clone(),
-    faults: Option<Vec<Fault>> = options.faults.clone(),
+    driven: Option<Vec<FaultKind>> = options.driven.as_deref().map(frozen),
+    faults: Option<Vec<Fault>> = options.faults.as_deref().map(frozen),
     given: Vec<settings::Given> = given(options),
 }
 
@@ -190,16 +211,19 @@ const OF_SIMULATIONS: &str =
 
 macro_rules! parsed_from {
     ($($type:ty = $flags:expr;)+) => {
-        $(clap_args!($type, $flags, |_, arg| arg, |it| Self::of(&RunOptions::new(it)));)+
+        $(clap_args!($type, $flags, |_, arg| arg, |it| Ok(Self::of(&RunOptions::new(it))));)+
     };
 }
 
 parsed_from! {
-    RunArgs = flags::ALL.iter().copied();
     TargetArgs = named("target image broker-config");
     CiArgs = named("fail-on shard");
     SimArgs = named(OF_SIMULATIONS);
 }
+
+clap_args!(RunArgs, flags::ALL.iter().copied(), |_, arg| arg, |it| {
+    Self::try_of(&RunOptions::new(it))
+});
 
 fn given(options: &RunOptions) -> Vec<settings::Given> {
     let of_flags = flags::ALL.iter().map(|flag| {
@@ -229,6 +253,17 @@ macro_rules! delegate {
 }
 
 impl RunArgs {
+    /// Fails rather than leave out a fault.
+    pub(super) fn try_of(options: &RunOptions) -> Result<Self, String> {
+        let kinds = options.get(&flags::NEMESIS).unwrap_or_default().0;
+        let of_kinds = kinds.iter().map(|it| FaultKind::try_from(it).map(drop));
+        let faults = options.faults.iter().flatten();
+        let mut all = of_kinds.chain(faults.map(|it| Fault::try_from(it).map(drop)));
+        all.try_for_each(|it| it)
+            .map_err(|error| error.to_string())?;
+        Ok(Self::of(options))
+    }
+
     /// The product's settings, and the first entry of `given` that cannot be parsed.
     fn convert(&self) -> (RunOptions, Result<(), String>) {
         let (mut options, mut result) = (RunOptions::default(), Ok(()));
@@ -258,8 +293,12 @@ impl RunArgs {
         options.derive(&flags::SECURE, clients.secure);
         options.derive(&flags::PREFIX, clients.prefix);
         (options.access, options.groupless) = (clients.access, self.groupless);
-        options.derive(&flags::NEMESIS, self.nemesis.clone());
-        (options.driven, options.faults) = (self.driven.clone(), self.faults.clone());
+        options.derive(
+            &flags::NEMESIS,
+            self.nemesis.as_ref().map(NemesisList::current),
+        );
+        options.driven = self.driven.as_deref().map(current);
+        options.faults = self.faults.as_deref().map(current);
         (options, result)
     }
 
@@ -272,26 +311,16 @@ impl RunArgs {
         result.map(|()| options)
     }
 
-    fn change<T>(&mut self, change: impl FnOnce(&mut RunOptions) -> T) -> T {
-        let mut options = self.options();
-        let result = change(&mut options);
-        *self = Self::of(&options);
-        result
-    }
-
     delegate! {
-        coordinators() -> Vec<nemesis::Target>;
         durability() -> DurabilityName;
         has_group() -> bool;
         idempotence() -> bool;
         is_driven() -> bool;
         is_our_broker() -> bool;
-        layout() -> Layout;
         limits() -> Limits;
         members() -> u32;
         messages() -> u64;
         min_insync_replicas() -> i32;
-        nemesis() -> NemesisList;
         partitions() -> i32;
         platform() -> Platform;
         rate() -> f64;
@@ -303,7 +332,7 @@ impl RunArgs {
 
     /// Parses `flags` alone, without files or environment. The error is clap's message.
     pub fn parsed(flags: impl IntoIterator<Item = String>) -> Result<Self, String> {
-        RunOptions::parsed(flags).map(|options| Self::of(&options))
+        Self::try_of(&RunOptions::parsed(flags)?)
     }
 
     #[must_use]
@@ -326,15 +355,36 @@ impl RunArgs {
     }
 
     pub fn read_schedule(&mut self) -> anyhow::Result<()> {
-        self.change(RunOptions::read_schedule)
+        let mut options = self.options();
+        options.read_schedule()?;
+        *self = Self::try_of(&options).map_err(anyhow::Error::msg)?;
+        Ok(())
     }
 
     pub fn read_secrets(&mut self) -> Result<(), String> {
-        self.change(RunOptions::read_secrets)
+        let mut options = self.options();
+        options.read_secrets().map(|()| *self = Self::of(&options))
     }
 
     pub fn set_faults(&mut self, faults: Vec<Fault>) {
-        self.change(|options| options.set_faults(faults));
+        let mut options = self.options();
+        options.set_faults(current(&faults));
+        *self = Self::of(&options);
+    }
+
+    #[must_use]
+    pub fn coordinators(&self) -> Vec<nemesis::Target> {
+        frozen(&self.options().coordinators())
+    }
+
+    #[must_use]
+    pub fn layout(&self) -> Layout {
+        released(self.options().layout())
+    }
+
+    #[must_use]
+    pub fn nemesis(&self) -> NemesisList {
+        NemesisList::of(self.options().nemesis())
     }
 
     /// Whether this consumer is a group member. Those of `--members` are numbered last.
@@ -389,7 +439,7 @@ impl TargetArgs {
         wanted: &[FaultKind],
         _keep: bool,
     ) -> Result<(), String> {
-        options::check_clock(self.target, platform, wanted)
+        options::check_clock(self.target, platform, &current(wanted))
     }
 }
 
@@ -443,11 +493,12 @@ impl PowerLossArgs {
 
 #[must_use]
 pub fn schedule_spec(args: &RunArgs) -> ScheduleSpec {
-    options::schedule_spec(&args.options())
+    released(options::schedule_spec(&args.options()))
 }
 
 pub fn schedule_of(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
-    options::schedule_of(&args.options(), seed)
+    let schedule = options::schedule_of(&args.options(), seed);
+    schedule.map(released).map_err(released)
 }
 
 #[cfg(test)]

@@ -69,10 +69,10 @@ pub enum Command {
 }
 
 impl Command {
-    fn of(command: commands::Command) -> Option<Self> {
+    fn of(command: commands::Command) -> Result<Option<Self>, Error> {
         use commands::Command as New;
-        Some(match command {
-            New::Run(run) => Self::Run(Box::new(RunArgs::of(&run))),
+        Ok(Some(match command {
+            New::Run(run) => Self::Run(Box::new(run_args(&run)?)),
             New::Replay(args) => Self::Replay(args),
             New::Bench(args) => Self::Bench(args),
             New::Matrix { args, .. } => Self::Matrix(args),
@@ -92,15 +92,19 @@ impl Command {
                 profile,
             },
             New::Report { dir, json } => Self::Report { dir, json },
-            New::Config { run, .. } => Self::Config(Box::new(RunArgs::of(&run))),
+            New::Config { run, .. } => Self::Config(Box::new(run_args(&run)?)),
             New::Completions { shell } => Self::Completions { shell },
             New::Man { command } => Self::Man { command },
             New::Pages { dir } => Self::Pages { dir },
             New::Client => Self::Client,
             New::List { what, json, .. } => Self::List { what, json },
-            _ => return None,
-        })
+            _ => return Ok(None),
+        }))
     }
+}
+
+fn run_args(options: &crate::options::RunOptions) -> Result<RunArgs, Error> {
+    RunArgs::try_of(options).map_err(|why| Error::raw(ErrorKind::InvalidValue, why))
 }
 
 impl clap::Parser for Cli {}
@@ -128,7 +132,7 @@ impl clap::Args for Cli {
 impl clap::FromArgMatches for Cli {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let commands::Cli { command, run } = commands::Cli::from_arg_matches(matches)?;
-        let (command, run) = (command.and_then(Command::of), RunArgs::of(&run));
+        let (command, run) = (command.map_or(Ok(None), Command::of)?, run_args(&run)?);
         Ok(Self { command, run })
     }
 
@@ -154,7 +158,7 @@ impl clap::Subcommand for Command {
 impl clap::FromArgMatches for Command {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let why = "`Command` has no variant for this command; use `harness::cli::main`";
-        let command = Self::of(commands::Command::from_arg_matches(matches)?);
+        let command = Self::of(commands::Command::from_arg_matches(matches)?)?;
         command.ok_or_else(|| Error::raw(ErrorKind::InvalidSubcommand, why))
     }
 

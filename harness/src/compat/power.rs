@@ -13,9 +13,9 @@ pub mod sort {
     pub fn sort(args: &RunArgs, config: &Json, broker: Option<&std::path::Path>) -> Json {
         let args = args.options();
         let (seed, spec) = (config["seed"].as_u64().unwrap_or(0), schedule_spec(&args));
-        let drawn = || Some(nemesis::Schedule::generate(seed, &spec).ok()?.faults);
+        let drawn = || Some(nemesis_core::Schedule::generate(seed, &spec).ok()?.faults);
         let faults = args.faults.clone().or_else(drawn).unwrap_or_default();
-        let schedule = nemesis::Schedule { seed, spec, faults };
+        let schedule = nemesis_core::Schedule::new(seed, spec, faults);
         harness_run::setup(&args.resolve(seed), &schedule, config, broker)
     }
 }

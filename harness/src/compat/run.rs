@@ -2,10 +2,11 @@
 
 use harness_base::exit::Exit;
 pub use harness_base::exit::exit_of;
-use harness_cluster::{artifacts, runtime};
+use harness_cluster::artifacts;
 
 use super::args::RunArgs;
 pub use super::args::{schedule_of, schedule_spec};
+use super::runtime;
 pub use crate::runs::{
     PowerLossArgs, ReplayArgs, ReplayTargets, ReplayTimes, doctor, heal, power_loss, replay,
 };
@@ -98,7 +99,7 @@ pub mod simulated {
     #[deprecated = "use `harness_run::run`"]
     pub fn simulate(args: &RunArgs, seed: u64, faults: Schedule) -> std::io::Result<Simulated> {
         let config = in_simulation(args)?.resolve(seed);
-        let outcome = harness_run::run(&config, &faults, std::sync::Arc::new(|_| {}));
+        let outcome = harness_run::run(&config, &faults.into(), std::sync::Arc::new(|_| {}));
         let harness_run::Outcome {
             history, summary, ..
         } = outcome.map_err(std::io::Error::other)?;
@@ -109,7 +110,7 @@ pub mod simulated {
             breaches: summary.violations,
             acknowledged: summary.acknowledged,
             elections: summary.elections,
-            executed: summary.executed.unwrap_or_default(),
+            executed: crate::compat::frozen(&summary.executed.unwrap_or_default()),
             simulated: summary.elapsed,
         })
     }

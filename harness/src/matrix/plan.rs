@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use broker::chaos::catalogue::{Entry, Needs, reproduction};
 use broker::chaos::seeded_bug::SeededBug;
-use nemesis::{FaultKind, Platform, Schedule, ScheduleSpec};
+use nemesis_core::{FaultKind, Platform, Schedule, ScheduleSpec};
 
 use crate::options::{RunOptions, RuntimeName};
 use harness_kafka::wire::odd::Oddity;
@@ -99,16 +99,9 @@ fn platform(runtime: RuntimeName) -> Platform {
 /// Whether some of these faults can be nested inside others. Most seeded bugs need two failures at
 /// once.
 fn overlaps(kinds: &[&str]) -> bool {
-    let spec = ScheduleSpec {
-        kinds: kinds.iter().filter_map(|name| name.parse().ok()).collect(),
-        nodes: 3,
-        partitions: 1,
-        main_ms: 60_000,
-        clients: false,
-        overlap: true,
-        random: false,
-        coordinators: Vec::new(),
-    };
+    let kinds = kinds.iter().filter_map(|name| name.parse().ok()).collect();
+    let mut spec = ScheduleSpec::new(kinds, 3, 1, 60_000);
+    spec.overlap = true;
     Schedule::generate(0, &spec).is_ok()
 }
 

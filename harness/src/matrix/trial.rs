@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 
 use crate::runs::seeds::Finished;
 

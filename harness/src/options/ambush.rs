@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 
 use harness_base::seed;
 use harness_search::{Plan, Step};
-use nemesis::Trigger::{
+use nemesis_core::Trigger::{
     LastFault, LeaderAlone, NewLeader, NextFault, PreviousFault, PreviousHealed,
 };
-use nemesis::{Action, Chain, Fault, Listener, NodeId, Shape, Target};
+use nemesis_core::{Action, Chain, Fault, Listener, NodeId, Shape, Target};
 use rand::Rng;
 
 use super::{Ambush, RunOptions, flags};

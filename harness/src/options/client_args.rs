@@ -23,9 +23,8 @@ pub struct ClientArgs {
 
 static FLAGS: [&dyn AnyFlag; 4] = [&CLIENT_CONFIG_FILE, &CLIENT_CONFIG, &SECURE, &PREFIX];
 
-clap_args!(ClientArgs, FLAGS.into_iter(), |_, arg| arg, |it| Self::of(
-    &it,
-    Access::default()
+clap_args!(ClientArgs, FLAGS.into_iter(), |_, arg| arg, |it| Ok(
+    Self::of(&it, Access::default())
 ));
 
 impl ClientArgs {

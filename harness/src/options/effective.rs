@@ -7,7 +7,7 @@ use harness_cluster::runtime::disks;
 use harness_kafka::wire::odd::Oddity;
 use harness_run::MIN_ISR;
 use harness_workload::clients::Acks;
-use nemesis::{FaultKind, Platform};
+use nemesis_core::{FaultKind, Platform};
 
 use super::values::Broker;
 use super::{

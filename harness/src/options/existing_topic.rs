@@ -1,6 +1,5 @@
 //! The flags that `--topic` excludes, because they would change that topic or need others.
 
-use harness_cluster::runtime::docker::ComposeDriver;
 use harness_run::TopicConfig;
 use harness_workload::workloads::TOPIC;
 
@@ -41,7 +40,7 @@ impl RunOptions {
             return Ok(());
         }
         let mut kinds = self.nemesis().0.into_iter();
-        let on_copy = kinds.find(|kind| ComposeDriver::needs_copy(*kind));
+        let on_copy = kinds.find(|kind| kind.needs_data());
         if let Some(kind) = on_copy.filter(|_| self.get(&flags::COMPOSE).is_some()) {
             return Err(format!(
                 "--topic excludes --nemesis {kind}, which with --compose runs on a copy of the \

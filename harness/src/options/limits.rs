@@ -1,6 +1,6 @@
 //! Limits on a run's faults: which targets exist.
 
-use nemesis::Target;
+use nemesis_core::Target;
 
 use super::RunOptions;
 use super::SubVia;

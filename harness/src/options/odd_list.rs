@@ -1,6 +1,6 @@
 //! The names that `--odd` takes.
 
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
 
 use super::names::Names;
 use harness_kafka::wire::odd::Oddity;

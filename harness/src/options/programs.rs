@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use checker::history::application::EXACTLY_ONCE;
+use checker_history::application::EXACTLY_ONCE;
 use harness_base::program;
 use harness_run::Config;
 use harness_security::secrets;

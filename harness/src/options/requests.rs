@@ -1,7 +1,7 @@
 //! `--requests`: the Kafka requests that drawn request faults affect.
 
-use nemesis::wire::Request;
-use nemesis::{Action, FaultKind};
+use nemesis_core::wire::Request;
+use nemesis_core::{Action, FaultKind};
 
 use super::flags::Requests;
 use super::{Choice, RunOptions, RuntimeName, flags};

@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use clap::{Args as _, FromArgMatches as _};
 use harness_base::flag::Settings;
 use harness_kafka::secure::{Access, concealed};
-use nemesis::{Chain, Fault, FaultKind, Service};
+use nemesis_core::{Chain, Fault, FaultKind, Service};
 
 use super::client_args::read_broker_config;
 use super::flags::{self, clap_args};
@@ -29,12 +29,9 @@ pub struct RunOptions {
     pub chains: Vec<Chain>,
 }
 
-clap_args!(
-    RunOptions,
-    flags::ALL.iter().copied(),
-    |_, arg| arg,
-    Self::new
-);
+clap_args!(RunOptions, flags::ALL.iter().copied(), |_, arg| arg, |it| {
+    Ok(Self::new(it))
+});
 
 impl Deref for RunOptions {
     type Target = Settings;

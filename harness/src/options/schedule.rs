@@ -1,23 +1,22 @@
 //! Derives the fault schedule from a run's flags and seed.
 
-use nemesis::schedule::SpecError;
-use nemesis::{Chain, Schedule, ScheduleSpec};
+use nemesis_core::schedule::SpecError;
+use nemesis_core::{Chain, Schedule, ScheduleSpec};
 
-use super::{Choice, RunOptions, ambush, flags};
+use super::{Choice, NemesisList, RunOptions, ambush, flags};
 
 /// The input to schedule generation. It is independent of the broker under test.
 #[must_use]
 pub fn schedule_spec(args: &RunOptions) -> ScheduleSpec {
-    ScheduleSpec {
-        kinds: args.nemesis().0,
-        nodes: args.get(&flags::BROKERS),
-        partitions: u32::try_from(args.partitions()).unwrap_or(1),
-        main_ms: u64::try_from(args.get(&flags::TIME).as_millis()).unwrap_or(u64::MAX),
-        clients: args.get(&flags::CUT_CLIENTS),
-        overlap: args.get(&flags::OVERLAP),
-        random: args.nemesis().1 == Choice::Random,
-        coordinators: [args.coordinators(), args.layout().service_targets()].concat(),
-    }
+    let partitions = u32::try_from(args.partitions()).unwrap_or(1);
+    let main_ms = u64::try_from(args.get(&flags::TIME).as_millis()).unwrap_or(u64::MAX);
+    let NemesisList(kinds, choice) = args.nemesis();
+    let mut spec = ScheduleSpec::new(kinds, args.get(&flags::BROKERS), partitions, main_ms);
+    spec.clients = args.get(&flags::CUT_CLIENTS);
+    spec.overlap = args.get(&flags::OVERLAP);
+    spec.random = choice == Choice::Random;
+    spec.coordinators = [args.coordinators(), args.layout().service_targets()].concat();
+    spec
 }
 
 /// Returns the faults that the run was given, or else generates them from `seed`.
@@ -52,11 +51,7 @@ fn without_ambush(args: &RunOptions, seed: u64) -> Result<Schedule, SpecError> {
             let mut kinds = faults.iter().map(|fault| fault.action.kind());
             match kinds.find(|kind| spec.nodes < 2 && args.layout().rules_out(*kind).is_some()) {
                 Some(kind) => Err(SpecError::TooFewNodes { kind }),
-                None => Ok(Schedule {
-                    seed,
-                    spec,
-                    faults: faults.clone(),
-                }),
+                None => Ok(Schedule::new(seed, spec, faults.clone())),
             }
         }
     }

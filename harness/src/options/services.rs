@@ -1,7 +1,7 @@
 //! The supporting services of the cluster under test, and the faults that make sense in it.
 
 use harness_base::source::SourceError;
-use nemesis::{Fault, FaultKind, Layout, Service, Target};
+use nemesis_core::{Fault, FaultKind, Layout, Service, Target};
 
 use super::RunOptions;
 use super::flags;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeKind;
 use harness_cluster::target_file::TargetFile;
-use nemesis::{FaultKind, Platform};
+use nemesis_core::{FaultKind, Platform};
 
 use super::values::Broker;
 use super::{RunOptions, RuntimeName, Target, flags};

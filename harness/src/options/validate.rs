@@ -1,7 +1,7 @@
 //! Rejects flags that conflict, or that the target, the runtime or this machine does not support.
 //! Each error names the flags and the fix.
 
-use nemesis::{FaultKind, Platform};
+use nemesis_core::{Capability, FaultKind, Platform};
 
 use super::DurabilityName;
 use super::RuntimeName;
@@ -43,7 +43,7 @@ pub(crate) fn check_clock(
     platform: Platform,
     wanted: &[FaultKind],
 ) -> Result<(), String> {
-    if platform == Platform::Sim || !wanted.contains(&FaultKind::Clock) {
+    if platform == Platform::Sim || !wanted.iter().any(|it| it.needs(Capability::Clocks)) {
         return Ok(());
     }
     if target == Target::Broker {

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use broker::chaos::seeded_bug::SeededBug;
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
 use clap::ValueEnum as _;
 use harness_cluster::target::{Setting, Target};
-use nemesis::FaultKind;
+use nemesis_core::FaultKind;
 
 use super::names::Names;
 

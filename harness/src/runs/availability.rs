@@ -6,7 +6,7 @@ use harness_base::flag::{AnyFlag, Settings};
 use harness_base::threads::block_on;
 use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
 use harness_run::OpenDriver;
-use nemesis::{FaultKind, Platform};
+use nemesis_core::{FaultKind, Platform};
 
 use super::driven;
 use crate::options::{Choice, RunOptions, RuntimeName, flags};
@@ -25,7 +25,7 @@ flags::clap_args!(
     ClusterFlags,
     FLAGS.into_iter(),
     |_, arg| arg.help_heading("Check the faults of one cluster"),
-    Self
+    |it| Ok(Self(it))
 );
 
 /// One kind of fault on one cluster.

@@ -9,7 +9,7 @@ use harness_cluster::runtime::{disks, namespaces};
 use harness_results::ci::Shard;
 use harness_run::{Config, footprint};
 use harness_search::Plan;
-use nemesis::{Platform, Schedule};
+use nemesis_core::{Platform, Schedule};
 use serde_json::json;
 
 use super::console::{Console, print_next_steps, print_not_checked, print_verdict};

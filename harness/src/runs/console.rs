@@ -4,16 +4,16 @@ use std::io::IsTerminal as _;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use checker::Verdict;
-use checker::cli::print;
-use checker::report::text::plural;
+use checker::command_line::print;
+use checker_base::text::plural;
+use checker_verdict::Verdict;
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
 use harness_base::program::quoted;
 use harness_base::threads::block_on;
 use harness_run::{Event, Observer, Shutdown};
 use harness_security::secrets;
-use nemesis::Schedule;
+use nemesis_core::Schedule;
 use tokio::sync::watch;
 
 use super::progress::Progress;
@@ -178,7 +178,7 @@ impl Console {
 
     /// Stores the schedule early, so that a killed run can be replayed. It is stored again at the
     /// end, where an error is reported.
-    fn store_schedule(&self, executed: Option<&[nemesis::executor::ExecutedFault]>) {
+    fn store_schedule(&self, executed: Option<&[nemesis_core::executor::ExecutedFault]>) {
         if let Some(folder) = &self.state().folder {
             let _ = store::schedule(folder, &self.args, &self.schedule, executed);
         }

@@ -1,14 +1,14 @@
 //! Opens `--driver` or `--compose` before the schedule is drawn, because it decides how many
 //! brokers there are and which faults are possible.
 
-use checker::report::text::clip;
+use checker_base::text::clip;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::threads::block_on;
 use harness_cluster::runtime::docker::ComposeDriver;
 use harness_run::{Config, OpenDriver};
 use harness_security::secrets;
-use nemesis::{Action, FaultKind, Listener, Schedule};
+use nemesis_core::{Action, FaultKind, Listener, Schedule};
 
 use crate::options::RunOptions;
 use crate::options::flags;

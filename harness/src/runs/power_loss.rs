@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use checker::verdict::Conclusion;
-use nemesis::{Action, NodeId, Schedule};
+use checker_verdict::Conclusion;
+use nemesis_core::{Action, NodeId, Schedule};
 use rand::seq::SliceRandom;
 use serde_json::json;
 

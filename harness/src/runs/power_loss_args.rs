@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use nemesis::FaultKind;
+use nemesis_core::FaultKind;
 
 use crate::options::{Choice, DurabilityName, RunOptions, RuntimeName, flags};
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use harness_base::output;
 use harness_workload::sampler::Ends;
 use harness_workload::traffic::{Clients, Stats};
-use nemesis::{Fault, Schedule, Step, StepKind};
+use nemesis_core::{Fault, Schedule, Step, StepKind};
 use tokio::sync::watch;
 
 use super::tui::{self, FaultLine, PartitionLine, View};

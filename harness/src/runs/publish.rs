@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use checker::report::ci::summary;
-use checker::report::digest::Digest;
-use checker::verdict::Conclusion;
+use checker_report::ci::summary;
+use checker_report::digest::Digest;
+use checker_verdict::Conclusion;
 
 use super::repeat;
 use crate::options::{RunOptions, RuntimeName, flags, settings};
@@ -20,7 +20,7 @@ use harness_results::stored::{Run, Setups};
 /// Whether a run fails the CI job.
 fn is_red(args: &RunOptions, run: &Digest) -> bool {
     match (&args.get(&flags::FAIL_ON), run.verdict) {
-        (Some(list), _) => list.holds(run),
+        (Some(list), _) => list.matches(run),
         (None, Conclusion::Vacuous) => args.runtime() != RuntimeName::Sim,
         (None, verdict) => verdict != Conclusion::Valid,
     }
@@ -61,7 +61,7 @@ fn chosen<'a>(args: &RunOptions, runs: impl IntoIterator<Item = &'a Digest>, usu
     let list = args
         .get(&flags::FAIL_ON)
         .filter(|_| usual.code() < Exit::Usage.code());
-    let exit = list.map_or(usual, |list| list.exit(runs));
+    let exit = list.map_or(usual, |list| list.worst_exit(runs));
     if exit != usual {
         to_stderr!(
             "--fail-on: exit code {} instead of {}",
@@ -125,7 +125,7 @@ impl<'a> Series<'a> {
         let failed = is_red(self.args, &run.digest) && run.digest.verdict != Conclusion::Vacuous;
         let last = failed && !self.args.get(&flags::KEEP_GOING);
         self.record
-            .add(&run, last)
+            .append(&run, last)
             .context("the record of the series cannot be written")?;
         self.runs.push(run);
         let began = Instant::now();

@@ -6,7 +6,7 @@
 use harness_base::flag::{AnyFlag, Scope, Setting, Settings};
 use harness_base::invocation::called;
 use harness_base::program::quoted;
-use nemesis::Schedule;
+use nemesis_core::Schedule;
 
 use crate::options::settings::without_secrets;
 use crate::options::{RunOptions, chains_of, flags};
@@ -92,7 +92,7 @@ pub(super) fn to_toml(args: &RunOptions, schedule: &Schedule) -> String {
             settings.push((flag.to_owned(), as_toml(of_flag)));
         }
     }
-    schedules::with_chains(schedule, &chains_of(args, schedule.seed), &settings)
+    schedules::to_toml(schedule, &chains_of(args, schedule.seed), &settings)
 }
 
 fn as_toml(values: &[Setting]) -> toml::Value {

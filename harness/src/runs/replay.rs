@@ -5,8 +5,8 @@ use std::path::Path;
 use anyhow::{Context as _, bail};
 use clap::ValueEnum as _;
 use harness_results::stored::RunFile;
-use nemesis::executor::ExecutedFault;
-use nemesis::{Chain, Fault, Target, Trigger};
+use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{Chain, Fault, Target, Trigger};
 use serde_json::Value as Json;
 
 use super::command::carry_out;

@@ -13,7 +13,7 @@ use harness_base::folder::Folder;
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
 use harness_kafka::secure::concealed;
 use harness_run::{Event, Outcome, Shutdown, ShutdownSignal};
-use nemesis::Schedule;
+use nemesis_core::Schedule;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

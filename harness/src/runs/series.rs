@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use checker::report::digest::Digest;
-use checker::report::text::plural;
+use checker_base::text::plural;
+use checker_report::digest::Digest;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_cluster::artifacts::{Artifacts, Executable};

@@ -8,8 +8,8 @@ use harness_kafka::secure::concealed;
 use harness_results::confidence::{self, Tally};
 use harness_results::stored::RunFile;
 use harness_run::{IS_DETERMINISTIC, Outcome, environment};
-use nemesis::Schedule;
-use nemesis::executor::ExecutedFault;
+use nemesis_core::Schedule;
+use nemesis_core::executor::ExecutedFault;
 use serde_json::{Value as Json, json};
 
 use super::repeat;
@@ -121,7 +121,7 @@ pub fn outcome(
         to_stderr!("power.json cannot be written: {error}");
         None
     });
-    if let Err(error) = checker::report::render(folder.path()) {
+    if let Err(error) = checker_report::render(folder.path()) {
         to_stderr!("the report could not be rendered: {error}");
     }
     Ok(Stored {

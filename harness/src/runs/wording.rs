@@ -1,6 +1,6 @@
 //! How the terminal names phases and faults, and how its progress line is laid out.
 
-use nemesis::{Action, Fault, FaultKind, Shape, Step, StepKind, Target};
+use nemesis_core::{Action, Fault, FaultKind, Shape, Step, StepKind, Target};
 use serde_json::Value as Json;
 
 /// The history's names of the first two phases.
@@ -59,7 +59,7 @@ pub fn stamped(seconds: f64, text: &str) -> String {
 
 /// `fault 4 (network partition)`
 pub fn fault_name(fault: &Fault) -> String {
-    checker::verdict::fault_label(&fault.id.to_string(), fault.action.kind().name())
+    checker_verdict::fault_label(&fault.id.to_string(), fault.action.kind().name())
 }
 
 /// The one lasting line of a fault: what it did when it took effect, or why it was skipped.
@@ -168,12 +168,8 @@ mod tests {
 
     fn line(kind: StepKind, mut fault: Json, value: Json) -> Option<String> {
         (fault["id"], fault["at-ms"], fault["for-ms"]) = (json!(3), json!(0), json!(1));
-        fault_line(&Step {
-            fault: serde_json::from_value(fault).expect("a fault"),
-            kind,
-            targets: Vec::new(),
-            value,
-        })
+        let fault = serde_json::from_value(fault).expect("a fault");
+        fault_line(&Step::new(fault, kind, Vec::new(), value))
     }
 
     #[test]

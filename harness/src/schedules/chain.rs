@@ -1,7 +1,7 @@
 //! Reads, checks and writes the `[[chain]]` tables of a schedule file.
 
 use harness_base::source::{SourceError, Text};
-use nemesis::{Chain, Target, Timing, Trigger};
+use nemesis_core::{Chain, Target, Timing, Trigger};
 use serde_json::json;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};

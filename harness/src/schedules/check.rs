@@ -1,7 +1,7 @@
 //! Checks that a run can execute a schedule: its nodes and partitions exist, the runtime supports
 //! its faults, and the executor can keep its timing.
 
-use nemesis::{FaultKind, Layout, Platform, Target};
+use nemesis_core::{FaultKind, Layout, Platform, Target};
 
 use super::{Entry, Limits};
 use harness_base::source::{SourceError, Text};

@@ -6,14 +6,14 @@
 
 use std::ops::Range;
 
-use nemesis::wire::Request;
-use nemesis::{Action, Fault, FaultKind};
+use nemesis_core::wire::Request;
+use nemesis_core::{Action, Fault, FaultKind};
 use serde_json::{Map, Value as Json, json};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
 use super::Entry;
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
 use harness_base::source::{SourceError, Text, sort};
 
 const TIMES: [&str; 2] = ["at-ms", "for-ms"];
@@ -53,12 +53,7 @@ pub(super) fn read(
     }
     let action = reader.action()?;
     Ok(Entry {
-        fault: Fault {
-            id: 0,
-            at_ms,
-            for_ms,
-            action,
-        },
+        fault: Fault::new(0, at_ms, for_ms, action),
         target: reader.target(),
         whole: reader.whole,
         length,

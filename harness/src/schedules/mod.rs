@@ -14,7 +14,7 @@
 //! ```
 //!
 //! A fault has the same fields as in `schedule.json`. This module does not list the fault kinds:
-//! [`nemesis::Action`] decides which fields exist and which values are valid.
+//! [`nemesis_core::Action`] decides which fields exist and which values are valid.
 
 mod chain;
 mod check;
@@ -25,7 +25,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use anyhow::Context as _;
-use nemesis::{Chain, Fault, Layout, Platform, Schedule, Timing};
+use nemesis_core::{Chain, Fault, Layout, Platform, Schedule, Timing};
 use serde_json::Value as Json;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -168,13 +168,7 @@ fn tables<'a, 'i>(
 }
 
 /// Formats the schedule as TOML. `settings` are the run's (flag, value) pairs.
-#[must_use]
-pub fn to_toml(schedule: &Schedule, settings: &[(String, toml::Value)]) -> String {
-    with_chains(schedule, &[], settings)
-}
-
-/// Like [`to_toml`], for a schedule in which some faults form chains.
-pub(crate) fn with_chains(
+pub fn to_toml(
     schedule: &Schedule,
     chains: &[Chain],
     settings: &[(String, toml::Value)],

@@ -1,6 +1,6 @@
 //! Round trips of schedule files, and their error messages.
 
-use nemesis::{FaultKind, Platform, Schedule, ScheduleSpec};
+use nemesis_core::{FaultKind, Platform, Schedule, ScheduleSpec};
 
 use super::*;
 
@@ -14,16 +14,7 @@ const LIMITS: Limits = Limits {
 };
 
 fn spec(kinds: Vec<FaultKind>) -> ScheduleSpec {
-    ScheduleSpec {
-        kinds,
-        nodes: LIMITS.nodes,
-        partitions: LIMITS.partitions,
-        main_ms: LIMITS.main_ms,
-        clients: false,
-        overlap: false,
-        random: false,
-        coordinators: Vec::new(),
-    }
+    ScheduleSpec::new(kinds, LIMITS.nodes, LIMITS.partitions, LIMITS.main_ms)
 }
 
 fn parse(text: &str) -> Result<ScheduleFile, SourceError> {
@@ -50,19 +41,21 @@ fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
         for seed in 0..8 {
             let schedule = Schedule::generate(seed, &spec(vec![kind])).expect("drawn");
             assert!(!schedule.faults.is_empty());
-            let text = to_toml(&schedule, &[("seed".to_owned(), toml::Value::Integer(1))]);
+            let text = to_toml(
+                &schedule,
+                &[],
+                &[("seed".to_owned(), toml::Value::Integer(1))],
+            );
             let read = parse(&text).unwrap_or_else(|mistake| panic!("{mistake}"));
             assert_eq!(read.faults(), schedule.faults, "{text}");
         }
     }
     for platform in [Platform::Docker, Platform::Sim] {
         for seed in 0..100 {
-            let spec = ScheduleSpec {
-                random: true,
-                ..spec(FaultKind::offered(platform).collect())
-            };
+            let mut spec = spec(FaultKind::offered(platform).collect());
+            spec.random = true;
             let schedule = Schedule::generate(seed, &spec).expect("drawn");
-            let read = parse(&to_toml(&schedule, &[])).expect("read");
+            let read = parse(&to_toml(&schedule, &[], &[])).expect("read");
             assert_eq!(read.faults(), schedule.faults);
             let limits = Limits { platform, ..LIMITS };
             assert_eq!(read.check(&limits), Ok(()));
@@ -80,7 +73,7 @@ fn a_misspelt_or_mistyped_field_is_reported_at_its_line() {
             .into_iter()
             .map(move |fault| {
                 schedule.faults = vec![fault];
-                to_toml(&schedule, &[])
+                to_toml(&schedule, &[], &[])
             })
     });
     for text in texts.filter(|text| forms.insert(text.replace(char::is_numeric, ""))) {

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use checker::report::glossary;
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
+use checker_report::glossary;
 use harness_base::flag::Settings;
 use harness_base::source::{self, Text};
 use harness_search::Plan;
-use nemesis::FaultKind;
+use nemesis_core::FaultKind;
 use serde::Deserialize;
 use toml::Spanned;
 

@@ -55,7 +55,7 @@ flags::clap_args!(
     HuntFlags,
     (flags::ALL.iter().copied()).filter(|flag| flag.in_hunts != InHunts::Nowhere),
     arrange,
-    Self
+    |it| Ok(Self(it))
 );
 
 fn arrange(flag: &Definition, arg: Arg) -> Arg {

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use harness_run::{Config, Event, Outcome};
-use nemesis::Schedule;
+use nemesis_core::Schedule;
 use serde::Serialize;
 use tokio::time::Instant;
 use tracing::field::Field;

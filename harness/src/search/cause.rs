@@ -130,7 +130,7 @@ fn replay(subject: &Subject, trial: &Trial, anomaly: &str) -> anyhow::Result<Opt
     }
     let executed = ran.outcome.summary.executed.iter().flatten();
     let faults = executed.filter(|it| it.effective_ms.is_some());
-    let span = |it: &nemesis::executor::ExecutedFault| {
+    let span = |it: &nemesis_core::executor::ExecutedFault| {
         let (id, kind) = (it.fault.id, it.fault.action.kind());
         json!({"id": id, "kind": kind, "from-ms": it.asked_ms, "to-ms": it.healed_ms})
     };

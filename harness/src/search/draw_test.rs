@@ -7,8 +7,8 @@ use harness_kafka::wire::odd::Oddity;
 use harness_search::draw::{Capabilities, Validator, draw};
 use harness_search::{Facts, Plan};
 use harness_workload::clients::Acks;
-use nemesis::wire::Request;
-use nemesis::{FaultKind, Platform};
+use nemesis_core::wire::Request;
+use nemesis_core::{FaultKind, Platform};
 
 use crate::options::flags::*;
 use crate::options::{DurabilityName, RunOptions};

@@ -12,7 +12,7 @@ use harness_cluster::target::DurabilityName;
 use harness_run::{Branch, Config, Event, Features, OpenDriver, Outcome, ReusedCluster};
 use harness_search::draw::Validator;
 use harness_search::{Facts, Plan, Trial};
-use nemesis::{FaultKind, Schedule};
+use nemesis_core::{FaultKind, Schedule};
 
 use super::Refusal;
 use crate::options::{Choice, RunOptions, RuntimeName, flags, schedule_of};
@@ -111,7 +111,7 @@ impl Subject {
         args.resolve(seed).check_broker_config()?;
         let schedule = schedule_of(&args, seed).map_err(|error| error.to_string())?;
         // What is stored must be what `replay` accepts.
-        let text = crate::schedules::with_chains(&schedule, &plan.chains, &[]);
+        let text = crate::schedules::to_toml(&schedule, &plan.chains, &[]);
         let file = crate::schedules::ScheduleFile::parse("the plan", text);
         let checked = file.and_then(|file| args.check_schedule(&file));
         checked.map_err(|error| error.to_string())?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use checker::report::text::plural;
+use checker_base::text::plural;
 use harness_base::folder::Folder;
 use harness_search::statistics::Rate;
 use serde::{Deserialize, Serialize};
@@ -69,7 +69,7 @@ pub fn publish(dir: &Path, name: &str, result: &impl Serialize) -> anyhow::Resul
     {
         let written = Folder::open(dir).and_then(|folder| folder.write_json(name, result));
         written.with_context(|| format!("{} cannot be written", dir.join(name).display()))?;
-        checker::report::render(dir)?;
+        checker_report::render(dir)?;
     }
     Ok(())
 }

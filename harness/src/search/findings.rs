@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use checker::Verdict;
-use checker::report::glossary;
-use checker::verdict::Conclusion;
+use checker_report::glossary;
+use checker_verdict::Conclusion;
+use checker_verdict::Verdict;
 use harness_search::Plan;
-use nemesis::FaultKind;
+use nemesis_core::FaultKind;
 use serde::Serialize;
 
 use super::files::ShrinkFile;

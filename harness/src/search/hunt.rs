@@ -4,7 +4,7 @@ mod summary;
 
 use std::time::{Duration, Instant};
 
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::flag::{Scope, Settings};
 use harness_base::folder::Folder;
@@ -37,8 +37,8 @@ const SHRINK_SHARE: u32 = 3;
 
 pub fn main(args: &HuntArgs, job: &Settings) -> Result<Exit, Refusal> {
     let (summary, record) = hunt(args, job.clone(), true)?;
-    let is_red = |run: &checker::report::digest::Digest| match &job.get(&flags::FAIL_ON) {
-        Some(list) => list.holds(run),
+    let is_red = |run: &checker_report::digest::Digest| match &job.get(&flags::FAIL_ON) {
+        Some(list) => list.matches(run),
         None => run.verdict != Conclusion::Valid && summary.exit() != Exit::Valid,
     };
     index::report_to_github(&record.runs, &is_red);
@@ -47,7 +47,7 @@ pub fn main(args: &HuntArgs, job: &Settings) -> Result<Exit, Refusal> {
         false => to_stdout_raw!("{summary}"),
     }
     Ok(match &job.get(&flags::FAIL_ON) {
-        Some(list) => match list.exit(record.runs.iter().map(|run| &run.digest)) {
+        Some(list) => match list.worst_exit(record.runs.iter().map(|run| &run.digest)) {
             // A hunt that could not go on is never let off.
             Exit::Valid if summary.error.is_some() => Exit::Infrastructure,
             Exit::Valid if summary.runs == 0 => Exit::Unknown,

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 use harness_base::exit::Exit;
 use harness_base::flag::{Scope, Settings};
 use harness_search::draw::Validator as _;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use checker::report::digest::Digest;
-use checker::verdict::Conclusion;
+use checker_report::digest::Digest;
+use checker_verdict::Conclusion;
 use harness_results::ci::Shard;
 use harness_results::index;
 use harness_results::stored::series::{self, Writer};
@@ -128,7 +128,7 @@ impl Record {
     }
 
     fn write_newest(&mut self, is_last: bool) -> anyhow::Result<()> {
-        let written = self.runs.last().map(|run| self.writer.add(run, is_last));
+        let written = self.runs.last().map(|run| self.writer.append(run, is_last));
         written
             .transpose()
             .map(drop)

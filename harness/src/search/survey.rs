@@ -5,8 +5,10 @@ use harness_base::flag::{Need, Setting, Timer};
 use harness_run::Features;
 use harness_search::draw::Capabilities;
 use harness_search::{Plan, Step, Trial};
-use nemesis::executor::ExecutedFault;
-use nemesis::{Action, Chain, FaultKind, Listener, Replica, Shape, Target, Trigger};
+use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{
+    Action, Chain, FaultKind, HuntedCluster, Listener, Replica, Shape, Target, Trigger,
+};
 
 use super::executor::{Executor, Ran, Subject};
 use super::{Refusal, infrastructure};
@@ -27,13 +29,10 @@ pub fn kinds(subject: &Subject) -> Result<Vec<FaultKind>, Refusal> {
     }
     args.set_nemesis(Vec::new(), Choice::All);
     let all = args.nemesis().0;
-    let is_owned = args.runtime() != RuntimeName::External;
-    // Request faults happen in the harness's own proxy. Only our broker promises to survive a new
-    // disk.
-    let is_safe = |kind: &FaultKind| match kind {
-        FaultKind::KillFollowers => is_owned,
-        FaultKind::NewDisk => args.is_our_broker(),
-        _ => all.contains(kind) || kind.is_of_the_wire(),
+    let cluster = match args.runtime() {
+        RuntimeName::External => HuntedCluster::External,
+        _ if args.is_our_broker() => HuntedCluster::Reference,
+        _ => HuntedCluster::OwnTarget,
     };
     let driver = subject.driver.as_ref();
     let is_possible = |kind: &FaultKind| {
@@ -42,7 +41,7 @@ pub fn kinds(subject: &Subject) -> Result<Vec<FaultKind>, Refusal> {
             || availability::why_not(&args, driver, *kind).is_none()
     };
     Ok(FaultKind::every()
-        .filter(is_safe)
+        .filter(|kind| kind.is_hunted(cluster, all.contains(kind)))
         .filter(is_possible)
         .collect())
 }

@@ -2,14 +2,14 @@
 
 use checker::verdict::{Conclusion, Verdict};
 
-use super::{RunArgs, run};
+use super::{RunOptions, run};
 
 const SMALL: &str = "--runtime sim --messages 1 --partitions 2 --producers 2 --consumers 1 \
                      --batch 2 --rate 60 --size 100";
 
-fn parse(flags: &str) -> Result<RunArgs, String> {
+fn parse(flags: &str) -> Result<RunOptions, String> {
     let line = format!("{SMALL} {flags}");
-    RunArgs::parsed(line.split_whitespace().map(str::to_owned))
+    RunOptions::parsed(line.split_whitespace().map(str::to_owned))
 }
 
 fn verdict(flags: &str) -> Verdict {

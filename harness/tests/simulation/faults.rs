@@ -14,7 +14,7 @@ fn every_fault_is_survived_and_repeats_itself_byte_by_byte() {
     let offered = listed.filter(|kind| kind["available"] == true);
     let kinds = Vec::from_iter(offered.filter_map(|kind| kind["name"].as_str()));
     assert!(kinds.len() > 20, "{kinds:?}");
-    let mut skipped = Vec::new();
+    let mut skipped = Vec::<&&str>::new();
     for kind in &kinds {
         let args = arguments(&format!("{SMALL} --nemesis {kind}"));
         let [first, second] = [(); 2].map(|()| run(&args, 1));

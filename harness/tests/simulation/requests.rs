@@ -3,12 +3,12 @@
 use checker::verdict::Conclusion;
 use serde_json::Value as Json;
 
-use super::{RunArgs, run};
+use super::{RunOptions, run};
 
 /// Runs a short valid seed, and returns its history and the values of its steps of this kind.
 fn steps(flags: &str, kind: &str) -> (Vec<u8>, Vec<Json>) {
     let line = format!("--runtime sim --time 9 --messages 150 {flags}");
-    let args = RunArgs::parsed(line.split(' ').map(str::to_owned)).expect("flags");
+    let args = RunOptions::parsed(line.split(' ').map(str::to_owned)).expect("flags");
     let outcome = run(&args.for_simulation(), 1);
     let verdict = &outcome.verdict;
     assert_ne!(verdict.verdict, Conclusion::Invalid, "{}", verdict.sentence);

@@ -3,13 +3,13 @@
 use checker::verdict::Conclusion;
 use harness_run::Outcome;
 
-use super::{RunArgs, run};
+use super::{RunOptions, run};
 
 const SMALL: &str = "--runtime sim --messages 1 --partitions 2 --producers 2 --consumers 1";
 
-fn parse(flags: &str) -> Result<RunArgs, String> {
+fn parse(flags: &str) -> Result<RunOptions, String> {
     let line = format!("{SMALL} {flags}");
-    RunArgs::parsed(line.split_whitespace().map(str::to_owned))
+    RunOptions::parsed(line.split_whitespace().map(str::to_owned))
 }
 
 fn valid(flags: &str) -> Outcome {

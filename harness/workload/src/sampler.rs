@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use checker::history::transactions::BY_TIME;
+use checker_history::transactions::BY_TIME;
 use serde_json::{Map, Value as Json, json};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

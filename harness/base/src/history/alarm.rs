@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 
-use checker::Options;
-use checker::online::{Alarm, Session};
+use checker_base::Options;
+use checker_verdict::online::{Alarm, Session};
 use tokio::sync::watch;
 
 /// Messages retained, over all partitions.
@@ -33,7 +33,7 @@ pub struct OnlineChecker {
 impl OnlineChecker {
     /// Checks against the profile in `options`, for a topic with `partitions` partitions.
     #[must_use]
-    pub fn new(options: Options, partitions: usize) -> Self {
+    pub fn watching(options: Options, partitions: usize) -> Self {
         let window = (MESSAGES_MAX / partitions.max(1)).max(1000);
         Self {
             session: Session::watching(options, window),
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn an_unsent_message_is_a_violation_as_soon_as_it_is_read() {
-        let mut checker = OnlineChecker::new(Options::default(), 6);
+        let mut checker = OnlineChecker::watching(Options::default(), 6);
         let (good, bad) = LINES.split_at(LINES.len() - 70);
         checker.look_at(good);
         assert_eq!(checker.violation(), None);
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn the_thread_reports_the_first_violation() {
         let (mut checker_thread, raised) =
-            CheckerThread::begin(OnlineChecker::new(Options::default(), 6)).expect("a thread");
+            CheckerThread::begin(OnlineChecker::watching(Options::default(), 6)).expect("a thread");
         checker_thread.submit(LINES);
         drop(checker_thread);
         assert!(raised.borrow().is_some());
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_line_that_is_no_event_ends_the_alarms_and_nothing_else() {
-        let mut checker = OnlineChecker::new(Options::default(), 6);
+        let mut checker = OnlineChecker::watching(Options::default(), 6);
         checker.look_at(b"nonsense\n");
         checker.look_at(LINES);
         assert_eq!(checker.violation(), None);

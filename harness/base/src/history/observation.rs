@@ -1,12 +1,12 @@
 //! Records what only the test bed can see: phases, settings and observations. The checker draws the
-//! conclusions ([`checker::history::observation`]).
+//! conclusions ([`checker_history::observation`]).
 
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
-use checker::history::observation::{OBSERVATION, RECOVERED, TESTBED_FAILURE};
+use checker_history::observation::{OBSERVATION, RECOVERED, TESTBED_FAILURE};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -98,7 +98,7 @@ pub fn append_failure(path: &Path, config: &Json, why: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use checker::verdict::Conclusion;
+    use checker_verdict::Conclusion;
 
     use super::*;
 
@@ -117,7 +117,8 @@ mod tests {
                 std::fs::write(&path, &before).unwrap();
             }
             append_failure(&path, &json!({"acks": "all"}), "the disk is full").unwrap();
-            let verdict = checker::check_path(&path, &checker::Options::default()).unwrap();
+            let verdict =
+                checker_verdict::check_path(&path, &checker_base::Options::default()).unwrap();
             assert_eq!(verdict.verdict, Conclusion::Infrastructure, "{before}");
             assert!(verdict.sentence.contains("the disk is full"), "{before}");
             assert_eq!(std::fs::read_to_string(&path).unwrap().lines().count(), 2);

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use harness_kafka::secure::concealed;
-use nemesis::ClusterError;
+use nemesis_core::ClusterError;
 
 use super::layout::{Dirs, Layout};
 use super::plan::Node;

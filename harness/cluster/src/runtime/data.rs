@@ -6,7 +6,7 @@ use std::io::{self, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
 use harness_security::secrets;
-use nemesis::NodeId;
+use nemesis_core::NodeId;
 
 use super::{Healed, RuntimeError, disks};
 

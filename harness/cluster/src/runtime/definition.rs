@@ -7,8 +7,8 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use nemesis::journal::Found;
-use nemesis::{FaultKind, Platform};
+use nemesis_core::journal::Found;
+use nemesis_core::{FaultKind, Platform};
 
 use super::{Healed, Layout, Runtime, RuntimeError, Selected};
 use crate::artifacts::Artifacts;

@@ -14,9 +14,9 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use nemesis::agent::disk::{DiskReply, DiskRequest, DiskSpec, SOURCE, fusermount, unmount};
-use nemesis::agent::{AgentCommand, Silence};
-use nemesis::{Cluster, ClusterError, DiskOrder, DiskReport, NodeId, Platform};
+use nemesis_core::agent::disk::{DiskReply, DiskRequest, DiskSpec, SOURCE, fusermount, unmount};
+use nemesis_core::agent::{AgentCommand, Silence};
+use nemesis_core::{Cluster, ClusterError, DiskOrder, DiskReport, NodeId, Platform};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::Mutex;

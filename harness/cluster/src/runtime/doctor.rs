@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use nemesis::Platform;
+use nemesis_core::Platform;
 
 use super::{RuntimeKind, disks, docker};
 

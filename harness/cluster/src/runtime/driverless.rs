@@ -8,9 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use harness_kafka::kafka::Brokers;
 use harness_kafka::wire::Addresses;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::wire::{WireOrder, WireStatus};
-use nemesis::{Cluster, ClusterError, Listener, NodeId, NodeState, Ports};
+use nemesis_core::agent::{AgentCommand, AgentReply};
+use nemesis_core::wire::{WireOrder, WireStatus};
+use nemesis_core::{Cluster, ClusterError, Listener, NodeId, NodeState, Ports};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 

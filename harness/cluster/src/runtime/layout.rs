@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use nemesis::{ClusterError, NodeId, Ports, Service};
+use nemesis_core::{ClusterError, NodeId, Ports, Service};
 use tokio::time::{Instant, sleep_until};
 
 use super::plan::{self, Node, Program};

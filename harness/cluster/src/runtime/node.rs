@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use nemesis::{Listener, NodeId, Ports};
+use nemesis_core::{Listener, NodeId, Ports};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Node {

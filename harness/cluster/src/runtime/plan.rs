@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use nemesis::{Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, Ports};
+use nemesis_core::{Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, Ports};
 
 use super::disks::Disk;
 pub use super::node::Node;

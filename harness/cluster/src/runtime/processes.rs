@@ -11,8 +11,8 @@ use std::time::Duration;
 use std::{fs, io};
 
 use async_trait::async_trait;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{
+use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::{
     Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports, Service,
     WireOrder, WireStatus,
 };
@@ -53,7 +53,7 @@ pub trait Network: Send + Sync + 'static {
     }
 
     /// See [`Cluster::agent`].
-    async fn agent(&self, node: NodeId, command: &AgentCommand)
+    async fn agent(&self, node: NodeId, request: &AgentRequest)
     -> Result<AgentReply, ClusterError>;
 
     /// See [`Cluster::reach`].
@@ -236,8 +236,20 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         vec![N::CLIENTS]
     }
 
-    async fn agent(&self, id: NodeId, command: &AgentCommand) -> Result<AgentReply, ClusterError> {
-        self.network.agent(self.node(id)?.id, command).await
+    async fn agent(
+        &self,
+        node: NodeId,
+        command: &AgentCommand,
+    ) -> Result<AgentReply, ClusterError> {
+        self.agent_request(node, &command.clone().into()).await
+    }
+
+    async fn agent_request(
+        &self,
+        node: NodeId,
+        request: &AgentRequest,
+    ) -> Result<AgentReply, ClusterError> {
+        self.network.agent(self.node(node)?.id, request).await
     }
 
     async fn reach(

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use harness_kafka::wire::{Addresses, KafkaProxies};
-use nemesis::{ClusterError, NodeId, WireCommand, WireStatus};
+use nemesis_core::{ClusterError, NodeId, WireCommand, WireStatus};
 
 use super::RuntimeError;
 use super::layout::Layout;
@@ -72,7 +72,7 @@ impl ClientProxies {
         }
     }
 
-    /// See [`nemesis::Cluster::wire`].
+    /// See [`nemesis_core::Cluster::wire`].
     pub async fn obey(
         &self,
         node: NodeId,

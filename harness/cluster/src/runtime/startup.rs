@@ -5,8 +5,8 @@ use std::net::SocketAddrV4;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use nemesis::agent::{AgentCommand, Probe};
-use nemesis::{ClusterError, NodeId, NodeState};
+use nemesis_core::agent::{AgentCommand, Probe};
+use nemesis_core::{ClusterError, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
 
 use super::{Runtime, RuntimeError, data};

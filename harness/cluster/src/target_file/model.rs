@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use harness_base::source::{SourceError, Text};
-use nemesis::cluster::ProcessCommand;
-use nemesis::{FaultKind, Ports};
+use nemesis_core::cluster::ProcessCommand;
+use nemesis_core::{FaultKind, Ports};
 
 use super::template::Template;
 use crate::target::DurabilityName;
@@ -139,8 +139,8 @@ impl TargetFile {
     /// Why this target cannot have a kind of fault that the runtime offers, if it cannot.
     #[must_use]
     pub fn why_not(&self, kind: FaultKind) -> Option<String> {
-        let restarts = ProcessCommand::needed(kind).contains(&ProcessCommand::Start);
-        let needs_disk = kind.is_of_disks() || kind == FaultKind::NewDisk;
+        let restarts = kind.commands().contains(&ProcessCommand::Start);
+        let needs_disk = kind.needs_data();
         let file = &self.shown;
         if !self.keeps_data && (restarts || needs_disk) {
             return Some(format!(

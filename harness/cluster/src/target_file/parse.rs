@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::ValueEnum as _;
 use harness_base::source::{self, SourceError, Text};
-use nemesis::Ports;
+use nemesis_core::Ports;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 

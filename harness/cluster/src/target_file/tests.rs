@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use nemesis::FaultKind;
+use nemesis_core::FaultKind;
 
 use super::*;
 use crate::runtime::KAFKA_IMAGE;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use harness_security::Connector;
 use kafka_protocol::messages::SaslHandshakeRequest;
-use nemesis::agent::ProbeResult;
+use nemesis_core::agent::ProbeResult;
 use tokio::time::Instant;
 
 use crate::kafka::{Conn, RequestError, describe_cluster};

@@ -1,7 +1,7 @@
 //! The user settings that may reach librdkafka: sizes, timeouts and codecs. A client's guarantees
 //! (acks, retries, isolation, commits) are stated in the history, and the verdict relies on them.
 
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
 use harness_security::{Property, SettingError};
 use rdkafka::ClientConfig;
 

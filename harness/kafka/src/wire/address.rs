@@ -13,8 +13,8 @@ use kafka_protocol::messages::{
     FindCoordinatorResponse, MetadataResponse, ProduceResponse,
 };
 use kafka_protocol::protocol::{Message, StrBytes, VersionRange};
-use nemesis::wire::{WireOrder, WireStatus};
-use nemesis::{ClusterError, NodeId};
+use nemesis_core::wire::{WireOrder, WireStatus};
+use nemesis_core::{ClusterError, NodeId};
 use tokio::sync::Mutex;
 
 use super::frame::RequestHead;
@@ -110,7 +110,7 @@ impl Addresses {
         Ok(ours.join(","))
     }
 
-    /// See [`nemesis::Cluster::wire`]; node ids are broker ids. Fails until a response has named
+    /// See [`nemesis_core::Cluster::wire`]; node ids are broker ids. Fails until a response has named
     /// that broker.
     pub async fn obey(
         &self,

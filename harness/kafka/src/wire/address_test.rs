@@ -43,7 +43,7 @@ async fn each_broker_that_is_named_gets_one_proxy_and_keeps_it() {
     }
     let begun = WireOrder::Begin {
         tag: "f1".to_owned(),
-        fault: nemesis::wire::WireFault::StaleMetadata,
+        fault: nemesis_core::wire::WireFault::StaleMetadata,
     };
     assert_eq!(addresses.obey(NodeId(7), &begun).await.unwrap().len(), 1);
     assert!(

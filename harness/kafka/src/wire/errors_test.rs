@@ -2,7 +2,7 @@ use std::fmt::Debug;
 use std::ops::RangeInclusive;
 
 use kafka_protocol::protocol::{Decodable as _, Request as KafkaRequest};
-use nemesis::wire::{InjectedError, Request};
+use nemesis_core::wire::{InjectedError, Request};
 
 use super::*;
 

@@ -7,7 +7,7 @@ use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
-use nemesis::Client;
+use nemesis_core::Client;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// No broker accepts a longer request (`socket.request.max.bytes`), nor any client such a response.

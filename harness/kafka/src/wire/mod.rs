@@ -32,8 +32,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use harness_base::threads::lock;
-use nemesis::Client;
-use nemesis::wire::{Request, WireFault, WireOrder, WireStatus};
+use nemesis_core::Client;
+use nemesis_core::wire::{Request, WireFault, WireOrder, WireStatus};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::watch;

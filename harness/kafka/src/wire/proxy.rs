@@ -13,8 +13,8 @@ use broker::sim::process::{machine, on_machine};
 use broker::sim::world;
 use harness_base::threads::lock;
 use harness_security::Connector;
-use nemesis::wire::{WireOrder, WireStatus};
-use nemesis::{ClusterError, NodeId};
+use nemesis_core::wire::{WireOrder, WireStatus};
+use nemesis_core::{ClusterError, NodeId};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
@@ -216,7 +216,7 @@ impl KafkaProxies {
         self.proxies.get(&node).map(|(_, behind)| *behind)
     }
 
-    /// See [`nemesis::Cluster::wire`]. Fails if the cluster was started without proxies.
+    /// See [`nemesis_core::Cluster::wire`]. Fails if the cluster was started without proxies.
     pub fn obey(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
         match self.proxies.get(&node) {
             Some((proxy, _)) => Ok(proxy.wire.obey(order)),

@@ -9,7 +9,7 @@ use broker::net::{OwnedReadHalf, OwnedWriteHalf};
 use bytes::{Buf as _, Bytes};
 use harness_security::Session;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
-use nemesis::Client;
+use nemesis_core::Client;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};

@@ -2,10 +2,10 @@
 
 use std::str::FromStr;
 
-use checker::report::digest::Digest;
-use checker::report::glossary;
-use checker::suggest::nearest;
-use checker::verdict::Conclusion;
+use checker_base::suggest::nearest;
+use checker_report::digest::Digest;
+use checker_report::glossary;
+use checker_verdict::Conclusion;
 
 use harness_base::exit::{Exit, exit_of};
 
@@ -27,7 +27,7 @@ pub struct FailOn {
 impl FailOn {
     /// Whether this run matches. An anomaly also matches its variants (`G1c-realtime`).
     #[must_use]
-    pub fn holds(&self, run: &Digest) -> bool {
+    pub fn matches(&self, run: &Digest) -> bool {
         let named = |name: &str| self.anomalies.iter().any(|one| one == name);
         self.verdicts.contains(&run.verdict)
             || run.findings.iter().any(|found| {
@@ -37,8 +37,8 @@ impl FailOn {
     }
 
     /// The exit code of the worst matching run.
-    pub fn exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
-        let red = runs.into_iter().filter(|run| self.holds(run));
+    pub fn worst_exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
+        let red = runs.into_iter().filter(|run| self.matches(run));
         red.map(|run| run.verdict)
             .min()
             .map_or(Exit::Valid, exit_of)

@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use checker::report::text::{clip, visible};
+use checker_base::text::{clip, visible};
 
 use harness_base::output;
 

@@ -11,7 +11,7 @@ pub mod sort;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 use serde_json::{Value as Json, json};
 
 use crate::stored::{self, Run, Setups};
@@ -44,7 +44,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn of<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
+    pub fn of_runs<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
         let mut tally = Self::default();
         let mut seeds: BTreeMap<Option<u64>, bool> = BTreeMap::new();
         for run in runs {
@@ -162,7 +162,7 @@ pub fn store(run: &Path) -> std::io::Result<Option<Tally>> {
         return Ok(None);
     };
     let runs = runs_of(out);
-    let tally = Tally::of(runs.iter().filter(|other| other.sort.key == own.sort.key));
+    let tally = Tally::of_runs(runs.iter().filter(|other| other.sort.key == own.sort.key));
     let mut text = serde_json::to_string_pretty(&tally.to_json())?;
     text.push('\n');
     std::fs::write(run.join("power.json"), text)?;
@@ -196,7 +196,7 @@ pub fn main(args: &ConfidenceArgs) -> Exit {
     }
     let names = sort::names(&setups.iter().map(|(sort, _)| sort).collect::<Vec<_>>());
     let named = names.into_iter().zip(&setups);
-    let tallies = named.map(|(name, (sort, runs))| (name, sort, Tally::of(runs)));
+    let tallies = named.map(|(name, (sort, runs))| (name, sort, Tally::of_runs(runs)));
     if args.json {
         let list: Vec<Json> = tallies
             .map(|(name, sort, tally)| {
@@ -269,7 +269,7 @@ mod tests {
         run(out.path(), "a", 1, "kill", "valid");
         run(out.path(), "b", 1, "kill", "stalled");
         run(out.path(), "c", 2, "kill", "valid");
-        let tally = Tally::of(&runs_of(out.path()));
+        let tally = Tally::of_runs(&runs_of(out.path()));
         assert_eq!((tally.clean, tally.failed), (1, 1));
         assert_eq!(
             tally.sentence(),

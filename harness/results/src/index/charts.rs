@@ -1,10 +1,10 @@
 //! The charts of the index: bars of verdicts by night, and sparklines for table rows.
 
-use checker::report::chart::scale::Scale;
-use checker::report::chart::{WIDTH, line};
-use checker::report::scene::ink::FaultInk;
-use checker::report::scene::{Anchor, Fill, Frame, Ink, Mark, Scene, Shape, TextStyle};
-use checker::verdict::Conclusion;
+use checker_draw::ink::FaultInk;
+use checker_draw::{Anchor, Fill, Frame, Ink, Mark, Scene, Shape, TextStyle};
+use checker_report::chart::scale::Scale;
+use checker_report::chart::{WIDTH, line};
+use checker_verdict::Conclusion;
 
 use super::overview::in_words;
 use super::trends::Verdicts;

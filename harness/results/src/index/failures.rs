@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::report::data::faults::people;
-use checker::report::digest::Digest;
-use checker::report::glossary;
-use checker::report::text::{clip, plural};
-use checker::verdict::Conclusion;
+use checker_base::text::{clip, plural};
+use checker_report::data::faults::people;
+use checker_report::digest::Digest;
+use checker_report::glossary;
+use checker_verdict::Conclusion;
 use serde_json::Value as Json;
 
 use crate::stored::Run;

@@ -1,7 +1,7 @@
 use std::fs;
 
-use checker::report::digest::{FaultCost, Figures, Finding};
-use checker::verdict::Conclusion::{self, Invalid, Stalled, Vacuous, Valid};
+use checker_report::digest::{FaultCost, Figures, Finding};
+use checker_verdict::Conclusion::{self, Invalid, Stalled, Vacuous, Valid};
 
 use super::*;
 use crate::ci::{FailOn, Shard};
@@ -158,7 +158,7 @@ fn fail_on_looks_at_every_run_and_not_at_the_worst_alone() {
         ("none", 0),
     ] {
         assert_eq!(
-            list.parse::<FailOn>().expect(list).exit(&runs).code(),
+            list.parse::<FailOn>().expect(list).worst_exit(&runs).code(),
             code,
             "{list}"
         );

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::report::digest::Digest;
-use checker::report::text::{clip, count};
+use checker_base::text::{clip, count};
+use checker_report::digest::Digest;
 use serde_json::json;
 
 use crate::ci::Shard;

@@ -17,9 +17,9 @@ use std::io::Read as _;
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use checker::report::ci::{self, MARK, junit};
-use checker::report::digest::Digest;
-use checker::report::text::visible;
+use checker_base::text::visible;
+use checker_report::ci::{self, MARK, junit};
+use checker_report::digest::Digest;
 use serde_json::json;
 
 use crate::ci::github;
@@ -69,9 +69,9 @@ fn index(args: &IndexArgs) -> anyhow::Result<Exit> {
         to_stdout!("index: {}", page.display());
     }
     let fail_on = args.fail_on.clone().unwrap_or_default();
-    let annotations = summary::annotations(&all, &|run| fail_on.holds(run));
+    let annotations = summary::annotations(&all, &|run| fail_on.matches(run));
     github::report(&summary::document(&all), &annotations);
-    Ok(fail_on.exit(all.digests()))
+    Ok(fail_on.worst_exit(all.digests()))
 }
 
 /// Updates a folder's index files after a run. A failure here does not affect the verdict.
@@ -139,10 +139,6 @@ fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
         .inspect_err(|_| _ = std::fs::remove_file(&half))
         .with_context(|| format!("{} cannot be written", path.display()))
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed"]
-pub use report_to_github as tell_github;
 
 #[cfg(test)]
 #[path = "index_test.rs"]

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::report::data::faults::people;
-use checker::report::digest::Digest;
-use checker::report::text::{clip, count, plural};
-use checker::verdict::Conclusion;
+use checker_base::text::{clip, count, plural};
+use checker_report::data::faults::people;
+use checker_report::digest::Digest;
+use checker_verdict::Conclusion;
 use serde_json::{Value as Json, json};
 
 use super::failures::{self, Group};
@@ -75,7 +75,7 @@ impl<'a> Setup<'a> {
         Self {
             name,
             verdicts: verdicts_of(&runs),
-            tally: Tally::of(
+            tally: Tally::of_runs(
                 runs.iter()
                     .copied()
                     .filter(|run| Some(&run.sort.key) == newest),

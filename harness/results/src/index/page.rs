@@ -5,13 +5,13 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use askama::Template;
-use checker::report::ci::MARK;
-use checker::report::data::faults::people;
-use checker::report::glossary;
-use checker::report::scene::svg;
-use checker::report::shell::Shell;
-use checker::report::text::{clip, count, millis};
-use checker::verdict::Conclusion;
+use checker_base::text::{clip, count, millis};
+use checker_draw::svg;
+use checker_report::ci::MARK;
+use checker_report::data::faults::people;
+use checker_report::glossary;
+use checker_report::shell::Shell;
+use checker_verdict::Conclusion;
 
 use super::charts;
 use super::overview::{Overview, Setup, in_words};

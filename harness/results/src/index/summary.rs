@@ -1,9 +1,9 @@
 //! Renders runs as Markdown and annotations, with one section and one annotation per symptom.
 
-use checker::report::ci::markdown::{self, block, cell, prose};
-use checker::report::ci::summary::sign;
-use checker::report::digest::Digest;
-use checker::report::text::{clip, count};
+use checker_base::text::{clip, count};
+use checker_report::ci::markdown::{self, block, cell, prose};
+use checker_report::ci::summary::sign;
+use checker_report::digest::Digest;
 
 use super::failures::Group;
 use super::overview::{Overview, in_words};

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use checker::report::digest::FaultCost;
-use checker::verdict::Conclusion;
+use checker_report::digest::FaultCost;
+use checker_verdict::Conclusion;
 use serde::{Deserialize, Serialize};
 
 use super::failures::symptom;

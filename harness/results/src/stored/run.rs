@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use checker::Verdict;
-use checker::report::digest::{self, Digest};
-use checker::verdict::Conclusion;
+use checker_report::digest::{self, Digest};
+use checker_verdict::Conclusion;
+use checker_verdict::Verdict;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -20,7 +20,7 @@ pub const DRAWN: [&str; 5] = ["seed", "faults", "clock-rates", "links", "broker-
 /// Whether a setting differs between runs of one setup: one of [`DRAWN`], or a topic's name.
 #[must_use]
 pub fn is_drawn(name: &str) -> bool {
-    DRAWN.contains(&name) || name == checker::history::application::INPUT_TOPIC
+    DRAWN.contains(&name) || name == checker_history::application::INPUT_TOPIC
 }
 
 #[derive(Clone, Debug)]

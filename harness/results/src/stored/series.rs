@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use checker::report::digest::Digest;
+use checker_report::digest::Digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -69,7 +69,7 @@ impl Writer {
     }
 
     /// Appends a run. `last` is true if the series stops at it.
-    pub fn add(&mut self, run: &Run, last: bool) -> io::Result<()> {
+    pub fn append(&mut self, run: &Run, last: bool) -> io::Result<()> {
         let line = Line {
             run: run.digest.clone(),
             sort: (run.sort.key != self.sort).then(|| run.sort.json.clone()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use harness_base::flag::{Flag, Theme};
 use harness_workload::clients::Acks;
-use nemesis::{Action, Replica, Shape, Step, StepKind, Target};
+use nemesis_core::{Action, Replica, Shape, Step, StepKind, Target};
 use serde_json::Value as Json;
 use tokio::time::Instant;
 

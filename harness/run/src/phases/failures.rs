@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use checker::history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, NOTE, TESTBED_FAILURE};
-use nemesis::{NodeId, NodeState};
+use checker_history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, NOTE, TESTBED_FAILURE};
+use nemesis_core::{NodeId, NodeState};
 use serde_json::json;
 
 use super::Run;

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
-use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOCKED};
+use checker_history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOCKED};
 use harness_base::history::{self, Kind, Process, Recorder, Value};
 use harness_base::threads::lock;
 use harness_cluster::runtime::NoCluster;
 use harness_workload::traffic::Clients;
-use nemesis::executor::ExecutedFault;
-use nemesis::{ClientControl, Execution, Executor, FaultKind, Journal, NemesisError, Step};
+use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{ClientControl, Execution, Executor, FaultKind, Journal, NemesisError, Step};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -22,7 +22,7 @@ use crate::roles::MetadataRoles;
 /// Records each step of a fault as it happens.
 struct StepRecorder(Recorder, Observer, Arc<Mutex<FailoverWatch>>);
 
-impl nemesis::Observer for StepRecorder {
+impl nemesis_core::Observer for StepRecorder {
     fn step(&self, step: &Step) {
         let name = step.fault.action.kind().name();
         let value = Value::Json(step.value.clone());
@@ -86,15 +86,14 @@ impl Run<'_> {
                 .get_or_insert_with(Self::new_slots)
                 .add_application(application);
         }
-        let executor = Executor {
-            cluster: (backend.cluster().or(testbed.proxied.clone()))
-                .unwrap_or_else(|| Arc::new(NoCluster)),
-            roles: Arc::new(roles.driven(testbed.driven.clone())),
-            clients: slots.map(|it| it as Arc<dyn ClientControl>),
-            observer: Arc::new(steps),
+        let mut executor = Executor::new(
+            (backend.cluster().or(testbed.proxied.clone())).unwrap_or_else(|| Arc::new(NoCluster)),
+            Arc::new(roles.driven(testbed.driven.clone())),
+            Arc::new(steps),
             // Faults of clients and simulations end with this process.
-            journal: (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),
-        };
+            (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),
+        );
+        executor.clients = slots.map(|it| it as Arc<dyn ClientControl>);
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
         let (chains, foreign) = (

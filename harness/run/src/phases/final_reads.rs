@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use checker::history::observation::BROKER_UNAVAILABLE;
+use checker_history::observation::BROKER_UNAVAILABLE;
 use futures_util::future::join_all;
 use harness_workload::clients::Library;
 use harness_workload::traffic::drain::{Waits, drain};

@@ -9,7 +9,7 @@ use harness_workload::clients::{ClientSlots, finished};
 use harness_workload::traffic::plan::{Plan, PlanSpec};
 use harness_workload::traffic::{Clients, large_batch};
 use harness_workload::workloads::{Context, Stage, Workers};
-use nemesis::Fault;
+use nemesis_core::Fault;
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 

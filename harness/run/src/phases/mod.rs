@@ -15,15 +15,15 @@ mod replicas;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use checker::history::application::INPUT_TOPIC;
-use checker::history::observation::NOTE;
+use checker_history::application::INPUT_TOPIC;
+use checker_history::observation::NOTE;
 use harness_base::history::Recorder;
 use harness_workload::clients::ProtocolViolations;
 use harness_workload::sampler::{Ends, Sampler};
 use harness_workload::traffic::Clients;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
 use harness_workload::workloads::{self, Activity, Context, Stage, Workload};
-use nemesis::Schedule;
+use nemesis_core::Schedule;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};

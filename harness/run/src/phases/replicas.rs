@@ -1,6 +1,6 @@
 //! The last phase where disks are not read: comparing replicas by moving leadership.
 
-use checker::history::observation::NOTE;
+use checker_history::observation::NOTE;
 use serde_json::json;
 use tokio::time::Instant;
 

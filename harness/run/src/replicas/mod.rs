@@ -133,7 +133,7 @@ impl<'a> Comparison<'a> {
     /// the brokers of `restartable` if there is one, and requests elections otherwise.
     pub async fn run(
         mut self,
-        restartable: Option<&dyn nemesis::Cluster>,
+        restartable: Option<&dyn nemesis_core::Cluster>,
     ) -> (usize, Result<(), String>) {
         let result = async {
             let settled = self.await_leaders(MOVED_WITHIN, |_| true).await;

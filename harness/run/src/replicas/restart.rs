@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Cluster, NodeId};
+use nemesis_core::{Cluster, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::{AGAIN, Comparison, MOVED_WITHIN, Partitions, WITHIN};

@@ -26,7 +26,7 @@ use harness_kafka::wire::odd::Odd;
 use harness_workload::clients::Acks;
 use harness_workload::traffic::Clients;
 use harness_workload::workloads::{Activity, SubVia};
-use nemesis::{Cluster, NodeId, Ports, Schedule};
+use nemesis_core::{Cluster, NodeId, Ports, Schedule};
 use rand::Rng as _;
 use serde_json::json;
 use tokio::task::JoinHandle;
@@ -104,10 +104,10 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     let (mut summary, lines) = recorded?;
     summary.setup = Some(crate::setup::setup(config, schedule, &settings, None));
     summary.settings = settings;
-    let parsed = checker::history::read::read_from(&lines[..], "history");
+    let parsed = checker_history::read::read_from(&lines[..], "history");
     let parsed = parsed.context("the harness recorded an invalid history")?;
     Ok(Outcome {
-        verdict: checker::check(&parsed, &checker::Options::default())?,
+        verdict: checker_verdict::check(&parsed, &checker_base::Options::default())?,
         folder: None,
         history: Some(MemoryHistory { lines, parsed }),
         summary,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use nemesis::{Cluster, Journal, NodeId, NodeState};
+use nemesis_core::{Cluster, Journal, NodeId, NodeState};
 use tokio::time::Instant;
 
 use harness_cluster::artifacts::{Artifacts, Choice};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use harness_cluster::runtime::{self, RuntimeKind};
-use nemesis::NodeId;
+use nemesis_core::NodeId;
 use tokio::time::Instant;
 
 use super::{NotReady, Testbed, UP_WITHIN, WITHIN};

@@ -6,11 +6,13 @@
 
 use harness_base::flag::Speed;
 use harness_base::rng::Rng;
-use nemesis::Trigger::{
+use nemesis_core::Trigger::{
     Acknowledgement, BrokerBack, IsrExpanded, IsrShrunk, LastFault, LeaderAlone, NewController,
     NewLeader, NextFault, PreviousFault, PreviousHealed,
 };
-use nemesis::{Action, FaultKind, Listener, NodeId, Replica, Shape, Target, Trigger};
+use nemesis_core::{
+    Action, Capability, FaultKind, Listener, NodeId, Replica, Shape, Target, Trigger,
+};
 use rand::Rng as _;
 
 use super::Capabilities;
@@ -42,7 +44,7 @@ impl<'a> Chains<'a> {
     ) -> Self {
         let mut offered = capabilities.kinds.clone();
         offered.retain(|kind| facts.brokers > 1 || !kind.needs_two_brokers());
-        offered.retain(|kind| facts.syncs || *kind != FaultKind::Blackout);
+        offered.retain(|kind| facts.syncs || !kind.needs(Capability::SyncedWrites));
         let mut stopping = offered.clone();
         stopping.retain(|kind| kind.stops_brokers() && *kind != FaultKind::KillFollowers);
         // Without replication, what is left to test is the disk.

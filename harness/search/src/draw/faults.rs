@@ -2,8 +2,8 @@
 
 use harness_base::flag::{Speed, Theme};
 use harness_base::rng::Rng;
-use nemesis::wire::{InjectedError, Request};
-use nemesis::{Action, Chain, FaultKind, Trigger, WireFault};
+use nemesis_core::wire::{InjectedError, Request};
+use nemesis_core::{Action, Chain, FaultKind, Trigger, WireFault};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 

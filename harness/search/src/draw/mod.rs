@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use harness_base::flag::{Draw, Registry, Settings, Speed, Theme, Timer};
 use harness_base::rng::Rng;
 use harness_base::seed::plan_stream;
-use nemesis::{FaultKind, Target};
+use nemesis_core::{FaultKind, Target};
 
 use crate::{Facts, Plan};
 

@@ -1,6 +1,6 @@
 //! The gross failures: how each is produced, and the verdict that the harness must report.
 
-use checker::verdict::Conclusion::{self, Invalid, Stalled};
+use checker_verdict::Conclusion::{self, Invalid, Stalled};
 
 use harness_kafka::wire::gross::Defect;
 

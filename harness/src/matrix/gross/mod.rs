@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use checker::suggest::nearest;
-use checker::verdict::Conclusion;
+use checker_base::suggest::nearest;
+use checker_verdict::Conclusion;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
 use clap::ValueEnum;
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_cluster::runtime::sim::Ambush;
-use nemesis::wire::Request;
+use nemesis_core::wire::Request;
 
 use crate::options::values::{NEMESES, NemesisList};
 

@@ -64,7 +64,7 @@ macro_rules! clap_args {
             fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
                 let settings = harness_base::flag::Settings::of_matches($flags, matches);
                 let invalid = |why| clap::Error::raw(clap::error::ErrorKind::InvalidValue, why);
-                settings.map($new).map_err(invalid)
+                settings.and_then($new).map_err(invalid)
             }
 
             fn update_from_arg_matches(

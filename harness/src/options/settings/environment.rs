@@ -5,7 +5,7 @@ use clap::Command;
 use super::{
     COMMANDS, Layer, Origin, RUN, Setting, SettingError, complaint, flag, flags, is_list, is_switch,
 };
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
 use harness_kafka::secure::concealed;
 
 const PREFIX: &str = "HARNESS_";

@@ -64,7 +64,7 @@ fn unknown<'n>(
     known: impl Iterator<Item = &'n str>,
 ) -> SourceError {
     let known: Vec<&str> = known.collect();
-    match checker::suggest::nearest(name, known.iter().copied()) {
+    match checker_base::suggest::nearest(name, known.iter().copied()) {
         Some(_) => text.unknown(at, "setting", name, known),
         None => {
             let what = format!("unknown setting `{name}`; `harness config` lists them");

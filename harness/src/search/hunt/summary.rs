@@ -5,8 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use checker::report::text::plural;
-use checker::verdict::Conclusion;
+use checker_base::text::plural;
+use checker_verdict::Conclusion;
 use harness_base::flag::Speed;
 use harness_base::invocation::called;
 use harness_base::program::quoted;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use nemesis::Client;
+use nemesis_core::Client;
 use serde_json::{Value as Json, json};
 
 use super::throttling::Api;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use checker::history::observation::THROTTLED_CODE;
+use checker_history::observation::THROTTLED_CODE;
 use futures_util::future::join_all;
 use serde_json::{Map, Value as Json, json};
 use tokio::time::Instant;

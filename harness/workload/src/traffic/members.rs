@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use nemesis::Client;
+use nemesis_core::Client;
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value as Json, json};
@@ -22,7 +22,7 @@ use super::consumers::{POLL, polled, record_start};
 use super::{Clients, threads};
 use crate::clients::own::SESSION;
 use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
-use checker::history::transactions::UNANSWERED;
+use checker_history::transactions::UNANSWERED;
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::Membership;
 

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use checker::history::record_keys::{RECORD_KEYS, TOMBSTONES};
+use checker_history::record_keys::{RECORD_KEYS, TOMBSTONES};
 use harness_base::payload::Identity;
 use harness_base::threads::lock;
-use nemesis::Client;
+use nemesis_core::Client;
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 

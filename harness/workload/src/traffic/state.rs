@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use nemesis::Client;
+use nemesis_core::Client;
 use serde_json::Value as Json;
 use tokio::sync::Notify;
 

@@ -5,7 +5,7 @@
 use std::io;
 use std::thread::{Builder, JoinHandle, scope};
 
-use nemesis::Client;
+use nemesis_core::Client;
 
 use super::Clients;
 

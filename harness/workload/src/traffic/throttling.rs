@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use checker::history::observation::THROTTLED;
+use checker_history::observation::THROTTLED;
 use serde_json::json;
 use tokio::time::Instant;
 

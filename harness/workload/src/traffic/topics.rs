@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use checker::history::TopicState;
+use checker_history::TopicState;
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use checker::history::transactions::UNANSWERED;
+use checker_history::transactions::UNANSWERED;
 use serde_json::{Value as Json, json};
 
 use super::Clients;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use nemesis::Client;
+use nemesis_core::Client;
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::Instant;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use harness_kafka::secure::claim::Names;
-use nemesis::ApplicationControl;
+use nemesis_core::ApplicationControl;
 
 use super::Context;
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
-use checker::history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
+use checker_history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
 use harness_base::flag::{Flag, Optional, Shrink};
 use harness_kafka::secure::claim::Names;
-use nemesis::ApplicationControl;
+use nemesis_core::ApplicationControl;
 use tokio::time::{Instant, sleep};
 
 use super::spec::parse_command;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use async_trait::async_trait;
-use checker::history::deletion::DELETE_RECORDS as OPERATION;
-use checker::history::observation::NOTE;
+use checker_history::deletion::DELETE_RECORDS as OPERATION;
+use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need};
 use harness_base::history::{Event, Kind, Value};
 use harness_base::seed::{self, Use};

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use harness_base::program::Program;
-use nemesis::Client;
+use nemesis_core::Client;
 use tokio::time::{Instant, sleep};
 
 use super::spec::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};

@@ -3,7 +3,7 @@
 use bollard::Docker;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use futures_util::StreamExt as _;
-use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis_core::agent::{AgentReply, AgentRequest};
 
 use super::engine;
 
@@ -12,12 +12,12 @@ pub async fn execute(
     docker: &Docker,
     container: &str,
     program: &[String],
-    command: &AgentCommand,
+    request: &AgentRequest,
 ) -> Result<AgentReply, String> {
     let options = CreateExecOptions {
         attach_stdout: Some(true),
         attach_stderr: Some(true),
-        cmd: Some([program, &command.arguments()].concat()),
+        cmd: Some([program, &request.arguments()].concat()),
         ..CreateExecOptions::default()
     };
     let mut printed = String::new();

@@ -17,7 +17,7 @@ use bollard::Docker;
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 use bollard::query_parameters::ContainerArchiveInfoOptionsBuilder;
 use harness_security::Connector;
-use nemesis::{ClockReading, ClusterError, NodeId, Skew};
+use nemesis_core::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 
 use super::{engine, heal};

@@ -27,11 +27,12 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use bollard::Docker;
 use harness_security::Connector;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::cluster::ProcessCommand;
-use nemesis::journal::Lease;
-use nemesis::{
-    Cluster, ClusterError, DiskOrder, DiskReport, FaultKind, NodeId, NodeState, Platform, Service,
+use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::cluster::ProcessCommand;
+use nemesis_core::journal::Lease;
+use nemesis_core::{
+    Capability, Cluster, ClusterError, DiskOrder, DiskReport, FaultKind, NodeId, NodeState,
+    Platform, Service,
 };
 use serde_json::{Value as Json, json};
 
@@ -155,11 +156,6 @@ impl ComposeDriver {
             }
         }
         Ok(logs)
-    }
-
-    /// Whether a fault acts on a copy of the project.
-    pub fn needs_copy(kind: FaultKind) -> bool {
-        kind.is_of_disks() || kind == FaultKind::NewDisk
     }
 
     async fn discover(
@@ -303,22 +299,18 @@ impl Driver for ComposeDriver {
         true
     }
 
-    fn offers(&self, kind: FaultKind) -> bool {
-        self.why_not(kind).is_none()
-    }
-
     fn why_not(&self, kind: FaultKind) -> Option<String> {
         let why = match (&self.image, &self.template) {
             _ if kind.fidelity(Platform::External).is_none() => {
                 "it needs a cluster that the harness starts (--target FILE)".to_owned()
             }
-            _ if !kind.needs_agent() && !Self::needs_copy(kind) => return None,
+            _ if !kind.needs_agent() && !kind.needs_data() => return None,
             (Err(why), _) => why.clone(),
             _ if !self.doubts.is_empty() => "a broker's container may be a proxy".to_owned(),
-            (_, Err(why)) if Self::needs_copy(kind) => {
+            (_, Err(why)) if kind.needs_data() => {
                 format!("the project cannot be copied: {why}")
             }
-            (_, Ok(it)) if kind == FaultKind::NewDisk => {
+            (_, Ok(it)) if kind.needs(Capability::ReplaceableDisks) => {
                 it.definition.why_no_new_disk(&self.found, &it.data_dirs)?
             }
             _ => self.found.why_not(kind)?,
@@ -327,7 +319,7 @@ impl Driver for ComposeDriver {
     }
 
     fn describe(&self, kinds: &[FaultKind]) -> Vec<String> {
-        let on_disks = kinds.iter().any(|kind| Self::needs_copy(*kind));
+        let on_disks = kinds.iter().any(|kind| kind.needs_data());
         let template = self.template.as_ref().ok().filter(|_| on_disks);
         let mut lines = vec![
             match template {
@@ -463,9 +455,9 @@ impl Driver for ComposeDriver {
         self.image.is_ok()
     }
 
-    async fn agent(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, String> {
+    async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
         let session = self.session().ok_or(NO_AGENT)?;
-        session.agents.execute(node, command).await
+        session.agents.execute(node, request).await
     }
 
     fn network(&self, node: NodeId) -> Option<NodeNetwork> {

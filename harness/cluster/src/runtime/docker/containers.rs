@@ -13,7 +13,7 @@ use bollard::query_parameters::{
     DownloadFromContainerOptionsBuilder, RemoveVolumeOptions,
 };
 use futures_util::StreamExt as _;
-use nemesis::{ClusterError, NodeId};
+use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::engine::{self, ignore_already_in_state};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{ContainerState, ContainerSummary};
-use nemesis::{ClusterError, NodeId};
+use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint;

@@ -9,7 +9,7 @@ use bollard::query_parameters::{
     ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
     RemoveContainerOptionsBuilder, RemoveVolumeOptionsBuilder,
 };
-use nemesis::journal::{self, Found};
+use nemesis_core::journal::{self, Found};
 use tokio::time::{Instant, sleep};
 
 use super::{engine, network, signals};

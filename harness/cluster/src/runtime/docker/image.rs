@@ -171,7 +171,7 @@ async fn remove_old(docker: &Docker, keep: &str) {
         .filters(&filters)
         .build();
     let images = docker.list_images(Some(options)).await.unwrap_or_default();
-    let now = nemesis::journal::unix_ms() as i64 / 1_000;
+    let now = nemesis_core::journal::unix_ms() as i64 / 1_000;
     for image in images {
         let old = now - image.created > OLD_SECONDS;
         if old && !image.repo_tags.iter().any(|tag| tag == keep) {

@@ -37,8 +37,8 @@ use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::ContainerStateStatusEnum;
 use futures_util::future::join_all;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{
+use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::{
     ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
     Platform, Ports, Service, Skew, WireOrder, WireStatus,
 };
@@ -275,10 +275,18 @@ impl Cluster for Containers {
         node: NodeId,
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
+        self.agent_request(node, &command.clone().into()).await
+    }
+
+    async fn agent_request(
+        &self,
+        node: NodeId,
+        request: &AgentRequest,
+    ) -> Result<AgentReply, ClusterError> {
         self.known(node)?;
         let program = self.agent.words(PROGRAM);
-        let reply = agent::execute(&self.docker, &self.sidecar(node), &program, command).await;
-        reply.map_err(|why| refused(format!("the agent's `{}`", command.name()), node, why))
+        let reply = agent::execute(&self.docker, &self.sidecar(node), &program, request).await;
+        reply.map_err(|why| refused(format!("the agent's `{}`", request.name()), node, why))
     }
 
     async fn reach(

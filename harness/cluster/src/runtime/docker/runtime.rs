@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
-use nemesis::{Cluster, ClusterError, NodeId, NodeState};
+use nemesis_core::{Cluster, ClusterError, NodeId, NodeState};
 
 use super::containers::DATA;
 use super::{Containers, engine, heal};

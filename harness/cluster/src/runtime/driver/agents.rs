@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use harness_kafka::secure::admission;
-use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
-use nemesis::{Cluster as _, ClusterError, Listener, NodeId, NodeState};
+use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest, Probe, ProbeResult, work};
+use nemesis_core::{Cluster as _, ClusterError, Listener, NodeId, NodeState};
 use tokio::time::timeout;
 
 use super::{Broker, Driven};
@@ -20,13 +20,14 @@ use crate::runtime::{lock, probing, refused};
 const AGENT_MARGIN: Duration = Duration::from_secs(5);
 
 impl Driven {
-    /// See [`nemesis::Cluster::agent`].
+    /// See [`nemesis_core::Cluster::agent`].
     pub(super) async fn ask_agent(
         &self,
         node: NodeId,
-        command: &AgentCommand,
+        request: &AgentRequest,
     ) -> Result<AgentReply, ClusterError> {
-        if let (AgentCommand::Probe(probe), Ok(broker)) = (command, self.broker(node))
+        let command = request.command();
+        if let (Some(AgentCommand::Probe(probe)), Ok(broker)) = (command, self.broker(node))
             && probe.to == [self.endpoint(node, Listener::Client)?]
         {
             return Ok(AgentReply {
@@ -35,20 +36,20 @@ impl Driven {
                 ..AgentReply::default()
             });
         }
-        if let Some(tag) = tag_of_rules(command) {
+        if let Some(tag) = command.and_then(tag_of_rules) {
             lock(&self.rules).insert((node, tag.to_owned()));
         }
-        let response = self.send(node, command).await?;
-        if let (AgentCommand::Heal { tag }, true) = (command, response.ok) {
+        let response = self.send(node, request).await?;
+        if let (Some(AgentCommand::Heal { tag }), true) = (command, response.ok) {
             let is_healed = |own: &String| tag.as_ref().is_none_or(|tag| tag == own);
             lock(&self.rules).retain(|(at, own)| *at != node || !is_healed(own));
         }
         Ok(response)
     }
 
-    async fn send(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, ClusterError> {
-        let response = self.driver.agent(node, command).await;
-        response.map_err(|why| refused(format!("the agent's `{}`", command.name()), node, why))
+    async fn send(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, ClusterError> {
+        let response = self.driver.agent(node, request).await;
+        response.map_err(|why| refused(format!("the agent's `{}`", request.name()), node, why))
     }
 
     async fn probe_itself(
@@ -84,7 +85,8 @@ impl Driven {
         }
         let command = api_versions(to, limit);
         // An agent in the broker's container is frozen and killed with it.
-        let Ok(Ok(response)) = timeout(limit + AGENT_MARGIN, self.send(node, &command)).await
+        let Ok(Ok(response)) =
+            timeout(limit + AGENT_MARGIN, self.send(node, &command.into())).await
         else {
             return Ok(self.probe(broker, limit).await);
         };
@@ -113,7 +115,7 @@ impl Driven {
         let heal = |(node, tag)| async move {
             // The driver's tear-down ends an agent that cannot be reached.
             let command = AgentCommand::Heal { tag: Some(tag) };
-            let _ = timeout(AGENT_MARGIN, self.send(node, &command)).await;
+            let _ = timeout(AGENT_MARGIN, self.send(node, &command.into())).await;
         };
         join_all(rules.into_iter().map(heal)).await;
     }

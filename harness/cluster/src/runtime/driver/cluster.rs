@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::cluster::ProcessCommand;
-use nemesis::wire::{WireOrder, WireStatus};
-use nemesis::{
+use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::cluster::ProcessCommand;
+use nemesis_core::wire::{WireOrder, WireStatus};
+use nemesis_core::{
     Cluster, ClusterError, DiskOrder, DiskReport, Firewall, Listener, NodeId, NodeState, Ports,
     Service,
 };
@@ -92,7 +92,15 @@ impl Cluster for Driven {
         node: NodeId,
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
-        self.ask_agent(node, command).await
+        self.agent_request(node, &command.clone().into()).await
+    }
+
+    async fn agent_request(
+        &self,
+        node: NodeId,
+        request: &AgentRequest,
+    ) -> Result<AgentReply, ClusterError> {
+        self.ask_agent(node, request).await
     }
 
     async fn reach(

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use harness_security::secrets;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::cluster::ProcessCommand;
-use nemesis::journal::Lease;
-use nemesis::{FaultKind, Firewall, NodeId};
+use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::cluster::ProcessCommand;
+use nemesis_core::journal::Lease;
+use nemesis_core::{FaultKind, Firewall, NodeId};
 use serde_json::{Value as Json, json};
 
 use super::exec::{Agents, Exec};
@@ -85,10 +85,6 @@ impl Driver for FileDriver {
 
     fn has(&self, action: ProcessCommand) -> bool {
         self.file.command(action).is_some()
-    }
-
-    fn offers(&self, kind: FaultKind) -> bool {
-        self.file.offers(kind)
     }
 
     fn why_not(&self, kind: FaultKind) -> Option<String> {
@@ -214,8 +210,8 @@ impl Driver for FileDriver {
         Ok(removed)
     }
 
-    async fn agent(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, String> {
-        self.agents.send(node, command).await
+    async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
+        self.agents.send(node, request).await
     }
 
     fn network(&self, node: NodeId) -> Option<NodeNetwork> {

@@ -9,17 +9,17 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use nemesis::FaultKind;
-use nemesis::cluster::ProcessCommand;
+use nemesis_core::cluster::ProcessCommand;
+use nemesis_core::{Capability, FaultKind};
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::network::{ExecSettings, RolePorts};
-use checker::suggest::nearest;
+use checker_base::suggest::nearest;
 
 #[doc(hidden)]
-#[deprecated = "use `nemesis::cluster::ProcessCommand`"]
-pub use nemesis::cluster::ProcessCommand as Verb;
+#[deprecated = "use `nemesis_core::cluster::ProcessCommand`"]
+pub use nemesis_core::cluster::ProcessCommand as Verb;
 
 /// The timeout of a command, unless the file sets one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -193,33 +193,29 @@ impl DriverFile {
         })
     }
 
-    /// The faults that these commands can do and undo.
-    #[must_use]
-    pub fn offers(&self, kind: FaultKind) -> bool {
-        self.why_not(kind).is_none()
-    }
-
     /// What the file lacks for a fault, as the rest of a sentence that begins with its name.
-    pub(super) fn why_not(&self, kind: FaultKind) -> Option<String> {
-        if kind.is_of_disks() || kind == FaultKind::NewDisk {
+    pub(crate) fn why_not(&self, kind: FaultKind) -> Option<String> {
+        if kind.needs_data() {
             let why = "has no access to the brokers' disks; that needs --compose or --target FILE";
             return Some(why.to_owned());
         }
         if kind.needs_agent() {
-            let why = match (&self.exec, kind) {
-                (Some(exec), FaultKind::PortPartition) if !exec.names_controller_port() => {
+            let (only_cuts, separates) = (
+                kind.needs(Capability::Cuts),
+                kind.needs(Capability::SeparatePorts),
+            );
+            let why = match &self.exec {
+                Some(exec) if separates && !exec.names_controller_port() => {
                     "names no port `controller` in [ports]"
                 }
-                (Some(_), _) => return None,
-                (None, FaultKind::Partition) if self.links().is_some() => return None,
-                (None, FaultKind::Partition) => {
-                    "has no command `exec`, nor `cut`, `heal` and `reaches`"
-                }
-                (None, _) => "has no command `exec`, which runs the agent on a node",
+                Some(_) => return None,
+                None if only_cuts && self.links().is_some() => return None,
+                None if only_cuts => "has no command `exec`, nor `cut`, `heal` and `reaches`",
+                None => "has no command `exec`, which runs the agent on a node",
             };
             return Some(why.to_owned());
         }
-        let needed = ProcessCommand::needed(kind);
+        let needed = kind.commands();
         let lacks = needed
             .iter()
             .filter(|action| self.command(**action).is_none());

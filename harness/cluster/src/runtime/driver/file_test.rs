@@ -35,7 +35,7 @@ fn wrong(from: &str, to: &str) -> String {
 #[test]
 fn brokers_that_keep_nothing_are_not_ended() {
     let file = parse(&format!("keeps-data = false\n{WHOLE}")).expect("it is read");
-    assert!(!file.offers(FaultKind::Kill) && file.offers(FaultKind::Pause));
+    assert!(file.why_not(FaultKind::Kill).is_some() && file.why_not(FaultKind::Pause).is_none());
 }
 
 #[test]
@@ -45,9 +45,11 @@ fn a_whole_file_offers_what_its_commands_can_undo() {
     let ids: Vec<u32> = file.nodes.iter().map(|node| node.id).collect();
     assert_eq!(ids, [0, 3]);
     assert_eq!(file.command(ProcessCommand::Start), Some("up $NODE_ID"));
-    assert!(file.offers(FaultKind::Kill) && file.offers(FaultKind::Pause));
+    assert!(file.why_not(FaultKind::Kill).is_none() && file.why_not(FaultKind::Pause).is_none());
     // There is no `stop`.
-    assert!(!file.offers(FaultKind::Stop) && !file.offers(FaultKind::Partition));
+    assert!(
+        file.why_not(FaultKind::Stop).is_some() && file.why_not(FaultKind::Partition).is_some()
+    );
 }
 
 #[test]
@@ -119,7 +121,9 @@ fn a_cut_comes_with_its_healing_and_its_measurement() {
     };
     let whole = "heal = 'd'\nreaches = 'e'\n[variables]\nA_B = 'f'\n";
     let file = read(whole).expect("it is whole");
-    assert!(file.offers(FaultKind::Partition) && !file.offers(FaultKind::OneWay));
+    assert!(
+        file.why_not(FaultKind::Partition).is_none() && file.why_not(FaultKind::OneWay).is_some()
+    );
     assert_eq!(file.links().expect("it has them").cut, "b\nc");
     assert_eq!(file.variables, [("A_B".to_owned(), "f".to_owned())]);
     for (more, expected) in [
@@ -153,8 +157,10 @@ ports = { client = 9092, controller = 9094 }
 #[test]
 fn exec_offers_network_faults_on_each_nodes_ports() {
     let file = parse(EXEC).expect("it is read");
-    assert!(file.offers(FaultKind::HalfOpen) && file.offers(FaultKind::Cpu));
-    assert!(!file.offers(FaultKind::LoseUnsynced) && !file.offers(FaultKind::Kill));
+    assert!(file.why_not(FaultKind::HalfOpen).is_none() && file.why_not(FaultKind::Cpu).is_none());
+    assert!(
+        file.why_not(FaultKind::LoseUnsynced).is_some() && file.why_not(FaultKind::Kill).is_some()
+    );
     let exec = file.exec.expect("it has one");
     let ports = |id, advertised| {
         let ports = exec.ports_of(id, advertised);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use async_trait::async_trait;
-use nemesis::{ClusterError, Firewall, Listener, NodeId};
+use nemesis_core::{ClusterError, Firewall, Listener, NodeId};
 
 use super::file::{LinkCommands, NodeEntry};
 use super::shell::{Shell, Variables, variables};

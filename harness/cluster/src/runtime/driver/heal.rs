@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use nemesis::journal::{Found, Lease};
-use nemesis::{FaultKind, NodeId};
+use nemesis_core::journal::{Found, Lease};
+use nemesis_core::{FaultKind, NodeId};
 use serde_json::Value as Json;
 
 use super::{Driven, Driver, FileDriver, STARTED_KIND};

@@ -7,10 +7,10 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::cluster::ProcessCommand;
-use nemesis::journal::Lease;
-use nemesis::{
+use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::cluster::ProcessCommand;
+use nemesis_core::journal::Lease;
+use nemesis_core::{
     Cluster, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, NodeId, NodeState, Ports,
     Service,
 };
@@ -46,7 +46,7 @@ impl DriverRun {
 
     /// Whether a scheduled fault damages or replaces a disk.
     pub fn needs_disks(&self) -> bool {
-        (self.kinds.iter()).any(|kind| kind.is_of_disks() || *kind == FaultKind::NewDisk)
+        self.kinds.iter().any(|kind| kind.needs_data())
     }
 
     /// Whether a scheduled fault needs an agent on the nodes.
@@ -79,13 +79,9 @@ pub trait Driver: Send + Sync {
     /// Whether the operation is supported.
     fn has(&self, action: ProcessCommand) -> bool;
 
-    /// Whether a fault can be applied and healed. Not asked about request and client faults.
-    fn offers(&self, kind: FaultKind) -> bool;
-
-    /// Why a fault is not offered, and what would enable it; `None` if it is offered.
-    fn why_not(&self, kind: FaultKind) -> Option<String> {
-        (!self.offers(kind)).then(|| format!("{} cannot apply it to its brokers", self.name()))
-    }
+    /// Why a fault cannot be applied and healed, and what would enable it; `None` if it can. Not
+    /// asked about request and client faults.
+    fn why_not(&self, kind: FaultKind) -> Option<String>;
 
     /// Whether `--nemesis all` and `random` include an available kind. Without agents they keep
     /// the kinds, and so the schedules, that they had before there were request faults.
@@ -175,7 +171,7 @@ pub trait Driver: Send + Sync {
 
     /// Runs a command of the agent in the network namespace of a broker or a service. A broker's
     /// health is probed from the harness, unless a fault has rules on its node.
-    async fn agent(&self, _node: NodeId, _command: &AgentCommand) -> Result<AgentReply, String> {
+    async fn agent(&self, _node: NodeId, _request: &AgentRequest) -> Result<AgentReply, String> {
         Err("there is no agent on the nodes of this cluster".to_owned())
     }
 

@@ -25,10 +25,10 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use harness_security::{Connector, secrets};
-use nemesis::agent::ProbeResult;
-use nemesis::cluster::ProcessCommand;
-use nemesis::journal::Lease;
-use nemesis::{Cluster, ClusterError, Firewall, Journal, NodeId, NodeState, Platform};
+use nemesis_core::agent::ProbeResult;
+use nemesis_core::cluster::ProcessCommand;
+use nemesis_core::journal::Lease;
+use nemesis_core::{Cluster, ClusterError, Firewall, Journal, NodeId, NodeState, Platform};
 use tokio::time::{Instant, sleep};
 
 use self::file::NodeEntry;
@@ -97,29 +97,7 @@ pub struct Driven {
 }
 
 /// Attaches to a cluster, and starts and journals the brokers that are down. If one never responds,
-/// those that were started are stopped again.
-pub async fn up(
-    driver: Arc<dyn Driver>,
-    run_id: String,
-    dir: &Path,
-    journal: &Journal,
-) -> Result<Arc<Driven>, RuntimeError> {
-    up_secured(driver, run_id, dir, journal, &Access::default()).await
-}
-
-/// [`up`] with optional TLS.
-pub async fn up_secured(
-    driver: Arc<dyn Driver>,
-    run_id: String,
-    dir: &Path,
-    journal: &Journal,
-    access: &Access,
-) -> Result<Arc<Driven>, RuntimeError> {
-    let run = DriverRun::new(run_id, dir, journal.path(), Vec::new());
-    up_for(driver, &run, journal, access).await
-}
-
-/// [`up_secured`] for a run with faults, for which the driver is set up first.
+/// those that were started are stopped again. The driver is set up first.
 pub async fn up_for(
     driver: Arc<dyn Driver>,
     run: &DriverRun,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::num::NonZeroU16;
 
-use nemesis::Ports;
+use nemesis_core::Ports;
 use serde::Deserialize;
 
 /// A table `ports`, of the file or of one node.

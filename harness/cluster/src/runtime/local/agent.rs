@@ -5,10 +5,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use nemesis::agent::intercept::Intercept;
-use nemesis::agent::press::{self, Pressed};
-use nemesis::agent::{AgentCommand, AgentReply, Impair, Press, Probe, Strain};
-use nemesis::{Listener, NodeId, Ports};
+use nemesis_core::agent::intercept::Intercept;
+use nemesis_core::agent::pressure::{self, Pressure};
+use nemesis_core::agent::{AgentCommand, AgentReply, Impair, Press, Probe, Strain};
+use nemesis_core::{Listener, NodeId, Ports};
 
 use super::links::{End, Order};
 use super::probe::{self, Path};
@@ -16,7 +16,7 @@ use super::{LISTENERS, Loopback, address};
 use crate::runtime::lock;
 
 /// CPU and memory that faults are consuming, by node.
-pub type Taken = Mutex<Vec<(NodeId, Pressed)>>;
+pub type Taken = Mutex<Vec<(NodeId, Pressure)>>;
 
 impl Loopback {
     pub(super) async fn execute(&self, node: NodeId, command: &AgentCommand) -> AgentReply {
@@ -110,7 +110,7 @@ impl Loopback {
         Ok(())
     }
 
-    fn cut(&self, cut: &nemesis::agent::Cut) -> Result<Order, String> {
+    fn cut(&self, cut: &nemesis_core::agent::Cut) -> Result<Order, String> {
         Ok(Order::Cut {
             from: self.ends(&cut.from)?,
             spare: cut.spare.clone(),
@@ -166,7 +166,7 @@ impl Loopback {
         &self,
         node: NodeId,
         order: &Probe,
-    ) -> Result<Vec<nemesis::agent::ProbeResult>, String> {
+    ) -> Result<Vec<nemesis_core::agent::ProbeResult>, String> {
         let limit = Duration::from_millis(order.timeout_ms.max(1).into());
         let mut all = Vec::with_capacity(order.to.len());
         for to in &order.to {
@@ -184,11 +184,11 @@ impl Loopback {
 
     fn press(&self, node: NodeId, order: &Press) -> Result<(), String> {
         let mut taken = lock(&self.taken);
-        let same = |(at, pressed): &(NodeId, Pressed)| *at == node && pressed.tag == order.tag;
+        let same = |(at, pressed): &(NodeId, Pressure)| *at == node && pressed.tag == order.tag;
         if taken.iter().any(same) {
             return Ok(());
         }
-        let pressed = Pressed::begin(&order.tag, order.threads_per_cpu, order.mib);
+        let pressed = Pressure::begin(&order.tag, order.threads_per_cpu, order.mib);
         taken.push((node, pressed.map_err(|error| error.to_string())?));
         Ok(())
     }
@@ -196,14 +196,14 @@ impl Loopback {
     /// Releases the CPU and memory that a node's faults consume.
     fn release(&self, node: NodeId, tag: Option<&str>) {
         let mut taken = lock(&self.taken);
-        let mine = |(at, pressed): &(NodeId, Pressed)| {
+        let mine = |(at, pressed): &(NodeId, Pressure)| {
             *at == node && tag.is_none_or(|tag| pressed.tag == tag)
         };
         taken.retain(|pressed| !mine(pressed));
     }
 
     async fn strain(&self, node: NodeId) -> Result<Strain, String> {
-        let stretch = tokio::task::spawn_blocking(press::stretch).await;
+        let stretch = tokio::task::spawn_blocking(pressure::stretch).await;
         let stretch = stretch.map_err(|error| error.to_string())?;
         let mut strain = Strain {
             stretch: stretch.map_err(|error| error.to_string())?,

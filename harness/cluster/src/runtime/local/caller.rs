@@ -10,7 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use nemesis::NodeId;
+use nemesis_core::NodeId;
 
 use super::links::End;
 use crate::runtime::lock;

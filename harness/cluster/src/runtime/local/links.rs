@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use nemesis::NodeId;
-use nemesis::agent::{Manner, RuleStatus};
+use nemesis_core::NodeId;
+use nemesis_core::agent::{Manner, RuleStatus};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{Notify, watch};

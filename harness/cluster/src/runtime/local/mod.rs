@@ -27,8 +27,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{ClusterError, Listener, NodeId, Platform, Ports};
+use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::{ClusterError, Listener, NodeId, Platform, Ports};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 
@@ -254,7 +254,10 @@ impl Network for Loopback {
         noted.map_err(|error| refused("recording the broker's process id", node, error))
     }
 
-    async fn agent(&self, id: NodeId, command: &AgentCommand) -> Result<AgentReply, ClusterError> {
+    async fn agent(&self, id: NodeId, request: &AgentRequest) -> Result<AgentReply, ClusterError> {
+        let what = || format!("the agent's `{}`", request.name());
+        let command = request.command();
+        let command = command.ok_or_else(|| super::refused(what(), id, "it needs a real agent"))?;
         Ok(self.execute(id, command).await)
     }
 

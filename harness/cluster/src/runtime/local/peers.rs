@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 
 use harness_kafka::wire::peers::{PeerProxy, check_protocol};
-use nemesis::NodeId;
-use nemesis::agent::RuleStatus;
-use nemesis::agent::intercept::Intercept;
+use nemesis_core::NodeId;
+use nemesis_core::agent::RuleStatus;
+use nemesis_core::agent::intercept::Intercept;
 
 use crate::runtime::lock;
 

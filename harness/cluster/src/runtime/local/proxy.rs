@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use nemesis::NodeId;
+use nemesis_core::NodeId;
 
 use super::caller::Callers;
 use super::links::{Connection, Direction, End, Links, Route};

@@ -23,8 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis::agent::{AgentCommand, AgentReply, link::Links};
-use nemesis::{ClusterError, Listener, NodeId, Platform, Ports};
+use nemesis_core::agent::{AgentReply, AgentRequest, link::Links};
+use nemesis_core::{ClusterError, Listener, NodeId, Platform, Ports};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, timeout};
 
@@ -244,9 +244,9 @@ impl Network for Bridge {
         Some(self.pods[&node.id].namespace.clone())
     }
 
-    async fn agent(&self, id: NodeId, command: &AgentCommand) -> Result<AgentReply, ClusterError> {
-        let (pod, arguments) = (&self.pods[&id], command.arguments());
-        self.in_pod(id, pod, &arguments, command.name()).await
+    async fn agent(&self, id: NodeId, request: &AgentRequest) -> Result<AgentReply, ClusterError> {
+        let (pod, arguments) = (&self.pods[&id], request.arguments());
+        self.in_pod(id, pod, &arguments, request.name()).await
     }
 
     async fn reach(&self, node: &Node, to: Listener, limit: Duration) -> Option<Duration> {

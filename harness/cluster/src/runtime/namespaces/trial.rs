@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use nemesis::agent::kernel;
+use nemesis_core::agent::kernel;
 use nix::sched::{CloneFlags, unshare};
 
 /// Tries to create namespaces, with links and firewall rules in them. The error includes a remedy.

@@ -7,7 +7,7 @@ use broker::meta::image::Endpoint;
 use broker::net;
 use broker::sim::{Cut, Delay, World, process};
 use futures_util::future::join_all;
-use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, RuleStatus};
+use nemesis_core::agent::{AgentCommand, AgentReply, Probe, ProbeResult, RuleStatus};
 
 use crate::runtime::probing;
 

@@ -13,7 +13,7 @@ use broker::sim::{Fate, Process, World, process};
 use broker::storage::memory::{self, MemoryStorage};
 use broker::types::BrokerId;
 use broker::types::Durability;
-use nemesis::{DiskOrder, NodeId, NodeState, Ports};
+use nemesis_core::{DiskOrder, NodeId, NodeState, Ports};
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;

@@ -21,8 +21,8 @@ use broker::sim::{World, process};
 use broker::storage::Storage as _;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::peers::PeerProxy;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{
+use nemesis_core::agent::{AgentCommand, AgentReply};
+use nemesis_core::{
     ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
     Platform, Ports, Skew, WireCommand, WireStatus,
 };

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use broker::net;
 use broker::sim::process::on_machine;
 use harness_kafka::wire::peers::PeerProxy;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{NodeId, Ports};
+use nemesis_core::agent::{AgentCommand, AgentReply};
+use nemesis_core::{NodeId, Ports};
 
 use super::{SimCluster, address_of};
 use crate::runtime::lock;

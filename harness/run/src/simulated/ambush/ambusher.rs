@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker::moments::Moment;
 use broker::sim::{Cut, Delay, World};
-use nemesis::{Cluster as _, DiskOrder, Listener, NodeId, Ports};
+use nemesis_core::{Cluster as _, DiskOrder, Listener, NodeId, Ports};
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::moments::Moment;
-use nemesis::NodeId;
+use nemesis_core::NodeId;
 use rand::Rng as _;
 use tokio::time::sleep;
 

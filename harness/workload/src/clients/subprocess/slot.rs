@@ -12,7 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis::{ApplicationControl, Blow, Client, Clientele, Struck};
+use nemesis_core::{ApplicationControl, Blow, Client, Clientele, Struck};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 

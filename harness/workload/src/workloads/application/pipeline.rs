@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use checker::history::application::{
+use checker_base::text::plural;
+use checker_history::application::{
     APPLICATION_FAILED, APPLICATION_STALLED, END_OF_OUTPUT, OUTPUT,
 };
-use checker::report::text::plural;
 use harness_base::history::{Kind, Polled};
 use harness_base::payload::NUMBERED;
 use serde_json::{Value as Json, json};

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use checker::history::observation::{NOTE, TESTBED_FAILURE};
+use checker_history::observation::{NOTE, TESTBED_FAILURE};
 use harness_base::program::{Instance, Log, Program};
 use harness_base::signals;
-use nemesis::{Client, NodeState};
+use nemesis_core::{Client, NodeState};
 use nix::sys::signal::Signal;
 use serde::Deserialize;
 use serde_json::Value as Json;

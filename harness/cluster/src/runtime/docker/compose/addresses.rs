@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use bollard::models::EndpointSettings;
-use nemesis::agent::{AgentCommand, ProbeResult};
+use nemesis_core::agent::{AgentCommand, ProbeResult};
 
 /// A container's addresses, by network.
 pub type Addresses = BTreeMap<String, Ipv4Addr>;
@@ -91,8 +91,8 @@ impl AddressBook {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::agent::intercept::Intercept;
-    use nemesis::agent::{Probe, Silence};
+    use nemesis_core::agent::intercept::Intercept;
+    use nemesis_core::agent::{Probe, Silence};
 
     use super::*;
     use crate::runtime::probing::empty_result;

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use bollard::models::{ContainerInspectResponse, EndpointSettings};
 use futures_util::future::{join_all, try_join_all};
-use nemesis::NodeId;
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::cluster::ProcessCommand;
+use nemesis_core::NodeId;
+use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::cluster::ProcessCommand;
 use tokio::sync::Mutex;
 
 use super::addresses::{self, AddressBook};
@@ -98,24 +98,27 @@ impl Agents {
     pub async fn execute(
         self: &Arc<Self>,
         id: NodeId,
-        command: &AgentCommand,
+        request: &AgentRequest,
     ) -> Result<AgentReply, String> {
-        let node = self.node(id)?;
+        let (node, command) = (self.node(id)?, request.command());
         let mut attempts = 0;
         loop {
             // A probe needs something at the other end. A power loss must not wait for that.
-            let is_probe = matches!(command, AgentCommand::Probe(_) | AgentCommand::Flood(_));
+            let is_probe = matches!(
+                command,
+                Some(AgentCommand::Probe(_) | AgentCommand::Flood(_))
+            );
             match is_probe || !self.in_use.load(Ordering::Relaxed) {
                 true => self.attach().await?,
                 false => self.refresh(node).await?,
             }
             let mut state = node.state.lock().await;
-            remember(&mut state.rules, command);
+            command.inspect(|command| remember(&mut state.rules, command));
             let name = state.agent.as_ref().map(|agent| agent.name.clone());
             let name = name.ok_or(format!("container {} keeps restarting", node.container))?;
             // Only commands that change rules must not overlap the replacement of the agent.
             let held = (!is_probe).then_some(state);
-            let response = self.send(node, &name, command).await;
+            let response = self.send(node, &name, request).await;
             drop(held);
             attempts += 1;
             if response.is_ok() || attempts == ATTEMPTS {
@@ -133,10 +136,13 @@ impl Agents {
         &self,
         node: &Node,
         agent: &str,
-        command: &AgentCommand,
+        request: &AgentRequest,
     ) -> Result<AgentReply, String> {
+        let Some(command) = request.command() else {
+            return self.launcher.execute(agent, request).await;
+        };
         let book = lock(&self.book).clone();
-        let translated = book.translate(node.address, command);
+        let translated = book.translate(node.address, command).into();
         let mut response = self.launcher.execute(agent, &translated).await?;
         if let AgentCommand::Probe(probe) = command {
             response.probes = book.results(node.address, &probe.to, response.probes);
@@ -260,7 +266,9 @@ impl Agents {
             return Ok(());
         };
         for command in state.rules.values() {
-            let response = self.send(node, &agent.name, command).await?;
+            let response = self
+                .send(node, &agent.name, &command.clone().into())
+                .await?;
             // The proxy refuses a port that does not respond, as that of a stopped broker.
             if !matches!(command, AgentCommand::Intercept(_)) {
                 response.error.map_or(Ok(()), Err)?;
@@ -286,7 +294,7 @@ impl Agents {
         let launcher = &self.launcher;
         let agent = node.state.lock().await.agent.take();
         if let Some(agent) = agent {
-            let heal = AgentCommand::Heal { tag: None };
+            let heal = AgentCommand::Heal { tag: None }.into();
             let healed = launcher.execute(&agent.name, &heal).await;
             let removed = launcher.remove(agent).await;
             if healed.is_ok_and(|response| response.error.is_none()) {

@@ -8,7 +8,7 @@ use bollard::Docker;
 use bollard::models::{ContainerInspectResponse, ContainerSummary};
 use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt as _;
-use nemesis::cluster::ProcessCommand;
+use nemesis_core::cluster::ProcessCommand;
 
 use super::addresses::{self, Addresses};
 use crate::runtime::docker::engine::{self, ignore_already_in_state};

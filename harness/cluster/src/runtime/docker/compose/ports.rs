@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 
-use nemesis::Ports;
-use nemesis::agent::sidecar::Survey;
+use nemesis_core::Ports;
+use nemesis_core::agent::sidecar::Survey;
 
 use super::containers::Container;
 

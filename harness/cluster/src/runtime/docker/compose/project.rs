@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use futures_util::future::{join_all, try_join_all};
 use harness_kafka::kafka::{Conn, describe_cluster};
 use harness_security::Connector;
-use nemesis::{FaultKind, NodeId, Ports, Service};
+use nemesis_core::{Capability, FaultKind, NodeId, Ports, Service};
 
 use super::containers::Container;
 use super::discovery::{Member, REQUEST_TIMEOUT};
@@ -261,11 +261,14 @@ impl Project {
         let through_host = outbound.find(|it| is_broker(&it.0) && is_published(&it.2));
         let indexes = self.members.iter().map(|it| self.index_of(&it.container));
         let ports = Vec::from_iter(indexes.flatten().filter_map(|at| self.ports(at)));
-        let needs_replication = [FaultKind::PortPartition, FaultKind::DelayWatermark];
-        let why = match kind {
+        let (of_clients, separates) = (
+            kind.needs(Capability::ClientAddresses),
+            kind.needs(Capability::SeparatePorts),
+        );
+        let why = match () {
             _ if !kind.is_of_links() => return None,
-            FaultKind::ClientPartition if self.sees_clients => return None,
-            FaultKind::ClientPartition => {
+            _ if of_clients && self.sees_clients => return None,
+            _ if of_clients => {
                 "clients do not arrive from a network's gateway, so no rule can single them out"
             }
             _ if self.nodes().len() < 2 => "it needs a second broker or a service",
@@ -276,14 +279,14 @@ impl Project {
                      traffic looks like a client's; let the brokers use their service names"
                 ));
             }
-            _ if needs_replication.contains(&kind) && !roles.knows_replication => {
+            _ if kind.needs(Capability::ReplicationPort) && !roles.knows_replication => {
                 "the replication port cannot be identified: it does not speak Kafka's protocol in \
                  plaintext, or there is no replicated topic to show which port is used"
             }
-            FaultKind::PortPartition if ports.iter().any(|it| it.replication == it.client) => {
+            _ if separates && ports.iter().any(|it| it.replication == it.client) => {
                 "clients and replication share one port"
             }
-            FaultKind::PortPartition if ports.iter().any(|it| it.controller == 0) => {
+            _ if separates && ports.iter().any(|it| it.controller == 0) => {
                 "the controller port cannot be identified"
             }
             _ => return None,

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nemesis::cluster::ProcessCommand;
-use nemesis::{DiskOrder, NodeId};
+use nemesis_core::cluster::ProcessCommand;
+use nemesis_core::{DiskOrder, NodeId};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 

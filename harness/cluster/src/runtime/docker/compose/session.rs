@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bollard::Docker;
 use harness_security::Connector;
-use nemesis::journal::Owner;
-use nemesis::{Journal, NodeId};
+use nemesis_core::journal::Owner;
+use nemesis_core::{Journal, NodeId};
 
 use super::agents::Agents;
 use super::containers::Container;

@@ -14,8 +14,8 @@ use bollard::models::{
 };
 use bollard::query_parameters::{AttachContainerOptionsBuilder, CreateContainerOptionsBuilder};
 use futures_util::StreamExt as _;
-use nemesis::agent::sidecar::{READY, Survey};
-use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis_core::agent::sidecar::{READY, Survey};
+use nemesis_core::agent::{AgentReply, AgentRequest};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -163,7 +163,7 @@ impl Launcher {
     }
 
     /// Runs a command in the agent's container of this name.
-    pub async fn execute(&self, name: &str, command: &AgentCommand) -> Result<AgentReply, String> {
-        agent::execute(&self.docker, name, &self.image.words, command).await
+    pub async fn execute(&self, name: &str, request: &AgentRequest) -> Result<AgentReply, String> {
+        agent::execute(&self.docker, name, &self.image.words, request).await
     }
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use bollard::Docker;
 use bollard::models::{ContainerCreateBody, HostConfig, MountPoint, VolumeCreateRequest};
 use bollard::query_parameters::{CreateContainerOptions, UploadToContainerOptionsBuilder};
-use nemesis::NodeId;
+use nemesis_core::NodeId;
 
 use super::containers::inspect;
 use super::project::Project;

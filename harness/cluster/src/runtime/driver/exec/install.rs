@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use harness_base::program::quoted;
-use nemesis::agent::serve::{Greeting, PROTOCOL};
+use nemesis_core::agent::serve::{Greeting, PROTOCOL};
 use object::Endianness;
 use object::elf::FileHeader64;
 use object::read::elf::{FileHeader as _, ProgramHeader as _};

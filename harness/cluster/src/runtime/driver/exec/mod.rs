@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use nemesis::NodeId;
-use nemesis::agent::serve::{self, Greeting, LEASE};
-use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis_core::NodeId;
+use nemesis_core::agent::serve::{self, Greeting, LEASE};
+use nemesis_core::agent::{AgentReply, AgentRequest};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -185,13 +185,13 @@ impl Agents {
         Ok(())
     }
 
-    pub async fn send(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, String> {
+    pub async fn send(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
         let current = lock(&self.nodes).get(&node).map(|it| it.current.clone());
         let mut current = current.ok_or("this node has no agent")?;
         // After the timeout, the reason is in `current`.
         drop(timeout(RESTART_TIMEOUT, current.wait_for(Result::is_ok)).await);
         let agent = current.borrow().clone()?;
-        agent.session.send(command).await
+        agent.session.send(request).await
     }
 
     pub fn network(&self, node: NodeId) -> Option<NodeNetwork> {

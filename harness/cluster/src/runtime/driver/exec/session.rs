@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use harness_security::secrets;
-use nemesis::agent::serve::{HEARTBEAT, Response};
-use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis_core::agent::serve::{HEARTBEAT, Response};
+use nemesis_core::agent::{AgentReply, AgentRequest};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Split};
@@ -99,10 +99,10 @@ impl Session {
         Self { messages, ended }
     }
 
-    pub async fn send(&self, command: &AgentCommand) -> Result<AgentReply, String> {
+    pub async fn send(&self, request: &AgentRequest) -> Result<AgentReply, String> {
         let (respond, response) = oneshot::channel();
         // If the session has ended, this drops `respond`.
-        let _ = (self.messages).send(Message::Request(command.arguments(), respond));
+        let _ = (self.messages).send(Message::Request(request.arguments(), respond));
         match response.await {
             Ok(response) => Ok(response),
             Err(_) => Err(self.ended().await),

@@ -1,0 +1,86 @@
+//! Released methods, which Rust allows only in their types' crate, and the type that they take. See
+//! `harness/src/compat/`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use checker::report::digest::Digest;
+use harness_base::exit::Exit;
+
+use crate::ci::FailOn;
+use crate::confidence::Tally;
+use crate::stored::series::Writer;
+use crate::stored::{self, Setup, Setups};
+
+/// A stored run, with the checker's frozen digest.
+#[derive(Clone, Debug)]
+pub struct Run {
+    pub digest: Digest,
+    pub sort: Arc<Setup>,
+    pub sample: bool,
+    pub slight: bool,
+    pub folder: Option<PathBuf>,
+}
+
+impl From<stored::Run> for Run {
+    fn from(run: stored::Run) -> Self {
+        Self {
+            digest: run.digest.into(),
+            sort: run.sort,
+            sample: run.sample,
+            slight: run.slight,
+            folder: run.folder,
+        }
+    }
+}
+
+impl From<&Run> for stored::Run {
+    fn from(run: &Run) -> Self {
+        Self {
+            digest: (&run.digest).into(),
+            sort: run.sort.clone(),
+            sample: run.sample,
+            slight: run.slight,
+            folder: run.folder.clone(),
+        }
+    }
+}
+
+impl Run {
+    #[must_use]
+    pub fn read(dir: &Path, setups: &mut Setups) -> Option<Self> {
+        stored::Run::read(dir, setups).map(Self::from)
+    }
+
+    #[must_use]
+    pub fn night(&self) -> &str {
+        stored::night(&self.digest.started)
+    }
+}
+
+impl FailOn {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holds(&self, run: &Digest) -> bool {
+        self.matches(&run.into())
+    }
+
+    #[doc(hidden)]
+    pub fn exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
+        self.worst_exit(&Vec::from_iter(runs.into_iter().map(Into::into)))
+    }
+}
+
+impl Tally {
+    #[doc(hidden)]
+    pub fn of<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
+        Self::of_runs(&Vec::from_iter(runs.into_iter().map(Into::into)))
+    }
+}
+
+impl Writer {
+    #[doc(hidden)]
+    pub fn add(&mut self, run: &Run, last: bool) -> std::io::Result<()> {
+        self.append(&run.into(), last)
+    }
+}

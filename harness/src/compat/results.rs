@@ -1,0 +1,36 @@
+//! Stored runs and their index, with the checker's frozen digest.
+
+pub mod stored {
+    pub use harness_results::compat::Run;
+    pub use harness_results::stored::*;
+
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct Found {
+        pub runs: Vec<Run>,
+        pub series: Vec<series::Progress>,
+        pub unreadable: Vec<String>,
+    }
+
+    #[must_use]
+    pub fn find(dir: &std::path::Path, depth: usize) -> Found {
+        let found = harness_results::stored::find(dir, depth);
+        Found {
+            runs: found.runs.into_iter().map(Run::from).collect(),
+            series: found.series,
+            unreadable: found.unreadable,
+        }
+    }
+}
+
+pub mod index {
+    pub use self::report_to_github as tell_github;
+    use checker::report::digest::Digest;
+    use harness_results::compat::Run;
+    pub use harness_results::index::*;
+
+    pub fn report_to_github(runs: &[Run], red: &dyn Fn(&Digest) -> bool) {
+        let runs = Vec::from_iter(runs.iter().map(Into::into));
+        harness_results::index::report_to_github(&runs, &|run| red(&run.clone().into()));
+    }
+}
