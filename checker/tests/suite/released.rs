@@ -95,10 +95,11 @@ fn the_released_functions_report_every_anomaly() {
             findings
         };
         assert!(findings.total(kind) > 0, "{name}");
-        assert!(
-            findings.get(kind).is_some() || !current.has(case.kind),
-            "{name}"
-        );
+        // For lists, only the verdict forbids the types that no model allows.
+        let by_verdict = options.model == Model::ListAppend
+            && checker_verdict::lists::under_every_model(case.kind).is_some();
+        let is_forbidden = findings.get(kind).is_some() || by_verdict;
+        assert!(is_forbidden || !current.has(case.kind), "{name}");
     }
 }
 
