@@ -222,9 +222,10 @@ fn measure(kind: &Kind, operations: u64, dir: &Path, goals: Option<&mut Goals>) 
     if thread::available_parallelism().is_ok_and(|cores| cores.get() == 2) {
         let faster = wall_of_one / wall;
         let what = format!("{name}: times as fast on two cores as on one");
-        let goal = match faster < CORES_MIN {
-            true => worth_of_two_cores(&path, plan.model).clamp(CORES_WORTH_MIN, CORES_MIN),
-            false => CORES_MIN,
+        let goal = if faster < CORES_MIN {
+            worth_of_two_cores(&path, plan.model).clamp(CORES_WORTH_MIN, CORES_MIN)
+        } else {
+            CORES_MIN
         };
         goals.judge(&what, faster, goal, faster >= goal);
     }

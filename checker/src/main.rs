@@ -71,9 +71,10 @@ fn run(command: &Command) -> anyhow::Result<u8> {
         Command::Trace(arguments) => write_out(&arguments.run()?).map(|()| 0),
         Command::ConsumeCounts { path, json } => {
             let counts = consume_counts(&read_path(path)?);
-            let text = match json {
-                true => serde_json::to_string(&counts).context("counts are JSON")? + "\n",
-                false => print::consume_counts(&counts),
+            let text = if *json {
+                serde_json::to_string(&counts).context("counts are JSON")? + "\n"
+            } else {
+                print::consume_counts(&counts)
             };
             write_out(&text)?;
             Ok(0)
@@ -128,9 +129,10 @@ fn to_explain(path: &Path, finding: &str) -> Option<String> {
     })?;
     let quoted = |text: &str| {
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
-        match !text.is_empty() && text.chars().all(plain) {
-            true => text.to_owned(),
-            false => format!("'{}'", text.replace('\'', r"'\''")),
+        if !text.is_empty() && text.chars().all(plain) {
+            text.to_owned()
+        } else {
+            format!("'{}'", text.replace('\'', r"'\''"))
         }
     };
     let history = arguments
@@ -166,9 +168,10 @@ fn run_convert(path: &Path, output: &Path) -> anyhow::Result<u8> {
         out.flush().map_err(|error| unwritable(output, &error))?;
         Ok(whole)
     };
-    let whole = match output == Path::new("-") {
-        true => translate(&mut ExitOnBrokenPipe(std::io::stdout().lock()))?,
-        false => into_file(output, translate)?,
+    let whole = if output == Path::new("-") {
+        translate(&mut ExitOnBrokenPipe(std::io::stdout().lock()))?
+    } else {
+        into_file(output, translate)?
     };
     if !whole {
         eprintln!("checker: {name} is truncated; the complete events were converted");

@@ -17,7 +17,7 @@ use crate::findings::{Finding, Findings};
 use crate::list_append::index::Lists;
 use crate::lookup::{Claim, Lookup};
 use crate::need::Need;
-use crate::promise::{Guarantee, ProfileId, Rule};
+use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule};
 
 /// The definition of an anomaly.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,8 @@ pub struct Anomaly {
     pub cause: &'static str,
     /// A one-line illustration, as a row of offsets.
     pub sketch: &'static str,
-    /// A report shows lower ranks first, and an index files a failed run under its lowest.
+    /// The severity: every output leads with the lowest rank. Ranks from 600 on are for
+    /// [`Tag::Liveness`].
     pub rank: u16,
     /// Describes one finding in a sentence. `None` for cycles, which are explained edge by edge.
     pub describe: Option<fn(&Json) -> String>,
@@ -45,6 +46,29 @@ pub struct Anomaly {
 }
 
 impl Anomaly {
+    /// The base of every definition. It must set the texts and the rank, which are blank here.
+    pub(crate) const BASE: Anomaly = Anomaly {
+        name: "",
+        title: "",
+        meaning: "",
+        cause: "",
+        sketch: "",
+        rank: 0,
+        describe: None,
+        hint: None,
+        logs: None,
+        lists: None,
+    };
+
+    /// The base of an anomaly that logs can show.
+    pub(crate) const fn in_logs(logs: InLogs) -> Anomaly {
+        let logs = Some(logs);
+        Anomaly {
+            logs,
+            ..Anomaly::BASE
+        }
+    }
+
     /// The same anomaly under another name.
     pub(crate) const fn variant(self, name: &'static str) -> Anomaly {
         Anomaly { name, ..self }
@@ -77,6 +101,23 @@ pub struct InLogs {
     pub picture: Picture,
     pub(crate) search: Search,
     pub(crate) recheck: Recheck,
+}
+
+impl InLogs {
+    /// The base of every definition for logs. It must set `promise` and `counted`.
+    pub(crate) const fn found_by(search: Search, recheck: Recheck) -> InLogs {
+        InLogs {
+            promise: rule(Allowed::Never, "", ""),
+            exceptions: &[],
+            guarantee: None,
+            tags: &[],
+            needs: &[],
+            counted: Counted::Once(""),
+            picture: Picture::Offsets,
+            search,
+            recheck,
+        }
+    }
 }
 
 /// An anomaly in lists. [`crate::list_append::models`] defines which consistency models rule it

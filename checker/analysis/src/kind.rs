@@ -4,15 +4,15 @@ use crate::list::every_anomaly;
 
 macro_rules! kinds {
     ($($file:ident: $($kind:ident $(= $variant:ident)?),+;)*) => {
-        /// An anomaly type, ordered from the most severe.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        /// An anomaly type. Of two types, the more severe one compares as the lesser.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]
         pub enum Kind {
             $($(#[doc = concat!("See `anomalies/", stringify!($file), ".rs`.")] $kind,)+)*
         }
 
         impl Kind {
-            /// Every type.
+            /// Every type, in no order of severity.
             pub const ALL: &'static [Kind] = &[$($(Kind::$kind,)+)*];
 
             /// The file of `anomalies/` that defines it.

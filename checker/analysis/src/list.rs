@@ -4,8 +4,8 @@
 /// Passes the list to another macro.
 ///
 /// Each line names a file in `anomalies/` and the [`crate::Kind`] of its `ANOMALY`; a variant names
-/// its own constant. A verdict lists anomalies in this order, most severe first. Analyses that
-/// share a kind of search also run in this order.
+/// its own constant. Analyses that share a kind of search run in this order. Severity is the
+/// definition's `rank`, and does not depend on it.
 macro_rules! every_anomaly {
     ($then:ident) => {
         $then! {

@@ -314,9 +314,10 @@ impl AppliedProfile {
     /// Like [`Profile::explain`], but cites `--anomalies` if that is why the type is forbidden.
     #[must_use]
     pub fn explain(&self, kind: Kind, allowed: bool) -> String {
-        match !allowed && self.always_forbidden.contains(&kind) {
-            true => "--anomalies forbids it, regardless of the profile".to_owned(),
-            false => self.profile.explain(kind, allowed),
+        if !allowed && self.always_forbidden.contains(&kind) {
+            "--anomalies forbids it, regardless of the profile".to_owned()
+        } else {
+            self.profile.explain(kind, allowed)
         }
     }
 }

@@ -144,9 +144,10 @@ fn significant(x: f64, unit: &str) -> String {
         _ => 0,
     };
     let number = format!("{x:.decimals$}");
-    let number = match number.contains('.') {
-        true => number.trim_end_matches('0').trim_end_matches('.'),
-        false => &number,
+    let number = if number.contains('.') {
+        number.trim_end_matches('0').trim_end_matches('.')
+    } else {
+        &number
     };
     format!("{number} {unit}")
 }
@@ -217,9 +218,32 @@ pub fn capitalised(text: &str) -> String {
     first.chain(letters).collect()
 }
 
+/// Breaks text at white space into lines that fit. A word that does not fit has a line to itself.
+pub fn wrap(text: &str, fits: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut words = text.split_whitespace();
+    let (mut lines, mut line) = (Vec::new(), words.next().unwrap_or_default().to_owned());
+    for word in words {
+        let longer = format!("{line} {word}");
+        if fits(&longer) {
+            line = longer;
+        } else {
+            lines.push(std::mem::replace(&mut line, word.to_owned()));
+        }
+    }
+    lines.push(line);
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_is_wrapped_between_words() {
+        let wrapped = |text| wrap(text, |line| line.len() <= 5);
+        assert_eq!(wrapped("a  bcd overlong e"), ["a bcd", "overlong", "e"]);
+        assert_eq!(wrapped(""), [""]);
+    }
 
     #[test]
     fn markup_and_control_characters_are_escaped() {

@@ -55,9 +55,10 @@ struct Layout {
 
 impl Layout {
     fn new(count: usize) -> Layout {
-        match count <= ON_A_CIRCLE {
-            true => Layout::circle(count),
-            false => Layout::columns(count),
+        if count <= ON_A_CIRCLE {
+            Layout::circle(count)
+        } else {
+            Layout::columns(count)
         }
     }
 
@@ -311,19 +312,13 @@ fn head((fx, fy): Point, (x, y): Point, ink: Ink) -> Shape {
     }
 }
 
-/// Wraps a sentence to the picture's width.
+/// Wraps a sentence to the picture's width, and indents every line but the first.
 fn wrap(text: &str) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split(' ') {
-        let last = lines.last_mut().expect("there is always a line");
-        let longer = format!("{last} {word}");
-        if last.is_empty() {
-            last.push_str(word);
-        } else if font::width(&longer, 12.5, false) < WIDTH - 2.0 * MARGIN {
-            *last = longer;
-        } else {
-            lines.push(format!("    {word}"));
-        }
+    let indented = |line: &str| format!("    {line}");
+    let fits = |line: &str| font::width(&indented(line), 12.5, false) < WIDTH - 2.0 * MARGIN;
+    let mut lines = checker_base::text::wrap(text, fits);
+    for line in &mut lines[1..] {
+        *line = indented(line);
     }
     lines
 }

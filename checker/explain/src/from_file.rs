@@ -93,9 +93,10 @@ fn whole(path: &Path, options: &Options) -> Result<Option<History>, CheckError> 
 fn of_key(path: &Path, options: &Options, key: &str) -> Result<History, CheckError> {
     let wanted = FxHashSet::from_iter([key.to_owned()]);
     let (history, selection) = read_part(path, Selection::new(bound(options), Some(wanted)))?;
-    match selection.too_large.is_empty() {
-        true => Ok(history),
-        false => Err(too_large(&format!("key {key} alone does not fit either"))),
+    if selection.too_large.is_empty() {
+        Ok(history)
+    } else {
+        Err(too_large(&format!("key {key} alone does not fit either")))
     }
 }
 

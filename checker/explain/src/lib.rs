@@ -217,9 +217,10 @@ fn pick<'f>(
         let found: Vec<_> = found
             .map(|(kind, found)| format!("{} ({})", kind.name(), found.total))
             .collect();
-        message += &match found.is_empty() {
-            true => ", or any other anomaly".to_owned(),
-            false => format!("; it shows {}", found.join(", ")),
+        message += &if found.is_empty() {
+            ", or any other anomaly".to_owned()
+        } else {
+            format!("; it shows {}", found.join(", "))
         };
         if needs_ww_deps {
             message += "; write cycles are checked only with --ww-deps";
@@ -249,9 +250,10 @@ impl Inputs<'_, '_> {
         let operations = Operations::new(self.history, &named);
         let is_cycle = detail.get("cycle").is_some();
         let witness = self.witness.indices(self.history);
-        let mut steps = match is_cycle {
-            true => steps::of_cycle(&operations, &detail, &witness),
-            false => steps::of_operations(&operations, &detail, &witness),
+        let mut steps = if is_cycle {
+            steps::of_cycle(&operations, &detail, &witness)
+        } else {
+            steps::of_operations(&operations, &detail, &witness)
         };
         if let Some(of_input) = observed::of_input(self.history, &detail) {
             let step = |(at, what): (Moment, String)| Step {
@@ -260,9 +262,10 @@ impl Inputs<'_, '_> {
             };
             steps = of_input.into_iter().map(step).collect();
         }
-        let picture = match is_cycle {
-            true => cycle::picture(name.kind, &operations, &detail, &steps),
-            false => self.picture(name.kind, &detail, &named),
+        let picture = if is_cycle {
+            cycle::picture(name.kind, &operations, &detail, &steps)
+        } else {
+            self.picture(name.kind, &detail, &named)
         };
         let sentence = match &self.story {
             Some(story) => story.sentence.clone(),

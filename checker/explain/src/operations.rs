@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use checker_base::text::moment;
-use checker_history::deletion::DELETE_RECORDS;
-use checker_history::{Function, History, Op, OpId, Outcome};
+use checker_history::{Function, History, Op, OpId, Outcome, named, observation};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
@@ -27,7 +26,7 @@ pub struct Operation {
     pub completed: i64,
     /// Its micro-ops.
     pub value: Json,
-    /// Its other fields: `error`, `group`, `producer`, ...
+    /// Its extra fields, which stand beside its value: `error`, `group`, `producer`, ...
     #[serde(flatten)]
     pub beside: Map<String, Json>,
 }
@@ -123,9 +122,9 @@ pub fn outcome(op: &Op) -> &'static str {
 
 pub fn function(history: &History, op: &Op) -> &'static str {
     match op.function {
-        // Deletions and observations are the only such operations that the history keeps.
-        _ if history.function_name(op) == DELETE_RECORDS => DELETE_RECORDS,
-        Function::Other => checker_history::observation::OBSERVATION,
+        // Named operations and observations are the only such operations that the history keeps.
+        Function::Other => named::operation(history.function_name(op))
+            .map_or(observation::OBSERVATION, |operation| operation.name),
         function => function.name(),
     }
 }

@@ -3,8 +3,8 @@
 use checker_analysis::Kind;
 use checker_base::text::{clip, duration, in_words, moment};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
-use checker_history::{FaultStage, History, Moment, Op, RunKind};
-use checker_verdict::fault_label;
+use checker_history::{History, Op, RunKind};
+use checker_verdict::{fault_label, timeline};
 use serde_json::Value as Json;
 
 use crate::cells::outcome_ink;
@@ -81,20 +81,14 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
 
 /// The last faults, each from its request to its verified healing.
 fn faults(history: &History) -> Vec<Bar> {
-    let time = |at: Moment| at.time;
-    let asked = history
-        .nemesis
-        .iter()
-        .filter(|step| step.step == FaultStage::Asked);
-    let all = asked.map(|asked| {
-        let mut later = history.nemesis.iter().filter(|step| step.id == asked.id);
-        let over = later.rfind(|step| step.step == FaultStage::Verified);
-        Bar {
-            from: time(asked.at),
-            to: over.map_or(time(asked.at), |step| time(step.at)),
+    let all = timeline(history).into_iter().filter_map(|fault| {
+        let (from, window) = (fault.window.asked?, fault.window);
+        Some(Bar {
+            from,
+            to: window.verified.unwrap_or(from),
             ink: Ink::Muted,
-            head: fault_label(&clip(&asked.id, 12), &clip(&asked.fault, 20)),
-        }
+            head: fault_label(&clip(&window.id, 12), &clip(&window.fault, 20)),
+        })
     });
     let all: Vec<Bar> = all.collect();
     let skipped = all.len().saturating_sub(FAULTS);

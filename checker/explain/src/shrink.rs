@@ -312,9 +312,10 @@ impl Search<'_> {
         }
         let facts = Facts::derive(&part, self.dialect);
         // A forbidden finding must also be forbidden in the witness.
-        let applied = match self.forbidden {
-            true => AppliedProfile::new(&part, &self.options).ok(),
-            false => None,
+        let applied = if self.forbidden {
+            AppliedProfile::new(&part, &self.options).ok()
+        } else {
+            None
         };
         let judge: &dyn Judge = match &applied {
             Some(applied) => applied,
@@ -400,9 +401,10 @@ impl Search<'_> {
         let named = points_at(&detail);
         let keys = self.keys(&detail);
         let values = self.values(&detail);
-        let observers = match level >= Level::SameKeys {
-            true => self.observing(&keys),
-            false => FxHashSet::default(),
+        let observers = if level >= Level::SameKeys {
+            self.observing(&keys)
+        } else {
+            FxHashSet::default()
         };
         let ops = self.history.iter().filter(|&(id, op)| {
             if level == Level::Everything {

@@ -15,6 +15,7 @@ pub mod deletion;
 pub mod edn;
 pub mod events;
 mod key;
+pub mod named;
 pub mod observation;
 mod op;
 pub mod read;

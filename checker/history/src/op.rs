@@ -73,7 +73,7 @@ pub enum Function {
     Crash,
     /// A step of a fault.
     Nemesis,
-    /// Anything else: counted and skipped.
+    /// Anything else. Observations and some named operations are kept; the rest is only counted.
     Other,
 }
 

@@ -82,17 +82,4 @@ impl History {
         let millis = detail.and_then(|it| it.other.get(READ_MS)?.as_u64());
         Duration::from_millis(millis.unwrap_or(0))
     }
-
-    /// Removes the entries of the messages that `keeps` does not select.
-    pub(crate) fn retain_keyed(&self, detail: &mut Detail, keeps: impl Fn(KeyId, Value) -> bool) {
-        for field in [RECORD_KEYS, TOMBSTONES] {
-            let by_key = detail.other.get_mut(field).and_then(Json::as_object_mut);
-            for (name, list) in by_key.into_iter().flatten() {
-                if let Some((key, list)) = self.keys().find(name).zip(list.as_array_mut()) {
-                    let value = |entry: &Json| self.values().find(entry.get(0).unwrap_or(entry));
-                    list.retain(|entry| value(entry).is_some_and(|it| keeps(key, it)));
-                }
-            }
-        }
-    }
 }

@@ -90,7 +90,7 @@ impl History {
         op.runs = (runs, part.runs.len() as u32 - runs);
         if let Some(detail) = self.detail(&op) {
             let mut detail = Detail::clone(detail);
-            self.retain_keyed(&mut detail, keeps);
+            self.retain_listed(&mut detail, keeps);
             part.details.push(detail);
             op.detail = part.details.len() as u32 - 1;
         } else {

@@ -95,7 +95,12 @@ impl History {
             if op.outcome != Outcome::Open {
                 event.remove("error");
                 event.remove("rebalance-log");
-                event.remove(crate::transactions::UNANSWERED);
+                for field in crate::named::FIELDS
+                    .iter()
+                    .filter(|it| !it.is_of_invocation)
+                {
+                    event.remove(field.name);
+                }
                 if detail.producer_told_late {
                     event.remove("producer");
                 }
@@ -139,7 +144,7 @@ impl History {
         }
     }
 
-    /// The value of an observation or a deletion.
+    /// The value of an observation or a named operation.
     fn stored_value(&self, op: &Op) -> Json {
         let value = self.detail(op).and_then(|of| of.other.get("value"));
         value.cloned().unwrap_or(Json::Null)
@@ -209,9 +214,12 @@ impl History {
             let records = self.records(run);
             let value = |record: &Record| self.values.json(record.value);
             match run.kind {
-                RunKind::Send => ops.extend(records.iter().map(|record| match invocation {
-                    true => json!(["send", key, value(record)]),
-                    false => json!(["send", key, [record.offset(), value(record)]]),
+                RunKind::Send => ops.extend(records.iter().map(|record| {
+                    if invocation {
+                        json!(["send", key, value(record)])
+                    } else {
+                        json!(["send", key, [record.offset(), value(record)]])
+                    }
                 })),
                 RunKind::Poll => {
                     if poll != Some(run.micro_op()) {

@@ -27,7 +27,8 @@ pub struct Folder {
     pub schedule: Option<Json>,
     /// `run.json`.
     pub run: Option<Json>,
-    /// `power.json`: the statistical power of this run and those with the same setup.
+    /// `power.json`: the confidence that this run and those with the same setup give. It has
+    /// nothing to do with power losses.
     pub power: Option<Json>,
     /// `metrics.jsonl`.
     pub metrics: Metrics,

@@ -41,9 +41,10 @@ impl Explain {
                 Ok(true)
             })?;
         }
-        let text = match self.shown.json {
-            true => serde_json::to_string(&result).context("an explanation is JSON")? + "\n",
-            false => story + &print::explanation(&result),
+        let text = if self.shown.json {
+            serde_json::to_string(&result).context("an explanation is JSON")? + "\n"
+        } else {
+            story + &print::explanation(&result)
         };
         Ok(text)
     }
@@ -55,9 +56,10 @@ impl Trace {
         let options = with_stored_profile(&self.path, self.by.options());
         let result = trace_path(&self.path, &options, &self.key, &self.value)?;
         draw(&self.shown, &result.picture)?;
-        let text = match self.shown.json {
-            true => serde_json::to_string(&result).context("a story is JSON")? + "\n",
-            false => print::trace(&result),
+        let text = if self.shown.json {
+            serde_json::to_string(&result).context("a story is JSON")? + "\n"
+        } else {
+            print::trace(&result)
         };
         Ok(text)
     }

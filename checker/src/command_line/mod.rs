@@ -240,15 +240,16 @@ impl Generate {
     /// Explains why an anomaly was not injected.
     pub fn why_not(&self, injection: Injection) -> String {
         let name = injection.name();
-        match injection.shown_by(self.model.model()) {
-            false => format!(
-                "no {name} was injected: histories of this --model cannot show it; try the other one"
-            ),
-            true => format!(
+        if injection.shown_by(self.model.model()) {
+            format!(
                 "no {name} was injected, by chance; try a higher --inject-rate (now {}), more \
                  --operations or another --seed",
                 self.inject_rate
-            ),
+            )
+        } else {
+            format!(
+                "no {name} was injected: histories of this --model cannot show it; try the other one"
+            )
         }
     }
 

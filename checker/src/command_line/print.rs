@@ -193,9 +193,10 @@ pub fn explanation(result: &Explanation) -> String {
         witness.push(format!("and {more} more"));
     }
     if !witness.is_empty() {
-        let few = match result.witness_is_minimal {
-            true => "Minimal set of operations that shows it",
-            false => "Operations that show it (the search for a smaller set was abandoned)",
+        let few = if result.witness_is_minimal {
+            "Minimal set of operations that shows it"
+        } else {
+            "Operations that show it (the search for a smaller set was abandoned)"
         };
         write_line(&mut text, &format!("\n{few}: {}.", witness.join(", ")));
     }
@@ -216,12 +217,13 @@ pub fn explanation(result: &Explanation) -> String {
 pub fn trace(result: &Trace) -> String {
     let mut text = format!("{}\n\n", plain(&result.story.sentence));
     evidence(&mut text, &result.story.evidence);
-    match result.findings.is_empty() {
-        true => text += "\nNo finding involves this message.\n",
-        false => write_line(
+    if result.findings.is_empty() {
+        text += "\nNo finding involves this message.\n"
+    } else {
+        write_line(
             &mut text,
             &format!("\nFindings: {}", result.findings.join(", ")),
-        ),
+        )
     }
     operations(&mut text, result.operations.iter());
     text

@@ -195,9 +195,12 @@ pub fn conclude(
 fn excerpt(history: &History, summary: &Summary) -> Option<String> {
     let kind = history.excerpt_for().and_then(Kind::named)?.name();
     let shown = summary.findings.allowed().next().is_some();
-    (summary.verdict == Conclusion::Valid).then(|| match shown {
-        true => format!("Valid: this excerpt shows `{kind}`, which the profile allows."),
-        false => format!("Valid: this excerpt was meant to show `{kind}`, but does not."),
+    (summary.verdict == Conclusion::Valid).then(|| {
+        if shown {
+            format!("Valid: this excerpt shows `{kind}`, which the profile allows.")
+        } else {
+            format!("Valid: this excerpt was meant to show `{kind}`, but does not.")
+        }
     })
 }
 
@@ -343,9 +346,10 @@ fn deleted(facts: &Facts, evidence: &Evidence) -> u64 {
             let unread = message.acknowledged() && !message.read();
             unread && last != NONE && key.log.offsets.at(last) < start
         };
-        match start > 0 {
-            true => key.messages.iter().filter(gone).count() as u64,
-            false => 0,
+        if start > 0 {
+            key.messages.iter().filter(gone).count() as u64
+        } else {
+            0
         }
     };
     facts.keys.iter().map(of_key).sum()

@@ -1,4 +1,5 @@
-//! The faults of a run: when each was in effect, and what happened meanwhile.
+//! The faults of a run: when each was in effect, and what happened meanwhile. The verdict, its
+//! explanations and the report all use this [`timeline`].
 //!
 //! A fault's window begins when its effect is observed and ends when its healing is verified. Only
 //! the order of events is used for decisions; times are for display.
@@ -91,6 +92,8 @@ pub fn fault_count(count: usize, kind: &str) -> String {
 pub struct Fault {
     /// The summary stored in the verdict.
     pub window: FaultWindow,
+    /// The positions of its steps in [`History::nemesis`].
+    steps: Vec<usize>,
     /// The fault's first event.
     pub asked: u32,
     /// When its effect was observed, if ever.
@@ -108,6 +111,11 @@ pub struct Fault {
 }
 
 impl Fault {
+    /// Its steps, in order.
+    pub fn steps<'a>(&self, history: &'a History) -> impl Iterator<Item = &'a NemesisStep> {
+        self.steps.iter().map(|&at| &history.nemesis[at])
+    }
+
     /// Whether the fault was in effect at that event.
     #[must_use]
     pub fn in_force(&self, seq: u32) -> bool {
@@ -146,9 +154,9 @@ impl Fault {
 
 /// Groups the nemesis steps into faults, in the order in which they were requested.
 #[must_use]
-pub fn faults(history: &History, watermarks: &Watermarks) -> Vec<Fault> {
+pub fn timeline(history: &History) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
-    for step in &history.nemesis {
+    for (position, step) in history.nemesis.iter().enumerate() {
         let known = faults
             .iter()
             .position(|fault| fault.window.id == step.id && fault.window.fault == step.fault);
@@ -156,8 +164,16 @@ pub fn faults(history: &History, watermarks: &Watermarks) -> Vec<Fault> {
             faults.push(begin(step));
             faults.len() - 1
         });
+        faults[at].steps.push(position);
         apply_step(&mut faults[at], step);
     }
+    faults
+}
+
+/// The [`timeline`], with the leader changes and the acknowledgements during each fault.
+#[must_use]
+pub fn faults(history: &History, watermarks: &Watermarks) -> Vec<Fault> {
+    let mut faults = timeline(history);
     for at in 0..faults.len() {
         faults[at].window.leader_changes = leader_changes(history, watermarks, &faults, at);
     }
@@ -179,6 +195,7 @@ fn begin(step: &NemesisStep) -> Fault {
             leader_changes: 0,
             acknowledged: 0,
         },
+        steps: Vec::new(),
         asked: step.at.seq,
         effective: None,
         healed: None,
@@ -297,15 +314,8 @@ fn leader_changes(history: &History, watermarks: &Watermarks, faults: &[Fault], 
         .map(|phase| phase.at.seq)
         .find(|&seq| seq > from);
     let until = next.unwrap_or(u32::MAX).min(restart.unwrap_or(u32::MAX));
-    let partition = history
-        .nemesis
-        .iter()
-        .filter(|step| step.id == fault.window.id && step.fault == fault.window.fault)
-        .find_map(|step| {
-            step.value
-                .get("partition")
-                .filter(|partition| !partition.is_null())
-        });
+    let mut named = fault.steps(history).map(|step| &step.value["partition"]);
+    let partition = named.find(|partition| !partition.is_null());
     let scope = watermarks.iter().filter(|&(key, _)| {
         partition.is_none_or(|partition| is_partition(history.keys().name(key), partition))
     });

@@ -245,9 +245,7 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
             .findings
             .first()
             .and_then(|it| it.split('/').next());
-        first
-            .and_then(Kind::named)
-            .map(|kind| (kind.is(Tag::Liveness), kind.definition().rank))
+        first.and_then(Kind::named)
     });
     add_types(&mut sum.anomalies, part.anomalies, options.limit);
     add_types(&mut sum.allowed, part.allowed, options.limit);

@@ -36,7 +36,7 @@ use serde_json::{Map, Value as Json};
 pub use application::Blame;
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
-pub use faults::{fault_count, fault_label, fault_name};
+pub use faults::{Fault, fault_count, fault_label, fault_name, timeline};
 pub use incident::{Incident, Step};
 
 /// The overall result of a run. If several apply, the first in this order is reported.

@@ -147,9 +147,10 @@ pub fn clause(kind: Kind, demand: &Demand) -> String {
     let (weakest, _) = models::ruled_out([kind.name()]);
     let weakest: Vec<_> = weakest.into_iter().collect();
     let weakest = weakest.join(", ");
-    match weakest.is_empty() || weakest == models {
-        true => format!("violates the required {models}"),
-        false => format!("{models} was required, and this violates even {weakest}"),
+    if weakest.is_empty() || weakest == models {
+        format!("violates the required {models}")
+    } else {
+        format!("{models} was required, and this violates even {weakest}")
     }
 }
 
@@ -184,9 +185,10 @@ fn sentence(
                 .iter()
                 .filter(|model| !demand.models.contains(&model.as_str()));
             let even: Vec<&str> = even.map(String::as_str).collect();
-            let even = match even.is_empty() {
-                true => String::new(),
-                false => format!("; {they_are} not even {}", even.join(", nor ")),
+            let even = if even.is_empty() {
+                String::new()
+            } else {
+                format!("; {they_are} not even {}", even.join(", nor "))
             };
             if demand.models.is_empty() {
                 return format!("Invalid: {these} show what --anomalies forbids{even}.");

@@ -132,23 +132,21 @@ fn dead_broker(summary: &Summary) -> Option<Kind> {
 
 fn stalled(summary: &Summary) -> String {
     let dead = dead_broker(summary);
-    let parts: Vec<_> = Kind::tagged(Tag::Liveness)
-        .filter(|&kind| Some(kind) != dead || summary.findings.total(kind) > 1)
-        .filter_map(|kind| {
-            summary
-                .findings
-                .get(kind)
-                .map(|found| phrase(kind, found.total))
-        })
+    let parts: Vec<_> = (summary.findings.forbidden())
+        .filter(|(kind, _)| kind.is(Tag::Liveness))
+        .filter(|&(kind, _)| Some(kind) != dead || summary.findings.total(kind) > 1)
+        .map(|(kind, found)| phrase(kind, found.total))
         .collect();
     let mut allowed = summary.findings.allowed();
-    let proven = match allowed.any(|(kind, _)| kind.is(Tag::Loss)) {
-        true => "nothing is proven lost beyond what these settings allow",
-        false => "nothing is proven lost",
+    let proven = if allowed.any(|(kind, _)| kind.is(Tag::Loss)) {
+        "nothing is proven lost beyond what these settings allow"
+    } else {
+        "nothing is proven lost"
     };
-    let but = match parts.is_empty() {
-        true => String::new(),
-        false => format!(", but {}", joined(&parts)),
+    let but = if parts.is_empty() {
+        String::new()
+    } else {
+        format!(", but {}", joined(&parts))
     };
     match summary.because.first().filter(|_| dead.is_some()) {
         Some(what) => format!(

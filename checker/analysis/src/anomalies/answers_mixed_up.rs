@@ -17,9 +17,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "request 7  ·  response 8",
     rank: 212,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -28,17 +26,13 @@ const IN_LOGS: InLogs = InLogs {
         "responses on a connection are sent in request order",
         "Kafka protocol guide, Network",
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Keyless],
-    needs: &[],
     counted: Counted::Each(
         "response had the wrong correlation id",
         "responses had the wrong correlation id",
     ),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

@@ -16,9 +16,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "fault  ·  exit 1",
     rank: 550,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -27,14 +25,10 @@ const IN_LOGS: InLogs = InLogs {
         "the application succeeds",
         source::APPLICATION,
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Keyless],
-    needs: &[],
     counted: Counted::Once("the application failed"),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

@@ -24,11 +24,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
               the faults.",
     cause: "The application hangs, or is slower than its input, or reads or writes another topic.",
     sketch: "in 1 2 3  ·  out 1  ·  nothing more",
-    rank: 560,
+    rank: 660,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -37,14 +35,10 @@ const IN_LOGS: InLogs = InLogs {
         "the application makes progress once the faults are healed",
         source::APPLICATION,
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Liveness],
-    needs: &[],
     counted: Counted::Once("the application stopped making progress"),
     picture: Picture::Recovery,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
@@ -75,8 +69,9 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 fn describe(witness: &Json) -> String {
-    match has(witness, "key") {
-        true => pipeline::inputs(witness, "has", "have") + " no output, nor does any later input.",
-        false => observed::describe(witness),
+    if has(witness, "key") {
+        pipeline::inputs(witness, "has", "have") + " no output, nor does any later input."
+    } else {
+        observed::describe(witness)
     }
 }

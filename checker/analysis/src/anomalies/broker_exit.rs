@@ -15,11 +15,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     meaning: "A broker process exited although no fault stopped it.",
     cause: "A failed assertion, an uncaught exception, or lack of memory.",
     sketch: "running  ·  exit code 1",
-    rank: 335,
+    rank: 635,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -28,14 +26,12 @@ const IN_LOGS: InLogs = InLogs {
         "a broker keeps running unless it is stopped",
         "this checker: stalled, not invalid",
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Recovery),
     tags: &[Tag::Liveness, Tag::Keyless],
     needs: &[Need::BrokerProcesses],
     counted: Counted::Each("broker exited unexpectedly", "brokers exited unexpectedly"),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

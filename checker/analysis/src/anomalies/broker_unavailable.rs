@@ -16,11 +16,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     meaning: "A broker did not serve clients again after a restart, or after a fault was healed.",
     cause: "It cannot recover its log, or cannot register with the controller.",
     sketch: "started  ·  no response",
-    rank: 325,
+    rank: 625,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -29,14 +27,12 @@ const IN_LOGS: InLogs = InLogs {
         "a broker comes back once its fault is healed",
         "this checker: stalled, not invalid",
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Recovery),
     tags: &[Tag::Liveness, Tag::Keyless],
     needs: &[Need::BrokerProcesses],
     counted: Counted::Each("broker did not come back", "brokers did not come back"),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

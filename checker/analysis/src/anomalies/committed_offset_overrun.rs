@@ -22,7 +22,7 @@ use checker_history::{KeyId, OpId, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::read_is_proof;
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
 use crate::evidence::watermarks::KeyResponses;
@@ -44,9 +44,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "polled up to 6  ·  committed 9",
     rank: 240,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -68,9 +66,7 @@ const IN_LOGS: InLogs = InLogs {
         "time a group's offset skipped unprocessed messages",
         "times a group's offset skipped unprocessed messages",
     ),
-    picture: Picture::Offsets,
-    search: Search::Groups(find),
-    recheck,
+    ..InLogs::found_by(Search::Groups(find), recheck)
 };
 
 /// Finds committed offsets that are ahead of delivery.

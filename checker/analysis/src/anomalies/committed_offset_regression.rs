@@ -10,7 +10,7 @@
 use checker_history::{Function, KeyId, Outcome};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
 use crate::evidence::presence::blaming;
 use crate::findings::{About, Details, Finding, Findings};
@@ -29,9 +29,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "committed 9  ·  later 4",
     rank: 230,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -56,15 +54,12 @@ const IN_LOGS: InLogs = InLogs {
         .under(ProfileId::Txn),
     ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
-    tags: &[],
     needs: &[Need::Commits],
     counted: Counted::Each(
         "time a group's committed offset decreased",
         "times a group's committed offset decreased",
     ),
-    picture: Picture::Offsets,
-    search: Search::Groups(find),
-    recheck,
+    ..InLogs::found_by(Search::Groups(find), recheck)
 };
 
 /// The number of earlier proven offsets to compare with: a regression shows between neighbours.
@@ -167,9 +162,10 @@ fn describe(witness: &Json) -> String {
         "the committed offset of group {} for {key} decreased from {} to {} ({}).",
         is("group"),
         is("from"),
-        match has(witness, "to") {
-            true => is("to"),
-            false => "none".to_owned(),
+        if has(witness, "to") {
+            is("to")
+        } else {
+            "none".to_owned()
         },
         operations_of(witness)
     )

@@ -3,8 +3,7 @@
 //! Elle uses these names when no specific cycle class shows the violation: see
 //! [`crate::cycles::elle::exists`].
 
-use crate::definition::{Anomaly, InLists, ListSearch};
-use crate::lookup::cycles::of_lists;
+use crate::definition::Anomaly;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "cycle-exists",
@@ -14,14 +13,8 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Isolation is weaker than promised.",
     sketch: "T1 → T2 → T1",
     rank: 510,
-    describe: None,
-    hint: None,
-    logs: None,
-    lists: Some(InLists {
-        under_every_model: None,
-        search: ListSearch::Cycles,
-        recheck: of_lists,
-    }),
+    lists: Some(super::CYCLES_OF_LISTS),
+    ..Anomaly::BASE
 };
 
 pub(super) const PL1: Anomaly = ANOMALY.variant("PL-1-cycle-exists");

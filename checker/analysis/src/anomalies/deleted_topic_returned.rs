@@ -22,9 +22,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "deleted  ·  restart  ·  listed",
     rank: 200,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -33,14 +31,10 @@ const IN_LOGS: InLogs = InLogs {
         "a deleted topic stays deleted until it is created again",
         "Kafka protocol, DeleteTopics",
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Keyless],
-    needs: &[],
     counted: Counted::Each("deleted topic reappeared", "deleted topics reappeared"),
     picture: Picture::Topic,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Reports one finding per change, for the first broker that contradicts it.

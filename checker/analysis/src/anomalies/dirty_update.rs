@@ -27,13 +27,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "T1 aborts 1  ·  T2 commits 1 2",
     rank: 440,
     describe: Some(describe),
-    hint: None,
-    logs: None,
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
         recheck,
     }),
+    ..Anomaly::BASE
 };
 
 /// Finds dirty updates.

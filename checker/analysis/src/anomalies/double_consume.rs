@@ -29,9 +29,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "txn 1 consumes A  ·  txn 2 consumes A",
     rank: 220,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -55,15 +53,13 @@ const IN_LOGS: InLogs = InLogs {
         .under(ProfileId::Txn),
     ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
-    tags: &[],
     needs: &[Need::Transactions, Need::OffsetsInTransactions],
     counted: Counted::Each(
         "message was consumed by two committed transactions",
         "messages were consumed by two committed transactions",
     ),
     picture: Picture::WrongMessage,
-    search: Search::Groups(find),
-    recheck,
+    ..InLogs::found_by(Search::Groups(find), recheck)
 };
 
 /// Reports each record that was consumed twice, once.

@@ -8,7 +8,7 @@ use checker_history::{Function, KeyId, Op, OpId, Outcome, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
@@ -25,9 +25,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "generation 3: member 1 and member 2",
     rank: 180,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -36,17 +34,13 @@ const IN_LOGS: InLogs = InLogs {
         "a partition has one owner in each generation",
         source::OWNERS,
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::TransactionsAndGroups),
-    tags: &[],
     needs: &[Need::Commits, Need::Generations],
     counted: Counted::Each(
         "time two group members owned one partition",
         "times two group members owned one partition",
     ),
-    picture: Picture::Offsets,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// By group, generation and key: each owner, with the first operation that shows its ownership.

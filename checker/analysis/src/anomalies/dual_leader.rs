@@ -26,9 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "epoch 4: broker 1  ·  epoch 4: broker 2",
     rank: 60,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -37,17 +35,14 @@ const IN_LOGS: InLogs = InLogs {
         "a leader epoch has one leader",
         source::KIP_320,
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Watermarks),
-    tags: &[],
     needs: &[Need::SeveralReplicas, Need::ListOffsets, Need::LeaderEpochs],
     counted: Counted::Each(
         "leader epoch had two leaders",
         "leader epochs had two leaders",
     ),
     picture: Picture::Answers,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds epochs with two leaders.

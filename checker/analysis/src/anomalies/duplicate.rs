@@ -27,9 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "offset 5: A  ·  offset 9: A",
     rank: 80,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -61,8 +59,7 @@ const IN_LOGS: InLogs = InLogs {
         "messages were seen at two offsets",
     ),
     picture: Picture::WrongMessage,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds duplicates.

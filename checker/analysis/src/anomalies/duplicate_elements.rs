@@ -23,13 +23,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "[1 2 1]",
     rank: 470,
     describe: Some(describe),
-    hint: None,
-    logs: None,
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
         recheck,
     }),
+    ..Anomaly::BASE
 };
 
 fn find(context: &ListContext, findings: &mut Findings) {

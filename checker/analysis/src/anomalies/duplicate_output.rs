@@ -23,9 +23,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "in 1 2 3  ·  out 1 2 2 3",
     rank: 530,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -34,14 +32,9 @@ const IN_LOGS: InLogs = InLogs {
         "under exactly-once every input has one output",
         source::APPLICATION,
     ),
-    exceptions: &[],
-    guarantee: None,
-    tags: &[],
-    needs: &[],
     counted: Counted::Each("input has several outputs", "inputs have several outputs"),
     picture: Picture::Recovery,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {

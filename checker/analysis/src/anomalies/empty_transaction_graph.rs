@@ -6,7 +6,7 @@ use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
+use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Search, Tag};
 use crate::findings::Finding;
 use crate::lookup::{Claim, Lookup, claim};
 use crate::promise::{Allowed, ProfileId, rule, source};
@@ -19,13 +19,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "T1  ·  T2",
     rank: 490,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
     lists: Some(InLists {
         under_every_model: Some("no consistency model can be checked without dependencies"),
         search: ListSearch::Cycles,
         recheck: recheck_in_lists,
     }),
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -40,13 +39,9 @@ const IN_LOGS: InLogs = InLogs {
         source::JEPSEN_KAFKA,
     )
     .under(ProfileId::Jepsen)],
-    guarantee: None,
     tags: &[Tag::Jepsen],
-    needs: &[],
     counted: Counted::Once("no message went from a producer to a consumer"),
-    picture: Picture::Offsets,
-    search: Search::Cycles,
-    recheck,
+    ..InLogs::found_by(Search::Cycles, recheck)
 };
 
 fn recheck(raw: &Lookup, _: &Finding) -> Claim {

@@ -26,9 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "epoch 5  ·  later epoch 4",
     rank: 140,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -37,17 +35,14 @@ const IN_LOGS: InLogs = InLogs {
         "leader epochs never decrease",
         source::KIP_320,
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Watermarks),
-    tags: &[],
     needs: &[Need::ListOffsets, Need::LeaderEpochs],
     counted: Counted::Each(
         "time a broker's leader epoch decreased",
         "times a broker's leader epoch decreased",
     ),
     picture: Picture::Answers,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds epochs that went back.

@@ -22,13 +22,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "T1 reads [1]  ·  T1 appends 1",
     rank: 430,
     describe: Some(describe),
-    hint: None,
-    logs: None,
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
         recheck,
     }),
+    ..Anomaly::BASE
 };
 
 fn find(context: &ListContext, findings: &mut Findings) {

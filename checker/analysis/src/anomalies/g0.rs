@@ -3,8 +3,8 @@
 //! The `-process` variant also uses process order, and `-realtime` real-time order. One search over
 //! one graph finds all cycle classes: see [`crate::cycles`].
 
-use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
-use crate::lookup::cycles::{of_lists, of_logs};
+use crate::definition::{Anomaly, Counted, InLogs, Search, Tag};
+use crate::lookup::cycles::of_logs;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -15,26 +15,15 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Transactional writes are not isolated; Kafka does not promise that they are.",
     sketch: "T1 < T2 on x  ·  T2 < T1 on y",
     rank: 360,
-    describe: None,
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: Some(InLists {
-        under_every_model: None,
-        search: ListSearch::Cycles,
-        recheck: of_lists,
-    }),
+    lists: Some(super::CYCLES_OF_LISTS),
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(Allowed::Always, "writes are not isolated", source::REDPANDA),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Jepsen],
-    needs: &[],
     counted: Counted::Cycles,
-    picture: Picture::Offsets,
-    search: Search::Cycles,
-    recheck: of_logs,
+    ..InLogs::found_by(Search::Cycles, of_logs)
 };
 
 pub(super) const PROCESS: Anomaly = ANOMALY.variant("G0-process");

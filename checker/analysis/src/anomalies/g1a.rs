@@ -35,12 +35,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     rank: 90,
     describe: Some(describe),
     hint: Some(hint),
-    logs: Some(IN_LOGS),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find_in_lists),
         recheck: recheck_in_lists,
     }),
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -67,8 +67,7 @@ const IN_LOGS: InLogs = InLogs {
         "messages were polled although their sends had failed",
     ),
     picture: Picture::WrongMessage,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds aborted reads.

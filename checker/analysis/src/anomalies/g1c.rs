@@ -4,8 +4,8 @@
 //! The `-process` variant also uses process order, and `-realtime` real-time order. One search over
 //! one graph finds all cycle classes: see [`crate::cycles`].
 
-use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
-use crate::lookup::cycles::{of_lists, of_logs};
+use crate::definition::{Anomaly, Counted, InLogs, Search, Tag};
+use crate::lookup::cycles::of_logs;
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 
@@ -16,14 +16,8 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Open transactions are visible.",
     sketch: "T1 reads T2  ·  T2 reads T1",
     rank: 380,
-    describe: None,
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: Some(InLists {
-        under_every_model: None,
-        search: ListSearch::Cycles,
-        recheck: of_lists,
-    }),
+    lists: Some(super::CYCLES_OF_LISTS),
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -42,9 +36,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen],
     needs: &[Need::Transactions, Need::TransactionsThatPoll],
     counted: Counted::Cycles,
-    picture: Picture::Offsets,
-    search: Search::Cycles,
-    recheck: of_logs,
+    ..InLogs::found_by(Search::Cycles, of_logs)
 };
 
 pub(super) const PROCESS: Anomaly = ANOMALY.variant("G1c-process");

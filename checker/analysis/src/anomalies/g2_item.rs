@@ -3,8 +3,8 @@
 //! The `-process` variant also uses process order, and `-realtime` real-time order. One search over
 //! one graph finds all cycle classes: see [`crate::cycles`].
 
-use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
-use crate::lookup::cycles::{of_lists, of_logs};
+use crate::definition::{Anomaly, Counted, InLogs, Search, Tag};
+use crate::lookup::cycles::of_logs;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -14,14 +14,8 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Transactions are not serializable.",
     sketch: "T1 misses T2  ·  T2 misses T1",
     rank: 410,
-    describe: None,
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: Some(InLists {
-        under_every_model: None,
-        search: ListSearch::Cycles,
-        recheck: of_lists,
-    }),
+    lists: Some(super::CYCLES_OF_LISTS),
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -30,14 +24,9 @@ const IN_LOGS: InLogs = InLogs {
         "polls are not snapshots",
         source::REDPANDA,
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Jepsen],
-    needs: &[],
     counted: Counted::Cycles,
-    picture: Picture::Offsets,
-    search: Search::Cycles,
-    recheck: of_logs,
+    ..InLogs::found_by(Search::Cycles, of_logs)
 };
 
 pub(super) const PROCESS: Anomaly = Anomaly {

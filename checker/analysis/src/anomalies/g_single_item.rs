@@ -4,8 +4,7 @@
 //! The `-process` variant also uses process order, and `-realtime` real-time order. One search over
 //! one graph finds all cycle classes: see [`crate::cycles`].
 
-use crate::definition::{Anomaly, InLists, ListSearch};
-use crate::lookup::cycles::of_lists;
+use crate::definition::Anomaly;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G-single-item",
@@ -14,14 +13,8 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Reads do not come from a snapshot.",
     sketch: "T1 sees y, not x, of T2",
     rank: 390,
-    describe: None,
-    hint: None,
-    logs: None,
-    lists: Some(InLists {
-        under_every_model: None,
-        search: ListSearch::Cycles,
-        recheck: of_lists,
-    }),
+    lists: Some(super::CYCLES_OF_LISTS),
+    ..Anomaly::BASE
 };
 
 pub(super) const PROCESS: Anomaly = ANOMALY.variant("G-single-item-process");

@@ -17,9 +17,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "fsync: EIO  ·  still running",
     rank: 218,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -28,14 +26,10 @@ const IN_LOGS: InLogs = InLogs {
         "after a failed fsync, a log is recovered before it is used again",
         "Rebello et al. 2020, Can Applications Recover from fsync Failures?",
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Keyless],
-    needs: &[],
     counted: Counted::Each("failed fsync was ignored", "failed fsyncs were ignored"),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

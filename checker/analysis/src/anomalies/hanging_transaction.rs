@@ -10,7 +10,7 @@ use checker_base::text::duration;
 use checker_history::{FaultStage, History};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::timeouts;
 use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::findings::{Details, Finding, Findings};
@@ -29,11 +29,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The partition accepted records of a transaction that the coordinator does not know, \
             or a transaction marker was never written.",
     sketch: "high watermark 9  ·  timeout  ·  last stable offset 7",
-    rank: 325,
+    rank: 626,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -60,9 +58,7 @@ const IN_LOGS: InLogs = InLogs {
         "partition had a hanging transaction",
         "partitions had hanging transactions",
     ),
-    picture: Picture::Offsets,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

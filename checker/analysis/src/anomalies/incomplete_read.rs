@@ -6,7 +6,7 @@
 
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads};
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::proven_at;
@@ -23,11 +23,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     meaning: "A final read gave up before it reached messages that had been polled earlier.",
     cause: "Fetch requests fail, or return nothing, or return batches with a wrong CRC.",
     sketch: "read 5 6 7  ·  later only 5",
-    rank: 332,
+    rank: 632,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -49,9 +47,7 @@ const IN_LOGS: InLogs = InLogs {
         "partition could not be read again",
         "partitions could not be read again",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 fn find(

@@ -6,7 +6,7 @@
 use checker_history::History;
 use serde_json::{Map, Value as Json};
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::facts::Message;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -26,8 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     rank: 40,
     describe: Some(describe),
     hint: Some(hint),
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -63,9 +62,7 @@ const IN_LOGS: InLogs = InLogs {
         "offset held two different messages",
         "offsets each held two different messages",
     ),
-    picture: Picture::Offsets,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds inconsistent offsets.

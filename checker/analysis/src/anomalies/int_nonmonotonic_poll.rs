@@ -4,7 +4,7 @@
 //! a message twice is a step of zero.
 
 use super::nonmonotonic_poll::{describe, recheck};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::Findings;
@@ -20,9 +20,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "poll 7 9 8",
     rank: 270,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -44,9 +42,7 @@ const IN_LOGS: InLogs = InLogs {
         "time a poll returned messages out of order",
         "times a poll returned messages out of order",
     ),
-    picture: Picture::Offsets,
-    search: Search::Jumps(find),
-    recheck,
+    ..InLogs::found_by(Search::Jumps(find), recheck)
 };
 
 /// Reports backward jumps within one operation's polls.

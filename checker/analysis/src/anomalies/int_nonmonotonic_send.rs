@@ -4,7 +4,7 @@
 //! the same offset).
 
 use super::nonmonotonic_send::{describe, recheck};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::Findings;
@@ -20,9 +20,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "sent at 5 7 6",
     rank: 310,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -58,9 +56,7 @@ const IN_LOGS: InLogs = InLogs {
         "time a batch was stored out of order",
         "times a batch was stored out of order",
     ),
-    picture: Picture::Offsets,
-    search: Search::Jumps(find),
-    recheck,
+    ..InLogs::found_by(Search::Jumps(find), recheck)
 };
 
 /// Reports backward jumps within one operation's sends.

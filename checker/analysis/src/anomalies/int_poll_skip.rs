@@ -4,7 +4,7 @@
 //! more than one index apart. Keys that were rebalanced during the operation are not checked.
 
 use super::poll_skip::{describe, recheck};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::Findings;
@@ -20,9 +20,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "poll 5 6 9",
     rank: 290,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -44,9 +42,7 @@ const IN_LOGS: InLogs = InLogs {
         "time messages were skipped within a poll",
         "times messages were skipped within a poll",
     ),
-    picture: Picture::Offsets,
-    search: Search::Jumps(find),
-    recheck,
+    ..InLogs::found_by(Search::Jumps(find), recheck)
 };
 
 /// Reports forward jumps within one operation's polls.

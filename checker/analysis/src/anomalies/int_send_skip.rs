@@ -7,7 +7,7 @@
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::{Finding, Findings};
@@ -26,9 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "sent at 5 and 9",
     rank: 320,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -37,17 +35,12 @@ const IN_LOGS: InLogs = InLogs {
         "writes are not isolated, so other producers' messages may come in between",
         source::REDPANDA,
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Jepsen],
-    needs: &[],
     counted: Counted::Each(
         "time a batch was interleaved with other messages",
         "times a batch was interleaved with other messages",
     ),
-    picture: Picture::Offsets,
-    search: Search::Jumps(find),
-    recheck,
+    ..InLogs::found_by(Search::Jumps(find), recheck)
 };
 
 /// Reports forward jumps within one operation's sends.

@@ -24,13 +24,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "T1 appends 1  ·  T1 reads [ ]",
     rank: 420,
     describe: Some(describe),
-    hint: None,
-    logs: None,
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
         recheck,
     }),
+    ..Anomaly::BASE
 };
 
 /// The state that a transaction must see for a key.

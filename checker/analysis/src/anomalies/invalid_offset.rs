@@ -27,9 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "ack at offset -1",
     rank: 250,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -38,14 +36,11 @@ const IN_LOGS: InLogs = InLogs {
         "offsets start at 0 and increase with each message",
         source::DESIGN,
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Integrity),
-    tags: &[],
     needs: &[Need::Acknowledgements],
     counted: Counted::Each("offset was invalid", "offsets were invalid"),
     picture: Picture::WrongMessage,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// The upper bound of a plausible record count.

@@ -18,9 +18,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "ack 7  ·  fetch keeps waiting",
     rank: 216,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -29,17 +27,13 @@ const IN_LOGS: InLogs = InLogs {
         "a Fetch request returns as soon as min_bytes are available",
         "Kafka protocol, Fetch",
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Keyless],
-    needs: &[],
     counted: Counted::Each(
         "acknowledged message was delivered late",
         "acknowledged messages were delivered late",
     ),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

@@ -8,7 +8,7 @@
 use checker_history::{Function, OpId, Outcome};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullReads, read_is_proof};
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::observed;
@@ -31,9 +31,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "ack 0 1 2  ·  UNKNOWN_TOPIC_OR_PARTITION",
     rank: 5,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -55,9 +53,7 @@ const IN_LOGS: InLogs = InLogs {
         "acknowledged message was lost",
         "acknowledged messages were lost",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {

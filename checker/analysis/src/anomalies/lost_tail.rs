@@ -18,7 +18,7 @@ use checker_history::{Acks, KeyId, OpId, Outcome};
 use serde_json::Value as Json;
 
 use super::lost_write;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::about;
@@ -41,9 +41,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "ack … 7 8 9  ·  log ends at 7",
     rank: 30,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -65,9 +63,7 @@ const IN_LOGS: InLogs = InLogs {
         "acknowledged message was lost",
         "acknowledged messages were lost",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 /// Finds messages beyond the end of their log.

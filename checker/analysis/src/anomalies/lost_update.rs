@@ -26,13 +26,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "T1, T2 read [1]  ·  both append",
     rank: 450,
     describe: Some(describe),
-    hint: None,
-    logs: None,
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
         recheck,
     }),
+    ..Anomaly::BASE
 };
 
 /// A list's state, identified by its last element. `None` is null, which differs from an empty

@@ -16,7 +16,7 @@ use std::cmp::Ordering;
 use checker_history::{OpId, Outcome, RunKind};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::about;
@@ -39,9 +39,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "ack 7  ·  read 5 6 _ 8 9",
     rank: 10,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -58,9 +56,7 @@ const IN_LOGS: InLogs = InLogs {
         "acknowledged message was lost",
         "acknowledged messages were lost",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 /// The profiles that allow a loss, whichever anomaly proves it.

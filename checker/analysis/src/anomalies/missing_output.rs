@@ -25,9 +25,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "in 1 2 3  ·  out 1 3",
     rank: 520,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -36,14 +34,9 @@ const IN_LOGS: InLogs = InLogs {
         "every input has an output",
         source::APPLICATION,
     ),
-    exceptions: &[],
-    guarantee: None,
-    tags: &[],
-    needs: &[],
     counted: Counted::Each("input has no output", "inputs have no output"),
     picture: Picture::Recovery,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {

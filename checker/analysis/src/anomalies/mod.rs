@@ -1,12 +1,15 @@
 //! One file per anomaly, with its [`Anomaly`] definition, analysis, recheck and description.
 //! `list.rs` registers them; `docs/dev/add-an-anomaly.md` explains how to add one.
 
+use std::cmp::Ordering;
+
 use checker_base::text::capitalised;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Tag};
+use crate::definition::{Anomaly, InLists, ListSearch, Tag};
 use crate::kind::Kind;
 use crate::list::every_anomaly;
+use crate::lookup::cycles;
 use crate::promise::source;
 use crate::wording::fields;
 
@@ -37,6 +40,13 @@ macro_rules! definitions {
 every_anomaly!(definitions);
 
 pub use lost_tail::final_end;
+
+/// The definition for lists that all classes of cycles share.
+const CYCLES_OF_LISTS: InLists = InLists {
+    under_every_model: None,
+    search: ListSearch::Cycles,
+    recheck: cycles::of_lists,
+};
 
 impl Kind {
     /// The rw cycle types that polls can show, besides [`Kind::ReadSkew`].
@@ -102,6 +112,20 @@ impl Kind {
     }
 }
 
+/// The order of severity. Only the variants of one anomaly share a rank.
+impl Ord for Kind {
+    fn cmp(&self, other: &Kind) -> Ordering {
+        let place = |kind: &Kind| (kind.definition().rank, *kind as usize);
+        place(self).cmp(&place(other))
+    }
+}
+
+impl PartialOrd for Kind {
+    fn partial_cmp(&self, other: &Kind) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 /// Describes a witness in one sentence, or field by field if its type is unknown or has no
 /// `describe`.
 #[must_use]
@@ -115,6 +139,7 @@ pub fn sentence(name: &str, witness: &Json) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::definition::Counted;
 
     #[test]
     fn names_differ_and_are_those_of_their_files() {
@@ -122,6 +147,25 @@ mod tests {
             assert_eq!(Kind::named(kind.name()), Some(kind));
             let stem = kind.file().trim_end_matches(".rs").replace('_', "-");
             assert!(kind.name().to_lowercase().contains(&stem), "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn ranks_differ_and_put_safety_before_liveness() {
+        let ranks = std::collections::BTreeSet::from_iter(ALL.iter().map(|it| it.rank));
+        assert_eq!(ranks.len(), ALL.len());
+        let mut kinds = Kind::ALL.to_vec();
+        kinds.sort();
+        assert!(kinds.is_sorted_by_key(|kind| kind.is(Tag::Liveness)));
+    }
+
+    #[test]
+    fn no_definition_keeps_a_blank_of_its_base() {
+        for it in ALL {
+            let texts = [it.name, it.title, it.meaning, it.cause, it.sketch];
+            assert!(it.rank > 0 && !texts.contains(&""), "{it:?}");
+            let counted = it.logs.map(|logs| logs.counted);
+            assert!(!matches!(counted, Some(Counted::Once(""))), "{it:?}");
         }
     }
 

@@ -27,13 +27,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "send A  ·  send A",
     rank: 350,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
     lists: Some(InLists {
         under_every_model: Some("elements must be unique, or they cannot be told apart"),
         search: ListSearch::Alone(find_in_lists),
         recheck: recheck_in_lists,
     }),
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -42,14 +41,9 @@ const IN_LOGS: InLogs = InLogs {
         "message values must be unique, or they cannot be told apart",
         "history format",
     ),
-    exceptions: &[],
-    guarantee: None,
-    tags: &[],
-    needs: &[],
     counted: Counted::Each("value was sent twice", "values were sent twice"),
     picture: Picture::WrongMessage,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds values that were sent more than once.
@@ -124,9 +118,10 @@ fn describe(witness: &Json) -> String {
     format!(
         "message {} of {key} was written {}, but the workload must write each value once.",
         value(witness),
-        match has(witness, "count") {
-            true => format!("{} times", is("count")),
-            false => "more than once".to_owned(),
+        if has(witness, "count") {
+            format!("{} times", is("count"))
+        } else {
+            "more than once".to_owned()
         }
     )
 }

@@ -7,7 +7,7 @@
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::{About, Finding, Findings};
@@ -27,9 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "poll 7 8 9  ·  next poll 6 7",
     rank: 260,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -59,9 +57,7 @@ const IN_LOGS: InLogs = InLogs {
         "time a consumer's position moved backwards",
         "times a consumer's position moved backwards",
     ),
-    picture: Picture::Offsets,
-    search: Search::Jumps(find),
-    recheck,
+    ..InLogs::found_by(Search::Jumps(find), recheck)
 };
 
 /// Reports backward jumps between consecutive polls.

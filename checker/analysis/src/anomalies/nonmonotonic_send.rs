@@ -6,7 +6,7 @@
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::{Finding, Findings};
@@ -25,9 +25,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "sent at 9  ·  next at 4",
     rank: 300,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -63,9 +61,7 @@ const IN_LOGS: InLogs = InLogs {
         "time a producer's messages were stored out of order",
         "times a producer's messages were stored out of order",
     ),
-    picture: Picture::Offsets,
-    search: Search::Jumps(find),
-    recheck,
+    ..InLogs::found_by(Search::Jumps(find), recheck)
 };
 
 /// Reports backward jumps between consecutive sends.

@@ -27,11 +27,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     meaning: "After the last fault was healed, the cluster made no progress within the limit.",
     cause: "An election, a replica or a client is stuck.",
     sketch: "healed  ·  no ack",
-    rank: 340,
+    rank: 640,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -40,7 +38,6 @@ const IN_LOGS: InLogs = InLogs {
         "the cluster makes progress once the last fault is healed",
         "this checker: stalled, not invalid",
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Recovery),
     tags: &[Tag::Liveness],
     needs: &[Need::HealedFault],
@@ -49,8 +46,7 @@ const IN_LOGS: InLogs = InLogs {
         "partitions did not recover after the last fault",
     ),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// A send to a key that had not completed when the last fault was healed.
@@ -218,12 +214,13 @@ fn describe(witness: &Json) -> String {
         let ns = witness.get(name).and_then(Json::as_i64);
         ns.map_or_else(|| "?".to_owned(), duration)
     };
-    let end = match has(witness, "recovered") {
-        true => format!(
+    let end = if has(witness, "recovered") {
+        format!(
             "the first message was acknowledged after {}",
             time("waited")
-        ),
-        false => format!("no message was acknowledged for {}", time("waited")),
+        )
+    } else {
+        format!("no message was acknowledged for {}", time("waited"))
     };
     format!(
         "after the last fault was healed, {key} had {} to recover, but {end}.",

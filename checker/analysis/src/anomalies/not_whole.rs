@@ -20,11 +20,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
               missing.",
     cause: "An election or a follower is stuck.",
     sketch: "healed  ·  ISR 1, 2 of 1, 2, 3",
-    rank: 345,
+    rank: 645,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -33,14 +31,12 @@ const IN_LOGS: InLogs = InLogs {
         "the cluster recovers fully once the last fault is healed",
         "this checker: stalled, not invalid",
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Recovery),
     tags: &[Tag::Liveness, Tag::Keyless],
     needs: &[Need::RecoveryCheck],
     counted: Counted::Each("recovery was incomplete", "recoveries were incomplete"),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

@@ -10,7 +10,7 @@
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::{About, Details, Finding, Findings};
@@ -30,9 +30,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "poll 5 6  ·  next poll 9",
     rank: 280,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -62,9 +60,7 @@ const IN_LOGS: InLogs = InLogs {
         "time a consumer skipped messages",
         "times a consumer skipped messages",
     ),
-    picture: Picture::Offsets,
-    search: Search::Jumps(find),
-    recheck,
+    ..InLogs::found_by(Search::Jumps(find), recheck)
 };
 
 /// Reports forward jumps between consecutive polls.

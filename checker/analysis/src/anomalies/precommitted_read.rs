@@ -25,9 +25,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "txn sends A, reads A",
     rank: 170,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -58,8 +56,7 @@ const IN_LOGS: InLogs = InLogs {
         "transactions polled their own uncommitted messages",
     ),
     picture: Picture::WrongMessage,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds precommitted reads.

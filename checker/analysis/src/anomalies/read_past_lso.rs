@@ -8,7 +8,7 @@
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::Reached;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -27,9 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "read 9  ·  last stable offset 7",
     rank: 135,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -45,7 +43,6 @@ const IN_LOGS: InLogs = InLogs {
     )
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::TransactionsAndGroups),
-    tags: &[],
     needs: &[
         Need::Transactions,
         Need::ReadCommitted,
@@ -57,9 +54,7 @@ const IN_LOGS: InLogs = InLogs {
         "read_committed poll went past the last stable offset",
         "read_committed polls went past the last stable offset",
     ),
-    picture: Picture::Offsets,
-    search: Search::Reach(find),
-    recheck,
+    ..InLogs::found_by(Search::Reach(find), recheck)
 };
 
 /// Reports one finding per poll and key, for the first response that shows it.

@@ -3,7 +3,7 @@
 //! A cycle of wr edges and exactly one rw edge (Adya's G-single). One search finds all rw cycles on
 //! polls: see [`crate::cycles::read_skew`].
 
-use crate::definition::{Anomaly, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Counted, InLogs, Search};
 use crate::lookup::cycles::of_logs;
 use crate::promise::{Allowed, rule, source};
 
@@ -14,10 +14,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Kafka's polls are not snapshots.",
     sketch: "poll sees y, not x",
     rank: 480,
-    describe: None,
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -26,12 +23,6 @@ const IN_LOGS: InLogs = InLogs {
         "polls are not snapshots, so they may see one part of a transaction before the rest",
         source::REDPANDA,
     ),
-    exceptions: &[],
-    guarantee: None,
-    tags: &[],
-    needs: &[],
     counted: Counted::Cycles,
-    picture: Picture::Offsets,
-    search: Search::Cycles,
-    recheck: of_logs,
+    ..InLogs::found_by(Search::Cycles, of_logs)
 };

@@ -9,7 +9,7 @@
 use checker_history::observation::THROTTLED_CODE;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads};
 use crate::evidence::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
@@ -28,11 +28,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The cleaner removed the last batch of the log, so no Fetch response moves a consumer \
             past its offsets (KAFKA-17076).",
     sketch: "read 5 6 _ _  ·  log ends at 9",
-    rank: 333,
+    rank: 633,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -41,7 +39,6 @@ const IN_LOGS: InLogs = InLogs {
         "a consumer reaches the end of a compacted log",
         source::COMPACTION,
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Recovery),
     tags: &[Tag::Liveness],
     needs: &[Need::RecordKeys, Need::FullRead, Need::LastStableOffset],
@@ -49,9 +46,7 @@ const IN_LOGS: InLogs = InLogs {
         "compacted log could not be read to its end",
         "compacted logs could not be read to their ends",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, findings: &mut Findings) {

@@ -27,9 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "in 1 2 3  ·  out 1 3 2",
     rank: 540,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -38,14 +36,9 @@ const IN_LOGS: InLogs = InLogs {
         "outputs keep the order of their inputs, where that is asked for",
         source::APPLICATION,
     ),
-    exceptions: &[],
-    guarantee: None,
-    tags: &[],
-    needs: &[],
     counted: Counted::Each("output is out of order", "outputs are out of order"),
     picture: Picture::Recovery,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
@@ -66,9 +59,10 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                 continue;
             };
             let later = earliest.entry(own.partition).or_insert(own);
-            match later.offset < own.offset {
-                true => *ops = Some([later.op, own.op]),
-                false => *later = own,
+            if later.offset < own.offset {
+                *ops = Some([later.op, own.op])
+            } else {
+                *later = own
             }
         }
         let mut at = 0;

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use checker_history::{Audit, AuditRecord, KeyId};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::facts::{Facts, Message};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -31,9 +31,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "broker 1: 5 6 A  ·  broker 2: 5 6 B",
     rank: 50,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -49,15 +47,12 @@ const IN_LOGS: InLogs = InLogs {
     )
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::Replication),
-    tags: &[],
     needs: &[Need::SeveralReplicas, Need::ReplicaLogs],
     counted: Counted::Each(
         "offset below the high watermark differs between replicas",
         "offsets below the high watermark differ between replicas",
     ),
-    picture: Picture::Offsets,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds replicas that hold different records.
@@ -209,9 +204,10 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
     let mut known = witness["epochs"].as_array().into_iter().flatten();
-    let epochs = match known.any(|epoch| epoch.as_i64() >= Some(0)) {
-        true => format!(", from leader epochs {}", is("epochs")),
-        false => String::new(),
+    let epochs = if known.any(|epoch| epoch.as_i64() >= Some(0)) {
+        format!(", from leader epochs {}", is("epochs"))
+    } else {
+        String::new()
     };
     format!(
         "at offset {} of {key}, below their high watermarks, brokers {} hold different messages: \

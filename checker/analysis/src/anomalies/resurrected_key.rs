@@ -36,9 +36,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "k=A, k=∅  ·  read k=A _",
     rank: 55,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -58,8 +56,7 @@ const IN_LOGS: InLogs = InLogs {
     needs: &[Need::Tombstones, Need::Deliveries],
     counted: Counted::Each("deleted key came back", "deleted keys came back"),
     picture: Picture::WrongMessage,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// One pass over a log in ascending order: a consumer's polls since its assign, or an audit.

@@ -8,7 +8,7 @@
 
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
@@ -26,9 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "found 9  ·  last stable offset 7",
     rank: 136,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -37,9 +35,7 @@ const IN_LOGS: InLogs = InLogs {
         "a read_committed search by time finds only messages below the last stable offset",
         source::KIP_98,
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::TransactionsAndGroups),
-    tags: &[],
     needs: &[
         Need::Transactions,
         Need::LastStableOffset,
@@ -49,9 +45,7 @@ const IN_LOGS: InLogs = InLogs {
         "search by time went past the last stable offset",
         "searches by time went past the last stable offset",
     ),
-    picture: Picture::Offsets,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

@@ -19,9 +19,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "stored 4  ·  retry of 4 rejected",
     rank: 214,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -30,17 +28,13 @@ const IN_LOGS: InLogs = InLogs {
         "a broker recognises the last five batches of each producer",
         source::KIP_98,
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Keyless],
-    needs: &[],
     counted: Counted::Each(
         "valid producer sequence number was rejected",
         "valid producer sequence numbers were rejected",
     ),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

@@ -26,9 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "set to 2  ·  restart  ·  reported as 1",
     rank: 210,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -37,14 +35,10 @@ const IN_LOGS: InLogs = InLogs {
         "a setting keeps its value until it is changed",
         "Kafka protocol, IncrementalAlterConfigs",
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Keyless],
-    needs: &[],
     counted: Counted::Each("topic setting was reverted", "topic settings were reverted"),
     picture: Picture::Topic,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Reports one finding per change, for the first broker that contradicts it.

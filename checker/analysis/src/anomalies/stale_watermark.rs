@@ -9,7 +9,7 @@
 use checker_history::{Acks, RunKind};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::reach::{Reached, uncovered};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
@@ -29,9 +29,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "ack up to 9  ·  high watermark 4",
     rank: 110,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -72,9 +70,7 @@ const IN_LOGS: InLogs = InLogs {
         "high watermark from ListOffsets excluded an acknowledged message",
         "high watermarks from ListOffsets excluded an acknowledged message",
     ),
-    picture: Picture::Offsets,
-    search: Search::Reach(find),
-    recheck,
+    ..InLogs::found_by(Search::Reach(find), recheck)
 };
 
 /// Finds stale high watermarks. Applies only with `acks=all`.

@@ -13,7 +13,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use super::vanished::{covers_whole_log, in_range};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::blaming;
@@ -35,9 +35,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "txn {A, B}  ·  read A _",
     rank: 150,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -67,9 +65,7 @@ const IN_LOGS: InLogs = InLogs {
         "transaction was only partly visible",
         "transactions were only partly visible",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 /// One message of a transaction.
@@ -301,9 +297,10 @@ fn messages(witness: &Json, name: &str) -> String {
         format!("{} of {}", clip(&part(1), 40), clip(&part(0), 60))
     });
     let named: Vec<String> = named.collect();
-    match named.is_empty() {
-        true => "nothing".to_owned(),
-        false => format!("message {}", named.join(", ")),
+    if named.is_empty() {
+        "nothing".to_owned()
+    } else {
+        format!("message {}", named.join(", "))
     }
 }
 

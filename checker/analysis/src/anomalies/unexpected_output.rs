@@ -22,9 +22,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "in 1 2 3  ·  out 1 2 7",
     rank: 515,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -33,14 +31,10 @@ const IN_LOGS: InLogs = InLogs {
         "every output matches an input",
         source::APPLICATION,
     ),
-    exceptions: &[],
-    guarantee: None,
     tags: &[Tag::Keyless],
-    needs: &[],
     counted: Counted::Each("output matches no input", "outputs match no input"),
     picture: Picture::Recovery,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
@@ -70,9 +64,10 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let [offset, partition, number] =
         ["offset", "partition", "number"].map(|it| field(witness, it));
-    let what = match has(witness, "number") {
-        true => format!("the number {number}, which no input has"),
-        false => "no number".to_owned(),
+    let what = if has(witness, "number") {
+        format!("the number {number}, which no input has")
+    } else {
+        "no number".to_owned()
     };
     format!("the output at offset {offset} of {partition} has {what}.")
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use checker_history::{Function, KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
 use crate::evidence::presence::blaming;
 use crate::facts::NONE;
@@ -35,9 +35,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "txn consumes A, aborts  ·  committed past A",
     rank: 222,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -71,9 +69,7 @@ const IN_LOGS: InLogs = InLogs {
         "message was passed without being processed",
         "messages were passed without being processed",
     ),
-    picture: Picture::Offsets,
-    search: Search::Groups(find),
-    recheck,
+    ..InLogs::found_by(Search::Groups(find), recheck)
 };
 
 fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {

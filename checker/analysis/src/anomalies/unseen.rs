@@ -19,7 +19,7 @@ use checker_base::text::in_words;
 use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::{Map, Value as Json};
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::facts::compaction::END;
@@ -37,11 +37,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     meaning: "Messages were acknowledged and never polled, but nothing proves that they are lost.",
     cause: "A consumer or the high watermark is stuck.",
     sketch: "ack 7 8 9  ·  read up to 6",
-    rank: 330,
+    rank: 630,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -83,9 +81,7 @@ const IN_LOGS: InLogs = InLogs {
         "acknowledged message was never polled",
         "acknowledged messages were never polled",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 /// The types that depend on knowing that a message was not delivered.

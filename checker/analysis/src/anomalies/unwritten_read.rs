@@ -28,13 +28,12 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "sent 5 6 7  ·  read 5 ? 7",
     rank: 70,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
     lists: Some(InLists {
         under_every_model: Some("only appended elements are read, under every model"),
         search: ListSearch::Alone(find_in_lists),
         recheck: recheck_in_lists,
     }),
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -43,7 +42,6 @@ const IN_LOGS: InLogs = InLogs {
         "consumers poll only messages that were sent, and get them intact",
         "record batch checksum",
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Integrity),
     tags: &[Tag::Jepsen],
     needs: &[Need::Deliveries],
@@ -52,8 +50,7 @@ const IN_LOGS: InLogs = InLogs {
         "polled messages were corrupt or never sent",
     ),
     picture: Picture::WrongMessage,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds reads of messages that were never sent.

@@ -22,7 +22,7 @@ use checker_history::History;
 use serde_json::{Map, Value as Json};
 
 use super::lost_write;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::about;
@@ -46,8 +46,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     rank: 20,
     describe: Some(describe),
     hint: Some(hint),
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -64,9 +63,7 @@ const IN_LOGS: InLogs = InLogs {
         "acknowledged message was lost",
         "acknowledged messages were lost",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 /// Finds vanished messages.

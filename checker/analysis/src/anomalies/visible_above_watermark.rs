@@ -9,7 +9,7 @@
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::{Reached, uncovered};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
@@ -28,9 +28,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "read 9  ·  high watermark 7",
     rank: 130,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -46,15 +44,12 @@ const IN_LOGS: InLogs = InLogs {
     )
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::Watermarks),
-    tags: &[],
     needs: &[Need::Deliveries, Need::ListOffsets, Need::KnownLeader],
     counted: Counted::Each(
         "time a consumer read above the high watermark",
         "times a consumer read above the high watermark",
     ),
-    picture: Picture::Offsets,
-    search: Search::Reach(find),
-    recheck,
+    ..InLogs::found_by(Search::Reach(find), recheck)
 };
 
 /// Finds records delivered above the high watermark.

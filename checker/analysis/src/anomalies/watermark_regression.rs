@@ -8,7 +8,7 @@
 use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::Facts;
 use crate::findings::{Details, Finding, Findings};
@@ -29,9 +29,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "high watermark 9  ·  later 4",
     rank: 120,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -47,15 +45,12 @@ const IN_LOGS: InLogs = InLogs {
     )
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::Watermarks),
-    tags: &[],
     needs: &[Need::ListOffsets, Need::KnownLeader],
     counted: Counted::Each(
         "time the high watermark decreased",
         "times the high watermark decreased",
     ),
-    picture: Picture::Offsets,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 type Field = (&'static str, fn(&Sample) -> Option<i64>);
@@ -157,9 +152,12 @@ fn detail(
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let stable = text(finding, "field") == "lso";
-    regression_holds(raw, finding, |sample| match stable {
-        true => sample.last_stable,
-        false => sample.high_watermark,
+    regression_holds(raw, finding, |sample| {
+        if stable {
+            sample.last_stable
+        } else {
+            sample.high_watermark
+        }
     })
 }
 

@@ -18,11 +18,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
               was acknowledged within the failover limit.",
     cause: "No new leader is elected, or a lagging follower is never removed from the ISR.",
     sketch: "one broker down  ·  no ack",
-    rank: 347,
+    rank: 647,
     describe: Some(observed::describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -31,19 +29,15 @@ const IN_LOGS: InLogs = InLogs {
         "writes resume as long as the ISR is large enough",
         "this checker: stalled, not invalid",
     ),
-    exceptions: &[],
     // A history does not show whether failovers were timed, so a run without this observation is
     // reported neither as having passed nor as "not checked".
-    guarantee: None,
     tags: &[Tag::Liveness, Tag::Keyless],
-    needs: &[],
     counted: Counted::Each(
         "failover blocked writes for too long",
         "failovers blocked writes for too long",
     ),
     picture: Picture::Recovery,
-    search: Search::Alone(find),
-    recheck: observed::recheck,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 
 fn find(context: &Context, findings: &mut Findings) {

@@ -14,7 +14,7 @@ use checker_base::text::duration;
 use checker_history::{OpId, Outcome, Sample};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{known_since, proven_at};
@@ -39,9 +39,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "ack at 0  ·  log start offset 460",
     rank: 100,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -50,9 +48,7 @@ const IN_LOGS: InLogs = InLogs {
         "only retention and DeleteRecords advance the log start offset",
         source::DELETION,
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::Watermarks),
-    tags: &[],
     needs: &[
         Need::Acknowledgements,
         Need::ListOffsets,
@@ -63,9 +59,7 @@ const IN_LOGS: InLogs = InLogs {
         "log start offset skipped retained messages",
         "log start offsets skipped retained messages",
     ),
-    picture: Picture::Offsets,
-    search: Search::Messages(find),
-    recheck,
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
 /// Finds log start offsets that are too high, ignoring messages already proven lost.

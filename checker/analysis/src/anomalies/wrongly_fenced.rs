@@ -17,7 +17,7 @@ use checker_history::{History, Op, OpId, Outcome};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::late_requests::InTransit;
 use crate::evidence::timeouts;
 use crate::findings::{Details, Finding, Findings};
@@ -37,9 +37,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "only producer  ·  PRODUCER_FENCED",
     rank: 165,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -66,9 +64,7 @@ const IN_LOGS: InLogs = InLogs {
         "producer was fenced without a reason",
         "producers were fenced without a reason",
     ),
-    picture: Picture::Offsets,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// The errors that say that a producer's id or epoch is no longer the current one.

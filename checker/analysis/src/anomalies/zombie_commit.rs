@@ -11,7 +11,7 @@ use checker_history::{Function, History, KeyId, Op, OpId, Outcome};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
@@ -29,9 +29,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "generation 4 commits 90, then generation 3 commits 70",
     rank: 190,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -40,17 +38,13 @@ const IN_LOGS: InLogs = InLogs {
         "a member cannot commit offsets for a partition that was reassigned",
         "Kafka protocol, OffsetCommit (ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID)",
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::TransactionsAndGroups),
-    tags: &[],
     needs: &[Need::Commits, Need::Generations],
     counted: Counted::Each(
         "offset was committed by a replaced group member",
         "offsets were committed by replaced group members",
     ),
-    picture: Picture::Offsets,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// Finds commits of members that were replaced.

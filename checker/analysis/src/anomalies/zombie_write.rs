@@ -26,9 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     sketch: "epoch 2 granted  ·  write of epoch 1 visible",
     rank: 160,
     describe: Some(describe),
-    hint: None,
-    logs: Some(IN_LOGS),
-    lists: None,
+    ..Anomaly::in_logs(IN_LOGS)
 };
 
 const IN_LOGS: InLogs = InLogs {
@@ -37,17 +35,14 @@ const IN_LOGS: InLogs = InLogs {
         "a higher producer epoch fences the lower ones of the same producer id",
         source::KIP_98,
     ),
-    exceptions: &[],
     guarantee: Some(Guarantee::TransactionsAndGroups),
-    tags: &[],
     needs: &[Need::ProducerEpochs],
     counted: Counted::Each(
         "message from a fenced producer became visible",
         "messages from fenced producers became visible",
     ),
     picture: Picture::WrongMessage,
-    search: Search::Alone(find),
-    recheck,
+    ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
 /// The first use of each epoch of one producer id: (moment, epoch, operation).

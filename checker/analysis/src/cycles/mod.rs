@@ -137,11 +137,12 @@ fn contradict_from(facts: &Facts, ww_deps: bool, nodes: Vec<u32>) -> bool {
                     if number == NONE {
                         continue;
                     }
-                    let writer = match polled {
-                        true => key.messages[number as usize].writer(),
-                        false => neighbours(facts, run.key, number)
+                    let writer = if polled {
+                        key.messages[number as usize].writer()
+                    } else {
+                        neighbours(facts, run.key, number)
                             .filter(|&(_, later)| later.0 == node)
-                            .map(|(earlier, _)| earlier),
+                            .map(|(earlier, _)| earlier)
                     };
                     if let Some(writer) = writer.filter(|writer| writer.0 != node) {
                         return Some(writer.0);

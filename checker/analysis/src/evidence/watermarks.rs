@@ -159,11 +159,10 @@ impl KeyResponses {
             return Some(i64::MAX);
         }
         let responded_before = |response: &ListOffsetsResponse| response.completed < moment;
-        let until = match self.deletes {
-            true => {
-                next_response.map_or(self.answers.len(), |&(_, position)| position as usize + 1)
-            }
-            false => self.answers.partition_point(responded_before),
+        let until = if self.deletes {
+            next_response.map_or(self.answers.len(), |&(_, position)| position as usize + 1)
+        } else {
+            self.answers.partition_point(responded_before)
         };
         let reported = self.start_until[..until].last().copied().flatten();
         reported.max(self.requested_below(moment))
@@ -204,18 +203,23 @@ impl KeyResponses {
         two.find(|response| response.sample.log_start > Some(offset) && response.invoked > moment)
     }
 
-    /// The number of responses completed before the event `until` that had a higher leader epoch
-    /// than all earlier ones.
+    /// The partition's timeline of leaders: for each term, the responses from its first until the
+    /// first of a higher term. Some of them may come from deposed leaders.
+    pub fn terms(&self) -> impl Iterator<Item = &[ListOffsetsResponse]> {
+        let first = self.answers.iter().position(|it| it.term.is_some());
+        let mut rest = &self.answers[first.unwrap_or(self.answers.len())..];
+        std::iter::from_fn(move || {
+            let term = rest.first()?.term;
+            let next = rest.iter().position(|it| it.term > term);
+            rest.split_off(..next.unwrap_or(rest.len()))
+        })
+    }
+
+    /// The number of leader changes that were seen before the event `until`.
     #[must_use]
     pub fn epochs_begun(&self, until: u32) -> u64 {
-        let mut known = None;
-        let mut begun = 0;
-        let responses = self.answers.iter().filter(|a| a.completed < until);
-        for epoch in responses.filter_map(|response| response.term) {
-            begun += u64::from(known.is_some_and(|known| epoch > known));
-            known = known.max(Some(epoch));
-        }
-        begun
+        let later = self.terms().skip(1);
+        later.filter(|term| term[0].completed < until).count() as u64
     }
 
     /// Whether the response at `position`, whose high watermark does not cover `offset`, is known
@@ -412,12 +416,12 @@ mod tests {
         if key.expires && !key.answers.iter().any(after) {
             return Some(i64::MAX);
         }
-        let until = match key.deletes {
-            true => key.answers.iter().position(after).map(|at| at + 1),
-            false => key
-                .answers
+        let until = if key.deletes {
+            key.answers.iter().position(after).map(|at| at + 1)
+        } else {
+            key.answers
                 .iter()
-                .position(|response| response.completed >= moment),
+                .position(|response| response.completed >= moment)
         };
         let known = key.answers.iter().take(until.unwrap_or(key.answers.len()));
         known.filter_map(|response| response.sample.log_start).max()

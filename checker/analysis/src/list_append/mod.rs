@@ -69,9 +69,10 @@ impl Demand {
     /// Describes the requirement: the models, or the anomalies if no model was specified.
     #[must_use]
     pub fn named(&self, between: &str) -> String {
-        match self.models.is_empty() {
-            true => format!("no {}", self.anomalies.join(&format!("{between}no "))),
-            false => self.models.join(between),
+        if self.models.is_empty() {
+            format!("no {}", self.anomalies.join(&format!("{between}no ")))
+        } else {
+            self.models.join(between)
         }
     }
 

@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 
 use super::{Builder, Slice, in_transaction, keep};
-use crate::record_keys::{RECORD_KEYS, TOMBSTONES};
+use crate::named::FIELDS;
 use crate::select::keeps_operation;
 use crate::{
     Detail, Function, History, KeyId, Moment, NO_DETAIL, Op, Outcome, Process, ProcessId, Record,
@@ -139,9 +139,9 @@ pub(super) fn inherit(
     detail.producer_told_late = detail.producer.is_some() && invoked_with.producer.is_none();
     detail.seek_to_beginning |= invoked_with.seek_to_beginning;
     detail.epoch_bumped |= invoked_with.epoch_bumped;
-    for field in [RECORD_KEYS, TOMBSTONES] {
-        if let Some(value) = invoked_with.other.remove(field) {
-            detail.other.entry(field).or_insert(value);
+    for field in FIELDS.iter().filter(|field| field.is_of_invocation) {
+        if let Some(value) = invoked_with.other.remove(field.name) {
+            detail.other.entry(field.name).or_insert(value);
         }
     }
     detail.group = detail.group.or(invoked_with.group);

@@ -13,12 +13,16 @@ const DISCARDS_MAX: usize = 8;
 
 /// A syntax error and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
+pub struct SyntaxError {
     /// Byte at which reading stopped, from 0.
     pub at: usize,
     /// The expected input.
     pub expected: &'static str,
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `SyntaxError`"]
+pub type Fault = SyntaxError;
 
 /// A position in EDN text.
 #[derive(Clone, Debug)]
@@ -28,7 +32,7 @@ pub struct Parser<'a> {
     discarding: usize,
 }
 
-type Parse<T> = Result<T, Fault>;
+type Parse<T> = Result<T, SyntaxError>;
 
 impl<'a> Parser<'a> {
     /// Creates a parser at the start of `text`.
@@ -61,12 +65,12 @@ impl<'a> Parser<'a> {
 
     /// Whether an error is at the end of the input, which means that the file was truncated.
     #[must_use]
-    pub fn is_cut_off(&self, fault: &Fault) -> bool {
-        fault.at >= self.text.trim_ascii_end().len()
+    pub fn is_cut_off(&self, error: &SyntaxError) -> bool {
+        error.at >= self.text.trim_ascii_end().len()
     }
 
-    fn fault<T>(&self, expected: &'static str) -> Parse<T> {
-        Err(Fault {
+    fn syntax_error<T>(&self, expected: &'static str) -> Parse<T> {
+        Err(SyntaxError {
             at: self.at,
             expected,
         })
@@ -87,7 +91,7 @@ impl<'a> Parser<'a> {
                 Some(b'#') if self.text.get(self.at + 1) == Some(&b'_') => {
                     // The current depth is unknown here, so nested discards are counted separately.
                     if self.discarding == DISCARDS_MAX {
-                        return self.fault("less nesting of discarded forms");
+                        return self.syntax_error("less nesting of discarded forms");
                     }
                     self.at += 2;
                     self.discarding += 1;
@@ -115,17 +119,17 @@ impl<'a> Parser<'a> {
 
     fn form_within(&mut self, depth: usize) -> Parse<Edn> {
         let Some(depth) = depth.checked_sub(1) else {
-            return self.fault("less nesting");
+            return self.syntax_error("less nesting");
         };
         match self.peek()? {
-            None => self.fault("a form"),
+            None => self.syntax_error("a form"),
             Some(b'"') => self.text().map(Edn::Text),
             Some(b'\\') => Ok(Edn::Word(self.character())),
             Some(b':') => {
                 self.at += 1;
                 let name = self.word();
                 if name.is_empty() {
-                    return self.fault("a keyword's name");
+                    return self.syntax_error("a keyword's name");
                 }
                 Ok(Edn::Keyword(name))
             }
@@ -139,13 +143,13 @@ impl<'a> Parser<'a> {
                 self.form_within(depth)?;
                 self.form_within(depth)
             }
-            Some(b')' | b']' | b'}') => self.fault("a form"),
+            Some(b')' | b']' | b'}') => self.syntax_error("a form"),
             Some(_) => {
                 let start = self.at;
                 let word = self.word();
                 if word.is_empty() {
                     self.at = start;
-                    return self.fault("a form");
+                    return self.syntax_error("a form");
                 }
                 Ok(atom(word))
             }
@@ -157,7 +161,7 @@ impl<'a> Parser<'a> {
         let mut forms = Vec::new();
         while !self.eat(close)? {
             if self.at >= self.text.len() {
-                return self.fault("a form, or the closing bracket");
+                return self.syntax_error("a form, or the closing bracket");
             }
             forms.push(self.form_within(depth)?);
         }
@@ -168,7 +172,7 @@ impl<'a> Parser<'a> {
         let forms = self.sequence(b'}', depth)?;
         if !forms.len().is_multiple_of(2) {
             self.at -= 1;
-            return self.fault("a value for the last key");
+            return self.syntax_error("a value for the last key");
         }
         let mut entries = Vec::with_capacity(forms.len() / 2);
         let mut forms = forms.into_iter();
@@ -177,7 +181,7 @@ impl<'a> Parser<'a> {
         }
         if repeats_a_key(&entries) {
             self.at -= 1;
-            return self.fault("each key once");
+            return self.syntax_error("each key once");
         }
         Ok(Edn::Map(entries))
     }
@@ -194,7 +198,7 @@ impl<'a> Parser<'a> {
                 let word = self.word();
                 if word.is_empty() {
                     self.at = start;
-                    return self.fault("##NaN, ##Inf or ##-Inf");
+                    return self.syntax_error("##NaN, ##Inf or ##-Inf");
                 }
                 Ok(Edn::Word(format!("##{word}")))
             }
@@ -202,14 +206,14 @@ impl<'a> Parser<'a> {
                 self.at += 1;
                 let tag = self.word();
                 if tag.is_empty() {
-                    return self.fault("a tag");
+                    return self.syntax_error("a tag");
                 }
                 let form = self.form_within(depth)?;
                 Ok(Edn::Tagged(tag, Box::new(form)))
             }
             None => {
                 self.at += 1;
-                self.fault("a form")
+                self.syntax_error("a form")
             }
         }
     }
@@ -249,12 +253,12 @@ impl<'a> Parser<'a> {
         let mut bytes = Vec::new();
         loop {
             match self.text.get(self.at) {
-                None => return self.fault("the string's closing quote"),
+                None => return self.syntax_error("the string's closing quote"),
                 Some(b'"') => {
                     self.at += 1;
                     return match String::from_utf8(bytes) {
                         Ok(text) => Ok(text),
-                        Err(_) => self.fault("a string in UTF-8"),
+                        Err(_) => self.syntax_error("a string in UTF-8"),
                     };
                 }
                 Some(b'\\') => self.escape(&mut bytes)?,
@@ -275,10 +279,12 @@ impl<'a> Parser<'a> {
             Some(b'f') => 0x0c,
             Some(&same @ (b'"' | b'\\' | b'/')) => same,
             Some(b'u') => return self.unicode(bytes),
-            Some(_) => return self.fault("an escape: one of \\n \\t \\r \\b \\f \\\" \\\\ \\u"),
+            Some(_) => {
+                return self.syntax_error("an escape: one of \\n \\t \\r \\b \\f \\\" \\\\ \\u");
+            }
             None => {
                 self.at = self.text.len();
-                return self.fault("the string's closing quote");
+                return self.syntax_error("the string's closing quote");
             }
         };
         bytes.push(escaped);
@@ -296,7 +302,7 @@ impl<'a> Parser<'a> {
             if self.at + 6 > self.text.len() {
                 self.at = self.text.len();
             }
-            return self.fault("four hexadecimal digits");
+            return self.syntax_error("four hexadecimal digits");
         };
         let pair = (0xd800..0xdc00).contains(&first)
             && self.text.get(self.at + 6..self.at + 8) == Some(b"\\u");

@@ -42,7 +42,7 @@ pub(super) fn samples(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<Samp
             return Ok(());
         }
         if !scanner.eat(b'{') {
-            return start.fault("an object");
+            return start.syntax_error("an object");
         }
         let mut sample = SampleValue {
             key,
@@ -146,7 +146,7 @@ pub(super) fn audits(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<Audit
         audit.records.sort_by_key(|record| record.offset);
         match broker {
             Some(broker) => audit.broker = broker,
-            None => return scanner.fault("an integer").within("broker"),
+            None => return scanner.syntax_error("an integer").within("broker"),
         }
         audits.push(audit);
         Ok(())

@@ -12,7 +12,7 @@ use checker_base::CheckError;
 use super::companion::Companion;
 use super::forms::{Form, Forms, shown};
 use super::printed::{Printed, is_printed};
-use super::scan::{Fault, Scanner};
+use super::scan::{Scanner, SyntaxError};
 use super::{FIRST_BYTES, event, unreadable};
 use crate::History;
 use crate::batch::Batch;
@@ -38,8 +38,8 @@ pub(super) fn read_with_companion(
     let mut batch = Batch::default();
     let whole = each_op(reader, name, companion.as_mut(), |op, place| {
         let event = place.event(op)?;
-        if let Err(fault) = event::event(&mut batch, Scanner::new(event.as_bytes())) {
-            return Err(place.malformed(&event, *fault));
+        if let Err(error) = event::event(&mut batch, Scanner::new(event.as_bytes())) {
+            return Err(place.malformed(&event, *error));
         }
         batch.note_times();
         if !builder.has_room_for(&batch) {
@@ -78,8 +78,8 @@ impl FormLocation<'_> {
     }
 
     /// Reports an error in the converted event at the corresponding position in the operation.
-    fn malformed(&self, event: &str, fault: Fault) -> CheckError {
-        let path = path_to(event.as_bytes(), fault.at);
+    fn malformed(&self, event: &str, error: SyntaxError) -> CheckError {
+        let path = path_to(event.as_bytes(), error.at);
         let value = PathSegment::Member("value".to_owned());
         let path = match (self.at_value, path.split_first()) {
             (true, Some((first, rest))) if *first == value => rest,
@@ -87,7 +87,7 @@ impl FormLocation<'_> {
             (false, _) => &path[..],
         };
         let at = place(self.text, path);
-        self.error(at, fault.field, fault.expected.into_owned())
+        self.error(at, error.field, error.expected.into_owned())
     }
 
     fn error(&self, at: usize, field: String, expected: String) -> CheckError {
@@ -151,9 +151,10 @@ pub(super) fn each_op<R: Read>(
     read.map_err(|reason| unreadable(name, reason))?;
     let printed = is_printed(&first);
     let reader = Cursor::new(first).chain(reader);
-    let mut ops = match printed {
-        true => Ops::Printed(Printed::new(reader, name)),
-        false => Ops::Forms(Forms::new(reader, name)),
+    let mut ops = if printed {
+        Ops::Printed(Printed::new(reader, name))
+    } else {
+        Ops::Forms(Forms::new(reader, name))
     };
     let mut number = 0;
     while let Some(mut form) = ops.next()? {

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use super::scan::{Scan, Scanner, Within};
 use super::{control, micro_op};
 use crate::batch::{Batch, EventType, Head, NO_ERROR, Payload};
-use crate::deletion;
+use crate::named;
 use crate::observation::{OBSERVATION, RECOVERED};
 use crate::{Detail, Function, Process, TopicState};
 
@@ -31,7 +31,7 @@ pub(super) fn event(batch: &mut Batch, mut scanner: Scanner) -> Scan<()> {
         more = scanner.eat_exact(b",") || scanner.more(b'}', "`,` or `}`")?;
     }
     if scanner.peek().is_some() {
-        return scanner.fault("the end of the line: one event a line");
+        return scanner.syntax_error("the end of the line: one event a line");
     }
     match fields.of_messages_alone() {
         Some(head) => batch.finish_data(head),
@@ -132,7 +132,7 @@ fn field<'a>(batch: &mut Batch, scanner: &mut Scanner<'a>, fields: &mut Fields<'
     scanner.expect(b':', "`:`")?;
     if fields.has(name) {
         let name = String::from_utf8_lossy(name).into_owned();
-        return scanner.fault("each field once").within(&name);
+        return scanner.syntax_error("each field once").within(&name);
     }
     match name {
         b"index" => fields.index = nullable_integer(scanner).within("index")?,
@@ -171,10 +171,9 @@ fn extra_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u
             | b"transactional-id"
             | b"producer"
             | b"epoch-bumped"
-            | b"unanswered"
-            | b"record-keys"
-            | b"tombstones"
-    );
+    ) || named::FIELDS
+        .iter()
+        .any(|field| field.name.as_bytes() == name);
     if carries_messages && !known {
         return scanner.skip();
     }
@@ -228,7 +227,7 @@ fn process(scanner: &mut Scanner) -> Scan<Process> {
         b"nemesis" => Ok(Process::Nemesis),
         b"sampler" => Ok(Process::Sampler),
         // Treating it as unknown would silently skip the checks of this client's order.
-        _ => before.fault("an integer, null, \"nemesis\" or \"sampler\""),
+        _ => before.syntax_error("an integer, null, \"nemesis\" or \"sampler\""),
     }
 }
 
@@ -249,7 +248,7 @@ fn event_type(scanner: &mut Scanner) -> Scan<EventType> {
         b"ok" => Ok(EventType::Ok),
         b"fail" => Ok(EventType::Fail),
         b"info" => Ok(EventType::Info),
-        _ => before.fault("\"invoke\", \"ok\", \"fail\" or \"info\""),
+        _ => before.syntax_error("\"invoke\", \"ok\", \"fail\" or \"info\""),
     }
 }
 
@@ -295,11 +294,10 @@ fn value_field(batch: &mut Batch, scanner: &mut Scanner, fields: &mut Fields) ->
         {
             let function = effective_function(function, process);
             fields.has_messages = function.is_data() && scanner.peek() == Some(b'[');
-            match fields.has_messages {
-                true => micro_op::micro_ops(batch, scanner).within("value")?,
-                false => {
-                    fields.payload = Some(value(batch, scanner, kind, function).within("value")?)
-                }
+            if fields.has_messages {
+                micro_op::micro_ops(batch, scanner).within("value")?
+            } else {
+                fields.payload = Some(value(batch, scanner, kind, function).within("value")?)
             }
         }
         _ => {
@@ -372,7 +370,7 @@ fn value(
 fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> {
     let Some(kind) = fields.kind else {
         return scanner
-            .fault("\"invoke\", \"ok\", \"fail\" or \"info\"")
+            .syntax_error("\"invoke\", \"ok\", \"fail\" or \"info\"")
             .within("type");
     };
     let unnamed = || {
@@ -381,7 +379,7 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
         over_lists.then_some((Function::Txn, &b"txn"[..]))
     };
     let Some((function, name)) = fields.function.or_else(unnamed) else {
-        return scanner.fault("the operation's name").within("f");
+        return scanner.syntax_error("the operation's name").within("f");
     };
     let process = fields.process.unwrap_or(Process::Unknown);
     let function = effective_function(function, process);
@@ -399,10 +397,12 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
         let is_observation = process == Process::Sampler
             && kind != EventType::Invoke
             && [OBSERVATION, RECOVERED].contains(&&*name);
-        let is_deletion = name == deletion::DELETE_RECORDS;
-        let at = fields.value_at.filter(|_| is_observation || is_deletion);
+        let known = named::operation(&name);
+        let at = fields
+            .value_at
+            .filter(|_| is_observation || known.is_some());
         let value = at.map(|at| scanner.moved_to(at).json().within("value"));
-        let is_kept = |value: &Json| is_observation || deletion::request(value).is_some();
+        let is_kept = |value: &Json| is_observation || known.is_some_and(|it| (it.accepts)(value));
         match value.transpose()?.filter(is_kept) {
             Some(value) => {
                 let detail = fields.detail();
@@ -437,7 +437,7 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
 fn topic_state(scanner: &Scanner, json: &Json) -> Scan<Box<TopicState>> {
     const SHAPE: &str = r#"{"topic": text, "exists": true or false, "settings": {name: text}}"#;
     serde_json::from_value(json.clone())
-        .or_else(|_| scanner.moved_to(0).fault(SHAPE).within("value"))
+        .or_else(|_| scanner.moved_to(0).syntax_error(SHAPE).within("value"))
 }
 
 /// Whether a value is made of micro-ops on lists (or registers): Elle's own histories do not name
@@ -484,7 +484,7 @@ fn control_payload(
             Json::Object(config) => Ok(Payload::Config(config.clone())),
             _ => scanner
                 .moved_to(0)
-                .fault("an object of settings")
+                .syntax_error("an object of settings")
                 .within("value"),
         },
         Function::Send
@@ -510,7 +510,7 @@ fn control_payload(
                 None if kind != EventType::Ok => Ok(Payload::None),
                 None => scanner
                     .moved_to(0)
-                    .fault("{\"group\": g, \"offsets\": {key: offset}}")
+                    .syntax_error("{\"group\": g, \"offsets\": {key: offset}}")
                     .within("value"),
             }
         }
@@ -599,9 +599,10 @@ json!({"index": at, "time": at, "process": process, "type": "ok", "f": f, "value
             let mut fields = Fields::default();
             for name in order {
                 scanner.pass(1);
-                match scanner.eat_exact(b"\"value\":") {
-                    true => value_field(&mut batch, &mut scanner, &mut fields).unwrap(),
-                    false => plain_field(&mut scanner, &mut fields).expect(name),
+                if scanner.eat_exact(b"\"value\":") {
+                    value_field(&mut batch, &mut scanner, &mut fields).unwrap()
+                } else {
+                    plain_field(&mut scanner, &mut fields).expect(name)
                 }
             }
             assert!(fields.of_messages_alone().is_some(), "{order:?}");

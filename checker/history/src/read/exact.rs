@@ -15,7 +15,7 @@ pub(crate) fn object(line: &[u8]) -> Scan<Json> {
     let json = value(&mut scanner)?;
     match scanner.peek() {
         None => Ok(json),
-        Some(_) => scanner.fault("the end of the line: one event a line"),
+        Some(_) => scanner.syntax_error("the end of the line: one event a line"),
     }
 }
 
@@ -56,7 +56,7 @@ fn members(scanner: &mut Scanner) -> Scan<Json> {
         scanner.expect(b':', "`:`")?;
         let member = value(scanner).within(&name)?;
         if members.contains_key(&name) {
-            return before.fault("each name once").within(&name);
+            return before.syntax_error("each name once").within(&name);
         }
         members.insert(name, member);
         if !scanner.more(b'}', "`,` or `}`")? {
@@ -73,9 +73,10 @@ fn number(scanner: &mut Scanner) -> Scan<Json> {
     scanner.skip()?;
     let text = std::str::from_utf8(scanner.since(&before)).unwrap_or_default();
     if let Ok(large) = text.parse::<u64>() {
-        return match text.starts_with('0') {
-            true => before.fault("a number without a leading zero"),
-            false => Ok(Json::from(large)),
+        return if text.starts_with('0') {
+            before.syntax_error("a number without a leading zero")
+        } else {
+            Ok(Json::from(large))
         };
     }
     // Let serde_json decide whether it is a valid JSON number.
@@ -84,9 +85,9 @@ fn number(scanner: &mut Scanner) -> Scan<Json> {
     match float {
         Some(Ok(float)) => match Number::from_f64(float) {
             Some(number) => Ok(Json::Number(number)),
-            None => before.fault("a number that fits in 64 bits"),
+            None => before.syntax_error("a number that fits in 64 bits"),
         },
-        _ => before.fault("a number that fits in 64 bits"),
+        _ => before.syntax_error("a number that fits in 64 bits"),
     }
 }
 
@@ -130,9 +131,9 @@ mod tests {
             object(text).expect("a tree"),
             json!({"a": [1, {"b": null}, "é"], "": true})
         );
-        let fault = object(br#"{"a": {"b": 1, "b": 2}}"#).expect_err("twice");
+        let error = object(br#"{"a": {"b": 1, "b": 2}}"#).expect_err("twice");
         assert_eq!(
-            (fault.field.as_str(), &*fault.expected),
+            (error.field.as_str(), &*error.expected),
             ("a.b", "each name once")
         );
         assert!(object(b"[1] 2").is_err());

@@ -12,7 +12,7 @@ use memchr::{memchr_iter, memrchr};
 
 use super::pieces::LINE_BYTES_MAX;
 use crate::edn::Edn;
-use crate::edn::parse::{Fault, Parser};
+use crate::edn::parse::{Parser, SyntaxError};
 
 /// The minimum number of bytes per read.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -89,7 +89,7 @@ impl<'n, R: Read> Forms<'n, R> {
             let (end, rest) = (parser.at(), self.text.len() - self.at);
             let unfinished = match &step {
                 Ok(_) => end >= rest,
-                Err(fault) => parser.is_cut_off(fault),
+                Err(error) => parser.is_cut_off(error),
             };
             if unfinished && !self.ended {
                 self.fill()?;
@@ -119,10 +119,10 @@ impl<'n, R: Read> Forms<'n, R> {
                     return Ok(None);
                 }
                 // The file is truncated within this form, unless other forms begin after it.
-                Err(fault) if unfinished => {
-                    return self.cut_off(&fault).map_or(Ok(None), Err);
+                Err(error) if unfinished => {
+                    return self.cut_off(&error).map_or(Ok(None), Err);
                 }
-                Err(fault) => return Err(self.malformed(&fault)),
+                Err(error) => return Err(self.malformed(&error)),
             }
         }
     }
@@ -164,7 +164,7 @@ impl<'n, R: Read> Forms<'n, R> {
 
     /// Detects a form that lacks its closing bracket or quote: it extends to the end of the file,
     /// although other forms seem to begin after it in the same column.
-    fn cut_off(&mut self, fault: &Fault) -> Option<CheckError> {
+    fn cut_off(&mut self, error: &SyntaxError) -> Option<CheckError> {
         let mut parser = Parser::new(&self.text[self.at..]);
         let first = parser.peek().ok()??;
         let start = self.at + parser.at();
@@ -184,7 +184,7 @@ impl<'n, R: Read> Forms<'n, R> {
             field: "(operation)".to_owned(),
             expected: format!(
                 "{} before the next operation begins in line {}",
-                fault.expected,
+                error.expected,
                 self.line + lines
             ),
             found: shown(rest),
@@ -204,26 +204,26 @@ impl<'n, R: Read> Forms<'n, R> {
         self.counted = to;
     }
 
-    fn malformed(&mut self, fault: &Fault) -> CheckError {
-        let at = self.text.len().min(self.at + fault.at);
+    fn malformed(&mut self, error: &SyntaxError) -> CheckError {
+        let at = self.text.len().min(self.at + error.at);
         self.count_to(at);
         CheckError::Malformed {
             file: self.name.to_owned(),
             line: self.line,
             column: self.column,
             field: "(operation)".to_owned(),
-            expected: fault.expected.to_owned(),
+            expected: error.expected.to_owned(),
             found: shown(&self.text[at..]),
         }
     }
 }
 
-fn step(parser: &mut Parser, state: State) -> Result<Next, Fault> {
+fn step(parser: &mut Parser, state: State) -> Result<Next, SyntaxError> {
     match (parser.peek()?, state) {
         (None, _) => Ok(Next::End),
         (Some(b'['), State::Begun) => parser.eat(b'[').map(|_| Next::Bracket(State::Vector)),
         (Some(b']'), State::Vector) => parser.eat(b']').map(|_| Next::Bracket(State::Closed)),
-        (Some(_), State::Closed) => Err(Fault {
+        (Some(_), State::Closed) => Err(SyntaxError {
             at: parser.at(),
             expected: "the end of the file: one vector of operations",
         }),

@@ -178,11 +178,11 @@ fn micro_op(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Scan<()> {
         b"append" => append(batch, scanner, index),
         b"r" => read(batch, scanner, index),
         b"offsets" => sent_offsets(batch, scanner),
-        b"w" => before.fault(
+        b"w" => before.syntax_error(
             "\"send\", \"poll\", \"offsets\", \"append\" or \"r\": registers (\"w\") are not \
              supported",
         ),
-        _ => before.fault("\"send\", \"poll\", \"offsets\", \"append\" or \"r\""),
+        _ => before.syntax_error("\"send\", \"poll\", \"offsets\", \"append\" or \"r\""),
     }
 }
 
@@ -237,7 +237,7 @@ fn any_key(batch: &mut Batch, scanner: &mut Scanner) -> Scan<KeyId> {
             Ok(batch.intern_key(text, &name))
         }
         Some(integer) => Ok(batch.keys.intern(&integer.to_string())),
-        None => scanner.fault("a key: a string or an integer"),
+        None => scanner.syntax_error("a key: a string or an integer"),
     }
 }
 
@@ -303,12 +303,12 @@ fn poll(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Scan<()> {
         let before = scanner.clone();
         let key = key(batch, scanner)?;
         if batch.polled_before(key) {
-            return before.fault("each key once");
+            return before.syntax_error("each key once");
         }
         scanner.expect(b':', "`:`")?;
         records(batch, scanner, key, index)
-            .map_err(|fault| (batch.keys.name(key).to_owned(), fault))
-            .or_else(|(name, fault)| Err(fault).within(&name))?;
+            .map_err(|error| (batch.keys.name(key).to_owned(), error))
+            .or_else(|(name, error)| Err(error).within(&name))?;
         if !scanner.more(b'}', "`,` or `}`")? {
             return close(scanner);
         }
@@ -470,6 +470,6 @@ pub(super) fn rebalance_log(
     if log.is_array() {
         Ok((keys, assigned))
     } else {
-        scanner.moved_to(start).fault("a list")
+        scanner.moved_to(start).syntax_error("a list")
     }
 }

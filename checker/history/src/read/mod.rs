@@ -40,7 +40,7 @@ use crate::compression::decompressed;
 use crate::select::Selection;
 use companion::Companion;
 use pieces::{LINE_BYTES_MAX, Piece, Pieces};
-use scan::{Fault, Scanner};
+use scan::{Scanner, SyntaxError};
 
 pub use edn::read_edn;
 pub use translate::{copy, edn_file_to_jsonl, edn_to_jsonl, jsonl_to_edn};
@@ -78,9 +78,10 @@ pub fn read_part(path: &Path, selection: Selection) -> Result<(History, Selectio
         }
         Format::JsonLines => read_pieces(source.reader, name, selection)?,
     };
-    let history = match path == Path::new(STDIN) {
-        true => order::require_order(history, name)?,
-        false => order::reorder(history, &history_file(path)?)?,
+    let history = if path == Path::new(STDIN) {
+        order::require_order(history, name)?
+    } else {
+        order::reorder(history, &history_file(path)?)?
     };
     Ok((history, selection))
 }
@@ -257,13 +258,13 @@ pub fn read_line(batch: &mut Batch, line: &[u8], number: u64) -> Result<(), Chec
     if content.is_empty() {
         return Ok(());
     }
-    event::event(batch, Scanner::new(content)).map_err(|fault| {
+    event::event(batch, Scanner::new(content)).map_err(|error| {
         batch.clear();
         let place = LineLocation {
             file: "the run",
             line: number,
         };
-        place.malformed(line, *fault)
+        place.malformed(line, *error)
     })
 }
 
@@ -308,11 +309,11 @@ impl<'a> Assembly<'a> {
         };
         let place = place(self.lines + stop.line);
         let content = stop.text.trim_ascii();
-        let cut_off = stop.fault.at >= content.len() || content.iter().all(|&byte| byte == 0);
+        let cut_off = stop.error.at >= content.len() || content.iter().all(|&byte| byte == 0);
         if !stop.whole && cut_off {
             self.builder.history.truncated = true;
         } else {
-            self.error = Some(place.malformed(&stop.text, *stop.fault));
+            self.error = Some(place.malformed(&stop.text, *stop.error));
         }
         false
     }
@@ -344,9 +345,9 @@ impl LineLocation<'_> {
         }
     }
 
-    fn malformed(&self, line: &[u8], fault: Fault) -> CheckError {
+    fn malformed(&self, line: &[u8], error: SyntaxError) -> CheckError {
         let indent = line.len() - line.trim_ascii_start().len();
-        let at = fault.at + indent;
+        let at = error.at + indent;
         let rest = line.get(at..).unwrap_or_default().trim_ascii();
         let found = if rest.is_empty() {
             "the end of the line".to_owned()
@@ -358,12 +359,12 @@ impl LineLocation<'_> {
             file: self.file.to_owned(),
             line: self.line,
             column: at + 1,
-            field: if fault.field.is_empty() {
+            field: if error.field.is_empty() {
                 "(line)".to_owned()
             } else {
-                fault.field
+                error.field
             },
-            expected: fault.expected.into_owned(),
+            expected: error.expected.into_owned(),
             found,
         }
     }

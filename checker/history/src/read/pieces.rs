@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use memchr::{memchr, memrchr};
 
 use super::event;
-use super::scan::{Fault, Scanner};
+use super::scan::{Scanner, SyntaxError};
 use crate::batch::Batch;
 
 /// The approximate size of a piece: large enough to amortize a hand-off, small enough for a CPU
@@ -33,7 +33,7 @@ pub(super) struct Stop {
     /// Whether it ends in a newline.
     pub whole: bool,
     /// The parse error.
-    pub fault: Box<Fault>,
+    pub error: Box<SyntaxError>,
 }
 
 /// A piece, before and after it is parsed.
@@ -82,13 +82,13 @@ impl Piece {
                 return;
             }
             let scanner = Scanner::within(&self.bytes, begins..begins + content.len());
-            if let Err(fault) = event::event(&mut self.batch, scanner) {
+            if let Err(error) = event::event(&mut self.batch, scanner) {
                 self.batch.abandon_event();
                 self.stop = Some(Stop {
                     line: self.lines,
                     text: line.to_owned(),
                     whole,
-                    fault,
+                    error,
                 });
                 return;
             }

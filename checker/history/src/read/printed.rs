@@ -132,17 +132,17 @@ impl<R: Read> Printed<R> {
             let expected = "one value, and a tab before the error";
             match rest {
                 None => Ok(form),
-                Some(_) => Err(crate::edn::parse::Fault { at, expected }),
+                Some(_) => Err(crate::edn::parse::SyntaxError { at, expected }),
             }
         });
-        form.map_err(|fault| {
-            let at = part.start + fault.at;
+        form.map_err(|error| {
+            let at = part.start + error.at;
             CheckError::Malformed {
                 file: self.name.clone(),
                 line: self.number,
                 column: at + 1,
                 field: "value".to_owned(),
-                expected: fault.expected.to_owned(),
+                expected: error.expected.to_owned(),
                 found: shown(self.text(at)),
             }
         })

@@ -14,7 +14,7 @@ pub const DEPTH_MAX: usize = 64;
 
 /// A parse error and its position. Boxed, because errors are rare and results are frequent.
 #[derive(Debug)]
-pub struct Fault {
+pub struct SyntaxError {
     /// Byte in the line at which reading stopped, from 0.
     pub at: usize,
     /// Path of the field, outermost first.
@@ -24,38 +24,38 @@ pub struct Fault {
 }
 
 /// Result of scanning.
-pub type Scan<T> = Result<T, Box<Fault>>;
+pub type Scan<T> = Result<T, Box<SyntaxError>>;
 
 /// Adds the enclosing field to a parse error's path.
 pub trait Within<T> {
-    /// Prefixes the fault's path with `name`.
+    /// Prefixes the error's path with `name`.
     fn within(self, name: &str) -> Scan<T>;
-    /// Prefixes the fault's path with `[index]`.
+    /// Prefixes the error's path with `[index]`.
     fn within_item(self, index: usize) -> Scan<T>;
 }
 
-fn prefix(fault: &mut Fault, outer: &str) {
-    let inner = std::mem::take(&mut fault.field);
+fn prefix(error: &mut SyntaxError, outer: &str) {
+    let inner = std::mem::take(&mut error.field);
     let dot = if inner.is_empty() || inner.starts_with('[') {
         ""
     } else {
         "."
     };
-    fault.field = format!("{outer}{dot}{inner}");
+    error.field = format!("{outer}{dot}{inner}");
 }
 
 impl<T> Within<T> for Scan<T> {
     fn within(self, name: &str) -> Scan<T> {
-        self.map_err(|mut fault| {
-            prefix(&mut fault, name);
-            fault
+        self.map_err(|mut error| {
+            prefix(&mut error, name);
+            error
         })
     }
 
     fn within_item(self, index: usize) -> Scan<T> {
-        self.map_err(|mut fault| {
-            prefix(&mut fault, &format!("[{index}]"));
-            fault
+        self.map_err(|mut error| {
+            prefix(&mut error, &format!("[{index}]"));
+            error
         })
     }
 }
@@ -107,7 +107,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// An error at the current position.
-    pub fn fault<T>(&self, expected: impl Into<Cow<'static, str>>) -> Scan<T> {
+    pub fn syntax_error<T>(&self, expected: impl Into<Cow<'static, str>>) -> Scan<T> {
         fault_at(self.at, expected)
     }
 
@@ -137,7 +137,7 @@ impl<'a> Scanner<'a> {
         if self.eat(byte) {
             Ok(())
         } else {
-            self.fault(expected)
+            self.syntax_error(expected)
         }
     }
 
@@ -170,7 +170,7 @@ impl<'a> Scanner<'a> {
                 self.at += 1;
                 Ok(false)
             }
-            _ => self.fault(expected),
+            _ => self.syntax_error(expected),
         }
     }
 
@@ -187,7 +187,7 @@ impl<'a> Scanner<'a> {
     fn literal(&mut self, word: &[u8]) -> Scan<()> {
         for &byte in word {
             if self.line.get(self.at) != Some(&byte) {
-                return self.fault("a JSON value");
+                return self.syntax_error("a JSON value");
             }
             self.at += 1;
         }
@@ -230,7 +230,7 @@ impl<'a> Scanner<'a> {
             Some(integer) => Ok(integer),
             // A line that was cut in the middle of a number fails at its end, not at the number.
             None if self.rest_is_cut_number() => fault_at(self.line.len(), "an integer"),
-            None => self.fault("an integer within 64 bits"),
+            None => self.syntax_error("an integer within 64 bits"),
         }
     }
 
@@ -256,7 +256,7 @@ impl<'a> Scanner<'a> {
                     escaped = true;
                     self.at += 2;
                 }
-                0..=0x1f => return self.fault("a string without control characters"),
+                0..=0x1f => return self.syntax_error("a string without control characters"),
                 _ => self.at += 1,
             }
         }
@@ -295,7 +295,7 @@ impl<'a> Scanner<'a> {
                     let object = open == b'{';
                     if !self.eat(if object { b'}' } else { b']' }) {
                         if depth == DEPTH_MAX {
-                            return self.fault("less nesting");
+                            return self.syntax_error("less nesting");
                         }
                         depth += 1;
                         objects = objects << 1 | u64::from(object);
@@ -309,7 +309,7 @@ impl<'a> Scanner<'a> {
                 Some(b'f') => self.literal(b"false")?,
                 Some(b'n') => self.literal(b"null")?,
                 Some(b'-' | b'0'..=b'9') => self.skip_number(),
-                _ => return self.fault("a JSON value"),
+                _ => return self.syntax_error("a JSON value"),
             }
             loop {
                 if depth == 0 {
@@ -358,7 +358,7 @@ impl<'a> Scanner<'a> {
     /// different numbers stay different.
     pub fn scalar(&mut self) -> Scan<Json> {
         match self.peek() {
-            Some(b'[' | b'{') => self.fault("a scalar value"),
+            Some(b'[' | b'{') => self.syntax_error("a scalar value"),
             Some(b'-' | b'0'..=b'9') => {
                 let before = self.clone();
                 let json = self.json()?;
@@ -376,7 +376,7 @@ impl<'a> Scanner<'a> {
 }
 
 pub(super) fn fault_at<T>(at: usize, expected: impl Into<Cow<'static, str>>) -> Scan<T> {
-    Err(Box::new(Fault {
+    Err(Box::new(SyntaxError {
         at,
         field: String::new(),
         expected: expected.into(),
@@ -420,8 +420,8 @@ mod tests {
         let line = r#"{"index": 12, "value": [["send", "x", [3, 4]]], "f": "send", "e": null}"#;
         for cut in 0..line.len() {
             let mut scanner = scan(&line[..cut]);
-            let fault = scanner.skip().expect_err("the object is open");
-            assert_eq!(fault.at, cut, "{}", &line[..cut]);
+            let error = scanner.skip().expect_err("the object is open");
+            assert_eq!(error.at, cut, "{}", &line[..cut]);
         }
         assert!(scan(line).skip().is_ok());
     }

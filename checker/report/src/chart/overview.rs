@@ -66,21 +66,10 @@ fn verdict(scene: &mut Scene, head: &Head) -> f64 {
 }
 
 fn wrapped(text: &str, style: TextStyle, room: f64) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split_whitespace() {
-        let at = lines.len() - 1;
-        let longer = match lines[at].as_str() {
-            "" => word.to_owned(),
-            line => format!("{line} {word}"),
-        };
-        if style.width(&longer) <= room || lines[at].is_empty() {
-            lines[at] = longer;
-        } else if lines.len() < MOST_LINES {
-            lines.push(word.to_owned());
-        } else {
-            lines[at] = font::fit(&format!("{longer} …"), style.size, style.bold, room);
-            break;
-        }
+    let mut lines = checker_base::text::wrap(text, |line| style.width(line) <= room);
+    if lines.len() > MOST_LINES {
+        let rest = lines.split_off(MOST_LINES - 1).join(" ");
+        lines.push(font::fit(&rest, style.size, style.bold, room));
     }
     lines
 }

@@ -1,9 +1,9 @@
-//! Faults as intervals over time: requested, effective, healing.
+//! The verdict's timeline of faults, in the words of the report.
 
 use checker_base::text::in_words;
 use checker_draw::ink::FaultInk;
-use checker_history::{FaultStage, History};
-use checker_verdict::{Verdict, fault_label};
+use checker_history::{FaultStage, History, NemesisStep};
+use checker_verdict::{FaultWindow, Verdict, fault_label, timeline};
 use serde_json::Value as Json;
 
 pub use checker_base::text::{in_words as people, message_value};
@@ -88,38 +88,27 @@ impl Fault {
 /// The faults of a run, in the order in which they were requested.
 #[must_use]
 pub fn faults(history: Option<&History>, verdict: Option<&Verdict>) -> Vec<Fault> {
-    let mut faults: Vec<Fault> = Vec::new();
-    for step in history.iter().flat_map(|history| &history.nemesis) {
-        let found = faults.iter().position(|fault| fault.id == step.id);
-        let at = found.unwrap_or_else(|| {
-            faults.push(Fault {
-                id: step.id.clone(),
-                kind: step.fault.clone(),
-                ..Fault::default()
-            });
-            faults.len() - 1
-        });
-        learn(&mut faults[at], step);
+    let mut faults = Vec::new();
+    if let Some(history) = history {
+        faults.extend(timeline(history).iter().map(|recorded| {
+            let mut fault = of_window(&recorded.window);
+            fault.skipped = recorded.skipped;
+            for step in recorded.steps(history) {
+                fault.trouble = trouble(step).or(fault.trouble);
+                fault.role = role(&step.value).or(fault.role);
+            }
+            fault
+        }));
     }
+    // Only the verdict has counts, and only it has the faults of a folder without a history.
     for window in verdict.iter().flat_map(|verdict| &verdict.faults) {
-        let found = faults.iter().position(|fault| fault.id == window.id);
-        let at = found.unwrap_or_else(|| {
-            faults.push(Fault {
-                id: window.id.clone(),
-                kind: window.fault.clone(),
-                targets: nodes(&window.targets),
-                asked: window.asked,
-                effective: window.effective,
-                healed: window.healed,
-                verified: window.verified,
-                ..Fault::default()
-            });
+        let is_it = |fault: &Fault| fault.id == window.id && fault.kind == window.fault;
+        let at = faults.iter().position(is_it).unwrap_or_else(|| {
+            faults.push(of_window(window));
             faults.len() - 1
         });
-        let fault = &mut faults[at];
-        fault.at_leader |= window.aimed_at_leader;
-        fault.leader_changes = Some(window.leader_changes);
-        fault.acknowledged = Some(window.acknowledged);
+        faults[at].leader_changes = Some(window.leader_changes);
+        faults[at].acknowledged = Some(window.acknowledged);
     }
     faults.sort_by_key(|fault| (fault.asked.or(fault.effective), fault.id.len()));
     // Schedules, incidents and the terminal name a fault by its id.
@@ -132,38 +121,30 @@ pub fn faults(history: Option<&History>, verdict: Option<&Verdict>) -> Vec<Fault
     faults
 }
 
-fn learn(fault: &mut Fault, step: &checker_history::NemesisStep) {
-    let time = Some(step.at.time).filter(|time| *time >= 0);
-    let slot = match step.step {
-        FaultStage::Asked => &mut fault.asked,
-        FaultStage::Effective => &mut fault.effective,
-        FaultStage::Healed => &mut fault.healed,
-        FaultStage::Verified => &mut fault.verified,
-        FaultStage::Skipped => {
-            fault.skipped = true;
-            return;
-        }
-        FaultStage::Other => {
-            let why = step.value.get("step").map(in_words);
-            fault.trouble = why.or(fault.trouble.take());
-            return;
-        }
-    };
-    if step.failed {
-        let why = step.error.as_ref().map_or_else(String::new, in_words);
-        fault.trouble = Some(format!("{:?} failed: {why}", step.step).to_lowercase());
-    } else if slot.is_none() {
-        *slot = time;
+fn of_window(window: &FaultWindow) -> Fault {
+    Fault {
+        id: window.id.clone(),
+        kind: window.fault.clone(),
+        targets: nodes(&window.targets),
+        asked: window.asked,
+        effective: window.effective,
+        healed: window.healed,
+        verified: window.verified,
+        at_leader: window.aimed_at_leader,
+        ..Fault::default()
     }
-    let targets = nodes(&step.targets);
-    if !targets.is_empty() {
-        fault.targets = targets;
+}
+
+/// Why a step failed, or the name of an unknown step.
+fn trouble(step: &NemesisStep) -> Option<String> {
+    match step.step {
+        FaultStage::Other => step.value.get("step").map(in_words),
+        stage if step.failed && stage != FaultStage::Skipped => {
+            let why = step.error.as_ref().map_or_else(String::new, in_words);
+            Some(format!("{stage:?} failed: {why}").to_lowercase())
+        }
+        _ => None,
     }
-    fault.role = role(&step.value).or(fault.role.take());
-    fault.at_leader |= fault
-        .role
-        .as_deref()
-        .is_some_and(|role| role.contains("leader"));
 }
 
 /// The targeted role before it is resolved to a node, such as `leader of batch-3`.

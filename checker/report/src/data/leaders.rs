@@ -1,5 +1,6 @@
 //! Each partition's leaders over time, as the sampler observed them.
 
+use checker_analysis::Watermarks;
 use checker_history::{History, KeyId};
 
 /// One leader's term for one key, from the first response that reported it.
@@ -52,46 +53,31 @@ impl Leaders {
     }
 }
 
-/// Tracks the highest observed epoch of each key.
+/// The terms of each key, as the verdict counts them.
 #[must_use]
 pub fn leaders(history: &History, end: i64) -> Leaders {
-    let mut leaders = Leaders {
-        keys: vec![Vec::new(); history.keys().len()],
-    };
-    for sample in &history.samples {
-        let time = super::ended(history.op(sample.op), end);
-        let leader = sample.leader.filter(|leader| *leader >= 0);
-        if sample.epoch.is_none() && leader.is_none() {
-            continue;
-        }
-        let terms = &mut leaders.keys[sample.key.at()];
-        let new = match terms.last() {
-            None => true,
-            Some(last) => match (sample.epoch, last.epoch) {
-                (Some(epoch), Some(known)) => epoch > known,
-                (Some(_), None) => true,
-                (None, Some(_)) => false,
-                (None, None) => leader != last.leader,
-            },
-        };
-        if new {
+    let watermarks = Watermarks::collect(history);
+    let of_key = |key| {
+        let mut terms: Vec<LeaderTerm> = Vec::new();
+        for responses in watermarks.of(key).terms() {
+            let first = &responses[0];
+            let from = super::ended(history.op(first.sample.op), end);
             if let Some(last) = terms.last_mut() {
-                last.until = time;
+                last.until = from;
             }
+            let own = responses.iter().filter(|it| it.term == first.term);
+            let mut named = own.filter_map(|it| it.sample.leader.or(it.sample.asked));
             terms.push(LeaderTerm {
-                from: time,
+                from,
                 until: end,
-                leader,
-                epoch: sample.epoch,
+                leader: named.find(|leader| *leader >= 0),
+                epoch: first.sample.epoch,
             });
-        } else if let Some(last) = terms.last_mut()
-            && last.leader.is_none()
-            && sample.epoch == last.epoch
-        {
-            last.leader = leader;
         }
-    }
-    leaders
+        terms
+    };
+    let keys = history.keys().iter().map(of_key).collect();
+    Leaders { keys }
 }
 
 #[doc(hidden)]

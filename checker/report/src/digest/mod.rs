@@ -179,8 +179,9 @@ pub(super) fn command(run: &Json) -> String {
         Some(other) => in_words(other),
         None => String::new(),
     };
-    match written.is_empty() {
-        true => "checker check .    # in the run's folder".to_owned(),
-        false => written,
+    if written.is_empty() {
+        "checker check .    # in the run's folder".to_owned()
+    } else {
+        written
     }
 }

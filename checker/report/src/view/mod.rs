@@ -7,11 +7,11 @@ mod attention;
 mod brokers;
 mod cause;
 pub(super) mod charts;
+mod confidence;
 mod guarantees;
 mod head;
 mod incidents;
 mod order;
-mod power;
 mod reproduce;
 mod stories;
 mod tables;
@@ -60,7 +60,7 @@ struct Page {
     availability: tables::AvailabilityTable,
     stories: stories::Stories,
     guarantees: guarantees::Guarantees,
-    power: power::Power,
+    confidence: confidence::Confidence,
     errors: tables::ErrorTable,
     brokers: Vec<brokers::BrokerView>,
     operations: Vec<crate::data::lookup::OpRow>,
@@ -122,7 +122,7 @@ pub(super) fn page_within(
         charts: charts::charts(facts.end, &facts.faults, pictures),
         availability: tables::availability(facts),
         guarantees: guarantees::guarantees(facts),
-        power: power::power(facts),
+        confidence: confidence::confidence(facts),
         errors: tables::errors(facts),
         brokers: brokers::brokers(facts),
         reproduce: reproduce::reproduce(facts),

@@ -191,9 +191,10 @@ fn assert_no_overlap(name: &str, scene: &Scene) {
 fn still_shows(case: &Case, explanation: &Explanation, part: &History) -> bool {
     let verdict = check(part, &case.options()).expect("a verdict");
     // A forbidden finding must also be forbidden in the subset.
-    let found = match explanation.allowed {
-        true => vec![&verdict.anomalies, &verdict.allowed],
-        false => vec![&verdict.anomalies],
+    let found = if explanation.allowed {
+        vec![&verdict.anomalies, &verdict.allowed]
+    } else {
+        vec![&verdict.anomalies]
     };
     let found = found.iter().filter_map(|all| all.get(case.kind.name()));
     let mut details = found.flat_map(|details| match details {

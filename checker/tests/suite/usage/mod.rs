@@ -4,5 +4,6 @@ mod command_line;
 mod explain;
 mod options;
 mod report;
+mod severity;
 mod trials;
 mod wrong_message;

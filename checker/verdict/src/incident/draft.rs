@@ -115,14 +115,14 @@ fn first_findings(group: &Group) -> Vec<String> {
     let (mut first, lead) = (BTreeMap::new(), group.lead().kind);
     for member in &group.members {
         let kind = member.kind;
-        let order = (kind != lead, kind.definition().rank, kind.name());
+        let order = (kind != lead, kind);
         if let Some(number) = member.number {
             first.entry(order).or_insert(number);
         }
     }
     let names = first
         .iter()
-        .map(|(order, number)| format!("{}/{number}", order.2));
+        .map(|(order, number)| format!("{}/{number}", order.1.name()));
     names.collect()
 }
 
@@ -144,8 +144,9 @@ pub(super) fn plural(count: u64, one: &str, many: &str) -> String {
 
 /// `offset 3`, or `offsets 3 to 7`.
 pub(super) fn range((low, high): (i64, i64)) -> String {
-    match low == high {
-        true => format!("offset {low}"),
-        false => format!("offsets {low} to {high}"),
+    if low == high {
+        format!("offset {low}")
+    } else {
+        format!("offsets {low} to {high}")
     }
 }

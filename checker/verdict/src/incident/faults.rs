@@ -64,8 +64,8 @@ pub(super) fn around<'a>(sources: &Sources<'a>, group: &Group, scope: &Scope) ->
     let from = scope.change.map_or(scope.from.seq, |it| it.old.last.seq);
     let from = from.min(scope.from.seq);
     let suspect = |fault: &'a Fault| {
-        let mut steps = sources.facts.history.nemesis.iter();
-        let step = steps.find(|it| it.id == fault.window.id && it.step == FaultStage::Effective);
+        let mut steps = fault.steps(sources.facts.history);
+        let step = steps.find(|it| it.step == FaultStage::Effective);
         Suspect {
             fault,
             value: step.map_or(&Json::Null, |it| &it.value),
@@ -84,9 +84,10 @@ pub(super) fn around<'a>(sources: &Sources<'a>, group: &Group, scope: &Scope) ->
     }
     // Earlier faults of the old leader did not depose it.
     let deposing = suspects.iter().rfind(|it| it.can_have_deposed(scope));
-    let prime = match of_application && !scope.lingers {
-        true => interrupting(sources.faults, (group.lead().from, group.lead().to)),
-        false => deposing.map(|it| it.fault.asked),
+    let prime = if of_application && !scope.lingers {
+        interrupting(sources.faults, (group.lead().from, group.lead().to))
+    } else {
+        deposing.map(|it| it.fault.asked)
     };
     suspects.sort_by_cached_key(|it| Reverse(it.weight(group, scope, prime)));
     // A slow disk only widens the window for another fault.

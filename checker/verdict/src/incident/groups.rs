@@ -77,8 +77,7 @@ impl Group {
     pub fn lead(&self) -> &Member {
         let rank = |member: &&Member| {
             let is_rewrite = Family::of(member.kind) == Family::Rewrite;
-            let rank = member.kind.definition().rank;
-            (member.kind.is(Tag::Liveness), !is_rewrite, rank)
+            (!is_rewrite, member.kind)
         };
         let lead = self.members.iter().min_by_key(rank);
         lead.unwrap_or(&self.members[0])
@@ -108,9 +107,10 @@ pub(super) fn of(sources: &Sources) -> Vec<Group> {
     let mut by_key: BTreeMap<Option<KeyId>, Vec<Member>> = BTreeMap::new();
     let mut of_application = Vec::new();
     for (key, member) in members(sources) {
-        match member.kind.is_of_application() {
-            true => of_application.push(member),
-            false => by_key.entry(key).or_default().push(member),
+        if member.kind.is_of_application() {
+            of_application.push(member)
+        } else {
+            by_key.entry(key).or_default().push(member)
         }
     }
     let mut groups = by_fault(of_application, sources.faults);
@@ -136,7 +136,7 @@ pub(super) fn of(sources: &Sources) -> Vec<Group> {
         } else {
             lead.to
         };
-        (lead.kind.is(Tag::Liveness), rank, at.seq)
+        (rank, at.seq)
     });
     groups
 }

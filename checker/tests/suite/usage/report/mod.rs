@@ -5,6 +5,7 @@ mod cause;
 mod markup;
 mod operations;
 mod synthetic;
+mod timeline;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -472,9 +472,10 @@ fn log(broker: i64, faults: &[Fault]) -> String {
     let mut text = String::from("2026-01-02T03:04:05.1Z  INFO broker: starting\n");
     for fault in faults {
         let second = 5 + fault.effective / S;
-        let (level, what) = match broker == fault.target {
-            true => ("WARN", "lost the leadership of"),
-            false => ("INFO", "new leader for"),
+        let (level, what) = if broker == fault.target {
+            ("WARN", "lost the leadership of")
+        } else {
+            ("INFO", "new leader for")
         };
         let _ = writeln!(
             text,

@@ -35,7 +35,7 @@ pub struct MixRow {
 }
 
 /// The section.
-pub struct Power {
+pub struct Confidence {
     /// The criteria.
     pub criteria: Vec<CriterionRow>,
     /// Operations by kind.
@@ -48,9 +48,9 @@ pub struct Power {
 
 /// Builds the section.
 #[must_use]
-pub fn power(facts: &Facts<'_>) -> Power {
+pub fn confidence(facts: &Facts<'_>) -> Confidence {
     let criteria = facts.verdict.iter().flat_map(|verdict| &verdict.criteria);
-    Power {
+    Confidence {
         criteria: criteria
             .map(|criterion| CriterionRow {
                 name: criterion.name.clone(),
