@@ -3,22 +3,17 @@
 //!
 //! `cargo run -p broker --example locks` (about half a minute).
 
-#[path = "../tests/cluster/client.rs"]
-#[allow(dead_code, reason = "the tests of clusters need more of it")]
-mod client;
-#[path = "../tests/cluster/nodes.rs"]
-#[allow(dead_code, reason = "the tests of clusters need more of it")]
-mod nodes;
+#[path = "../tests/support/mod.rs"]
+#[allow(dead_code, reason = "the tests need more of it")]
+mod support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use client::{Client, batch, numbered};
-use nodes::{Nodes, wait_until};
-
-/// Bounds every wait.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+use support::nodes::Nodes;
+use support::records::{batch, numbered};
+use support::wait::wait_until;
 
 const PARTITIONS: i32 = 24;
 const PRODUCERS: i32 = 6;
@@ -26,14 +21,14 @@ const SECONDS: u64 = 15;
 
 fn main() -> anyhow::Result<()> {
     let mut nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("load", PARTITIONS, 3);
     let stop = Arc::new(AtomicBool::new(false));
     let produced = Arc::new(AtomicU64::new(0));
     let mut threads = Vec::new();
     for producer in 0..PRODUCERS {
         let (stop, produced) = (stop.clone(), produced.clone());
-        let mut client = Client::new(nodes.addresses());
+        let mut client = nodes.client();
         threads.push(std::thread::spawn(move || {
             let records = batch(&numbered("load", 1000));
             for partition in (0..PARTITIONS)
@@ -48,7 +43,7 @@ fn main() -> anyhow::Result<()> {
             }
         }));
     }
-    let (stopped, mut reader) = (stop.clone(), Client::new(nodes.addresses()));
+    let (stopped, mut reader) = (stop.clone(), nodes.client());
     threads.push(std::thread::spawn(move || {
         for partition in (0..PARTITIONS).cycle() {
             if stopped.load(Ordering::Relaxed) {

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use crate::client::{Client, keyed_batch};
-use crate::nodes::{Nodes, wait_until};
+use crate::support::client::Client;
+use crate::support::nodes::Nodes;
+use crate::support::records::keyed_batch;
+use crate::support::wait::wait_until;
 
 const TOPIC: &str = "table";
 
@@ -28,7 +30,7 @@ fn a_tombstone_stays_while_a_replica_is_away_and_the_key_never_returns() {
     let mut nodes = Nodes::start_with(3, |config| {
         config.cleaner.backoff = Duration::from_millis(20);
     });
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     let settings = [
         ("cleanup.policy", "compact"),
         ("max.compaction.lag.ms", "1"),

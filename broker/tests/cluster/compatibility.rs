@@ -2,14 +2,15 @@
 
 use kafka_protocol::messages::*;
 
-use crate::admin::idempotent;
-use crate::client::{Client, batch, numbered, topic_name};
-use crate::nodes::Nodes;
-use crate::transactions::reader::fetch_request;
+use crate::support::client::Client;
+use crate::support::nodes::Nodes;
+use crate::support::reader::committed_fetch;
+use crate::support::records::{batch, idempotent, numbered};
+use crate::support::requests::topic_name;
 
 fn start() -> (Nodes, Client) {
     let nodes = Nodes::start(1);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("t", 1, 1);
     client.produce("t", 0, -1, batch(&numbered("a", 3)));
     (nodes, client)
@@ -26,7 +27,7 @@ fn the_session_epoch_alone_decides_whether_a_fetch_is_full() {
         (12_345, 1, 70),
         (0, 1, 70),
     ] {
-        let request = fetch_request("t", 0, 0, 1 << 20)
+        let request = committed_fetch("t", 0, 0, 1 << 20)
             .with_session_id(id)
             .with_session_epoch(epoch);
         let response = client.round_trip(1, 11, &request);

@@ -5,8 +5,10 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::client::{Client, batch, batch_at, numbered};
-use crate::nodes::{Nodes, wait_until};
+use crate::support::client::Client;
+use crate::support::nodes::Nodes;
+use crate::support::records::{batch, batch_at, numbered};
+use crate::support::wait::wait_until;
 
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -29,7 +31,7 @@ fn start_at_the_next_leader(nodes: &mut Nodes, client: &mut Client, topic: &str)
 #[test]
 fn size_retention_removes_the_oldest_segments_from_every_replica_and_disk() {
     let mut nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     let settings = [("segment.bytes", "20000"), ("retention.bytes", "100000")];
     client.create_topic_with("size", 1, 3, &settings);
     let values: Vec<String> = (0..10)
@@ -86,7 +88,7 @@ fn size_retention_removes_the_oldest_segments_from_every_replica_and_disk() {
 #[test]
 fn segments_expire_by_their_newest_record() {
     let nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     let settings = [("segment.ms", "1000"), ("retention.ms", "3600000")];
     client.create_topic_with("age", 1, 3, &settings);
     let now = SystemTime::now()
@@ -111,7 +113,7 @@ fn segments_expire_by_their_newest_record() {
 #[test]
 fn records_are_deleted_on_request_at_every_replica() {
     let mut nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("gone", 1, 3);
     for round in 0..10 {
         client.produce("gone", 0, -1, batch(&numbered(&format!("r{round}"), 10)));
@@ -165,7 +167,7 @@ fn records_are_deleted_on_request_at_every_replica() {
 #[test]
 fn a_replica_that_was_away_begins_within_a_batch() {
     let mut nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("within", 1, 3);
     client.produce("within", 0, -1, batch(&numbered("before", 10)));
     let leader = client.leader("within", 0).expect("a leader");
@@ -187,7 +189,7 @@ fn delete_records_waits_for_every_electable_replica() {
     const REQUEST_TIMED_OUT: i16 = 7;
     // Five brokers, so that the controller survives the loss of two replicas.
     let mut nodes = Nodes::start(5);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("elr", 1, 3);
     client.produce("elr", 0, -1, batch(&numbered("early", 10)));
     let replicas = client.isr("elr", 0);
@@ -230,7 +232,7 @@ fn flip(nodes: &Nodes, id: i32, value: &str) {
 #[test]
 fn a_flipped_bit_on_a_follower_is_found_and_the_records_are_fetched_again() {
     let mut nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("bits", 1, 3);
     let mut expected = Vec::new();
     for round in 0..20 {

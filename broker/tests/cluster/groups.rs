@@ -10,8 +10,9 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest};
 
-use crate::client::Client;
-use crate::nodes::{Nodes, wait_until};
+use crate::support::client::Client;
+use crate::support::nodes::Nodes;
+use crate::support::wait::wait_until;
 
 fn try_commit(client: &mut Client, broker: i32, partition: i32, offset: i64) -> Option<()> {
     let partition = OffsetCommitRequestPartition::default()
@@ -45,7 +46,7 @@ fn try_fetch(client: &mut Client, broker: i32) -> Option<Vec<i64>> {
 
 fn start(count: i16, bugs: BugSet) -> (Nodes, Client) {
     let nodes = Nodes::start_with_bugs(count.into(), bugs);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("t", 2, count);
     let request = FindCoordinatorRequest::default().with_key(text("g"));
     client.until("a coordinator", |client, id| {

@@ -5,10 +5,11 @@ use std::net::TcpStream;
 
 use broker_config::security::TlsMode::{self, Allow, Prefer, Require};
 
-use crate::authority::Authority;
-use crate::client::{Client, batch, numbered};
-use crate::nodes::{Nodes, wait_until};
-use crate::transactions::producer::{Producer, Protocol};
+use crate::support::authority::Authority;
+use crate::support::nodes::Nodes;
+use crate::support::producer::{Producer, Protocol};
+use crate::support::records::{batch, numbered};
+use crate::support::wait::{TIMEOUT, wait_until};
 
 fn start<const N: usize>(modes: [Option<TlsMode>; N]) -> Nodes {
     let dir = tempfile::tempdir().unwrap();
@@ -29,7 +30,7 @@ fn start<const N: usize>(modes: [Option<TlsMode>; N]) -> Nodes {
 /// partitions verified and its markers written across brokers.
 fn replicates_and_commits(modes: [Option<TlsMode>; 3]) {
     let nodes = start(modes);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic_with("t", 3, 3, &[("min.insync.replicas", "3")]);
     let mut producer = Producer::init(&client, "id", Protocol::V2);
     // Larger than the buffers of TLS and of a socket.
@@ -67,7 +68,7 @@ fn brokers_that_require_tls_work_with_one_that_prefers_it() {
 fn the_controller_port_closes_a_plaintext_connection_without_a_response() {
     let nodes = start([Some(Require)]);
     let mut stream = TcpStream::connect(nodes.config(1).controller_listen).unwrap();
-    stream.set_read_timeout(Some(crate::PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     // Without TLS, this malformed greeting would get a refusal with the reason.
     stream.write_all(&[0, 0, 0, 1, 0]).unwrap();
     let read = stream.read(&mut [0]).map_err(|error| error.kind());

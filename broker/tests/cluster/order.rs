@@ -8,11 +8,13 @@ use bytes::Bytes;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 
-use crate::admin::{TOPIC, produce_request, text};
-use crate::client::{Client, batch, numbered, topic_name};
-use crate::nodes::Nodes;
-use crate::transactions::producer::{Producer, Protocol};
-use crate::transactions::reader::{fetch_request, offset_fetch_request};
+use crate::support::admin::TOPIC;
+use crate::support::nodes::Nodes;
+use crate::support::producer::{Producer, Protocol};
+use crate::support::reader::{committed_fetch, offset_fetch_request};
+use crate::support::records::{batch, numbered};
+use crate::support::requests::{produce_request, text, topic_name};
+use crate::support::wait::TIMEOUT;
 
 /// Sends two requests in one write.
 fn pair<A: Request, B: Request>(
@@ -21,7 +23,7 @@ fn pair<A: Request, B: Request>(
     second: (i16, &B),
 ) -> (A::Response, B::Response) {
     let mut stream = TcpStream::connect(nodes.config(1).client_listen).unwrap();
-    stream.set_read_timeout(Some(crate::PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let frames = [
         encode_request(first.1, first.0, 1, &text("test")).unwrap(),
         encode_request(second.1, second.0, 2, &text("test")).unwrap(),
@@ -54,7 +56,7 @@ fn commit(offset: i64) -> OffsetCommitRequest {
 #[test]
 fn group_requests_take_effect_in_order() {
     let nodes = Nodes::start(1);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("t", 1, 1);
     client.coordinator(0, "g");
     client.until("a commit", |client, id| {
@@ -98,16 +100,16 @@ fn group_requests_take_effect_in_order() {
 fn topic_requests_take_effect_in_order() {
     use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let nodes = Nodes::start(1);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("t", 1, 1);
     let produce = |partition| produce_request("t", partition, batch(&numbered("a", 3)));
     let error = |response: ProduceResponse| response.responses[0].partition_responses[0].error_code;
     let end = |response: FetchResponse| response.responses[0].partitions[0].high_watermark;
     client.produce("t", 0, -1, batch(&numbered("a", 3)));
 
-    let fetch = fetch_request("t", 0, 0, 1 << 20);
+    let fetch = committed_fetch("t", 0, 0, 1 << 20);
     assert_eq!(end(pair(&nodes, (9, &produce(0)), (11, &fetch)).1), 6);
-    let waiting = fetch_request("t", 0, 6, 1 << 20)
+    let waiting = committed_fetch("t", 0, 6, 1 << 20)
         .with_min_bytes(1)
         .with_max_wait_ms(200);
     assert_eq!(end(pair(&nodes, (11, &waiting), (9, &produce(0))).0), 6);

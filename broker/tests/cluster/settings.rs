@@ -4,9 +4,12 @@ use broker::clock::unix_millis;
 use broker::log::BatchHeader;
 use kafka_protocol::messages::*;
 
-use crate::admin::{SET, TOPIC, idempotent, text};
-use crate::client::{Client, batch, batch_at, numbered, topic_name};
-use crate::nodes::{Nodes, wait_until};
+use crate::support::admin::{SET, TOPIC};
+use crate::support::client::Client;
+use crate::support::nodes::Nodes;
+use crate::support::records::{batch, batch_at, idempotent, numbered};
+use crate::support::requests::{text, topic_name};
+use crate::support::wait::wait_until;
 
 const T: (i8, &str) = (TOPIC, "t");
 const BROKER: (i8, &str) = (4, "1");
@@ -18,7 +21,7 @@ const SUBTRACT: i8 = 3;
 
 fn start() -> (Nodes, Client) {
     let nodes = Nodes::start(1);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("t", 1, 1);
     (nodes, client)
 }

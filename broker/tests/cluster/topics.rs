@@ -12,9 +12,12 @@ use broker::wire::versions;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 
-use crate::admin::{SET, TOPIC};
-use crate::client::{Client, batch, numbered, topic_name};
-use crate::nodes::{Nodes, wait_until};
+use crate::support::admin::{SET, TOPIC};
+use crate::support::client::Client;
+use crate::support::nodes::Nodes;
+use crate::support::records::{batch, numbered};
+use crate::support::requests::topic_name;
+use crate::support::wait::wait_until;
 
 fn ids(brokers: &[i32]) -> Vec<BrokerId> {
     brokers.iter().copied().map(BrokerId).collect()
@@ -56,7 +59,7 @@ fn grow(client: &mut Client, name: &str, count: i32, replicas: &[&[i32]]) -> i16
 
 /// Returns a client once all brokers serve.
 fn client_of(nodes: &Nodes) -> Client {
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     for id in nodes.addresses().into_keys() {
         client.describe(id, "any");
     }

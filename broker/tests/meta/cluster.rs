@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use broker::config::{BrokerConfig, Voter};
 use broker::meta::handle::MetadataHandle;
@@ -13,8 +13,7 @@ use broker::meta::image::{Endpoint, MetadataImage};
 use broker::meta::{MetaNode, MetaOptions, start_with};
 use broker::types::BrokerId;
 
-/// Long enough for a busy machine. No passing test waits this long.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::support::wait::{TIMEOUT, poll_async, wait_for};
 
 static CLUSTERS: AtomicU8 = AtomicU8::new(1);
 
@@ -28,18 +27,6 @@ pub struct Cluster {
 /// How many brokers are registered and not fenced.
 pub fn live(image: &MetadataImage) -> usize {
     image.brokers.values().filter(|b| !b.fenced).count()
-}
-
-/// Waits until `condition` holds.
-pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let holds = async {
-        while !condition() {
-            // The pause of a poll.
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let waited = tokio::time::timeout(TIMEOUT, holds).await;
-    waited.unwrap_or_else(|_| panic!("in vain: {what}"));
 }
 
 impl Cluster {
@@ -83,9 +70,18 @@ impl Cluster {
 
     pub async fn start(&mut self, id: i32) {
         let config = Arc::new(self.configs[&id].clone());
-        let mut options = MetaOptions::new(config, true);
-        options.snapshot_every = self.snapshot_every;
-        let node = start_with(options).await.expect("started");
+        let deadline = Instant::now() + TIMEOUT;
+        let node = loop {
+            let mut options = MetaOptions::new(Arc::clone(&config), true);
+            options.snapshot_every = self.snapshot_every;
+            // A child process of another test holds this one's files between its fork and exec.
+            match start_with(options).await {
+                Ok(node) => break node,
+                Err(error) => assert!(Instant::now() < deadline, "broker {id}: {error}"),
+            }
+            // poll again soon
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        };
         self.nodes.insert(id, node);
     }
 
@@ -155,19 +151,12 @@ impl Cluster {
             let leads = |node: &MetaNode| node.metrics().borrow().is_controller;
             nodes.find(|(_, node)| leads(node)).map(|(id, _)| *id)
         };
-        // The leader may change between two checks.
-        let mut found = None;
-        eventually("a leader", || {
-            found = find();
-            found.is_some()
-        })
-        .await;
-        found.expect("just found")
+        poll_async("a leader", find).await
     }
 
     /// Waits until broker `witness` knows a leader other than `old`.
     pub async fn another_leader(&self, witness: i32, old: i32) {
-        eventually("another leader", || {
+        wait_for("another leader", || {
             let now = self.handle(witness).controller();
             now.is_some_and(|id| id != BrokerId(old))
         })
@@ -177,7 +166,7 @@ impl Cluster {
     /// Waits until all running brokers have applied the same entries, and compares.
     pub async fn converge(&self) {
         let newest = || self.nodes.keys().map(|id| self.image(*id).index).max();
-        eventually("all have applied the same", || {
+        wait_for("all have applied the same", || {
             let newest = newest();
             self.nodes
                 .keys()

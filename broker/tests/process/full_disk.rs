@@ -5,9 +5,12 @@ use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::hex::hex;
-use crate::requests::{create_topic, fetch, is_served, one_record, produce, produce_error};
-use crate::running::{Running, can_mount_small_disk, wait_until};
+use test_needs::needs;
+
+use super::requests::{create_topic, fetch, is_served, one_record, produce, produce_error};
+use super::running::Running;
+use crate::support::hex::hex;
+use crate::support::wait::wait_until;
 
 const STORAGE_ERROR: i16 = 56;
 const DISK: u64 = 64 << 20;
@@ -24,11 +27,9 @@ fn code(response: &[u8], at: usize) -> i16 {
     i16::from_be_bytes([response[at], response[at + 1]])
 }
 
+#[needs(namespaces)]
 #[test]
 fn a_full_disk_rejects_writes_serves_reads_and_recovers() {
-    if !can_mount_small_disk() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a directory");
     let mut running = Running::start_on_small_disk(dir.path(), DISK, &[]);
     running.topic("t");

@@ -2,8 +2,11 @@
 
 use std::process::Command;
 
-use crate::hex::hex;
-use crate::running::{Running, wait_until};
+use test_needs::needs;
+
+use super::running::Running;
+use crate::support::hex::hex;
+use crate::support::wait::wait_until;
 
 const GROUPS: usize = 10_000;
 
@@ -73,11 +76,9 @@ fn ten_thousand_groups_with_ten_offsets_each_take_less_than_300_mb() {
 }
 
 /// Subscribing, committing and beginning a transaction all end without hanging.
+#[needs(kcat)]
 #[test]
 fn kcat_reads_in_a_group_and_goes_on_where_it_committed() {
-    if !crate::running::has_kcat() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a directory");
     let broker = Running::start(dir.path(), &["--group-initial-rebalance-delay-ms", "0"]);
     broker.topic("t");

@@ -6,13 +6,11 @@ use std::net::Shutdown;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
-use broker::meta::image::Endpoint;
-
-use crate::client::Client;
-use crate::hex::{hex, show};
-use crate::raw::Raw;
-use crate::requests::{fetch, is_served, one_record, produce};
-use crate::running::{Running, wait_until};
+use super::requests::{fetch, is_served, one_record, produce};
+use super::running::Running;
+use crate::support::hex::{hex, show};
+use crate::support::raw::Raw;
+use crate::support::wait::wait_until;
 
 const OPEN: &str = r#"broker_connections{listener="client"} "#;
 
@@ -131,11 +129,7 @@ fn with_kafkas_defaults_only_the_open_files_limit_the_connections() {
     let mut running = Running::start_with_open_files(dir.path(), 4096, &["--defaults", "kafka"]);
     assert!(!running.log().concat().contains("max-connections"));
     running.topic("t");
-    let broker = Endpoint {
-        host: running.client.ip().to_string(),
-        port: running.client.port(),
-    };
-    let mut client = Client::new([(1, broker)].into());
+    let mut client = running.kafka_client();
     assert_eq!(client.setting((4, "1"), "max.connections"), "3584 from 4");
 }
 

@@ -6,9 +6,10 @@ use std::process::Stdio;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
-use crate::batch::stored;
-use crate::requests::{fetch, is_served, one_record, produce, produce_error};
-use crate::running::{Running, command, wait_until};
+use super::requests::{fetch, is_served, one_record, produce, produce_error};
+use super::running::{Running, command};
+use crate::support::raw_batch::stored;
+use crate::support::wait::wait_until;
 
 fn produce_one(running: &Running, value: &[u8]) -> Vec<u8> {
     let records = one_record(value);

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use crate::authority::Authority;
-use crate::hex::hex;
-use crate::raw::Raw;
-use crate::running::{Running, command, field};
+use super::running::{Running, command, field};
+use crate::support::authority::Authority;
+use crate::support::hex::hex;
+use crate::support::raw::Raw;
 
 fn flags(dir: &Path, own: &str, trusted: &str) -> Vec<String> {
     let dir = dir.display();

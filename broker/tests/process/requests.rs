@@ -1,8 +1,8 @@
 //! The few requests that a well-behaved client needs.
 
-use crate::batch::{NO_PRODUCER, batch};
-use crate::hex::hex;
-use crate::raw::Raw;
+use crate::support::hex::hex;
+use crate::support::raw::Raw;
+use crate::support::raw_batch::{NO_PRODUCER, batch};
 
 /// A topic of one partition and one replica.
 pub fn create_topic(name: &str) -> Vec<u8> {

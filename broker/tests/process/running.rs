@@ -8,12 +8,13 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use crate::raw::Raw;
-use crate::requests::create_topic;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use super::requests::{create_topic, fetch};
+use crate::support::client::Client;
+use crate::support::nodes::endpoint;
+use crate::support::raw::Raw;
+use crate::support::wait::{TIMEOUT, poll, wait_until};
 
 /// A process with its log; killed when dropped.
 pub struct Running {
@@ -160,7 +161,7 @@ impl Running {
     /// Waits until a fetch of the topic succeeds.
     pub fn wait_until_led(&self, topic: &str) {
         wait_until("the topic is led", || {
-            let response = self.connect().round_trip(&crate::requests::fetch(topic));
+            let response = self.connect().round_trip(&fetch(topic));
             let at = 4 + 4 + 4 + 2 + topic.len() + 4 + 4;
             response[at..at + 2] == [0, 0]
         });
@@ -168,6 +169,10 @@ impl Running {
 
     pub fn connect(&self) -> Raw {
         Raw::connect(self.client)
+    }
+
+    pub fn kafka_client(&self) -> Client {
+        Client::new([(1, endpoint(self.client.port()))].into())
     }
 
     /// Returns the status line and body of a response from the admin listener.
@@ -234,12 +239,7 @@ impl Running {
 
     /// Waits for the process to exit.
     pub fn ended(&mut self) -> ExitStatus {
-        let mut status = None;
-        wait_until("the process ends", || {
-            status = self.try_ended();
-            status.is_some()
-        });
-        status.expect("it ended")
+        poll("the process to end", || self.try_ended())
     }
 }
 
@@ -315,50 +315,4 @@ fn own_disk(
         ))?;
     }
     Ok(())
-}
-
-/// Waits for a condition.
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        // The pause of a poll.
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// Whether kcat is installed. If not, reports a skipped test.
-pub fn has_kcat() -> bool {
-    let found = Command::new("kcat").arg("-V").output().is_ok();
-    if !found {
-        skip("REQUIRE_CLIENTS", "no kcat (Debian: apt install kcat)");
-    }
-    found
-}
-
-/// Whether [`Running::start_on_small_disk`] works here. If not, reports a skipped test.
-///
-/// This tries the mount itself: on Ubuntu 24.04 an ordinary user can create a user namespace, but
-/// AppArmor denies every capability inside it.
-pub fn can_mount_small_disk() -> bool {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut probe = Command::new("true");
-    mount_before_exec(&mut probe, dir.path(), 1 << 20);
-    let Err(error) = probe.status() else {
-        return true;
-    };
-    let why = format!(
-        "cannot mount a tmpfs in a private namespace: {error} \
-         (Ubuntu: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0)"
-    );
-    skip("REQUIRE_NAMESPACES", &why);
-    false
-}
-
-/// Reports a skipped test, or fails it if the environment variable `required_by` is 1.
-fn skip(required_by: &str, why: &str) {
-    let required = std::env::var(required_by).is_ok_and(|value| value == "1");
-    assert!(!required, "{required_by}=1, but {why}");
-    // Unlike `eprintln!`, this bypasses the test runner's output capture.
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
 }

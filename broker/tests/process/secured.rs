@@ -6,10 +6,12 @@ use std::process::Command;
 
 use rcgen::{CertificateParams, DnType, KeyPair};
 
-use crate::hex::hex;
-use crate::raw::Raw;
-use crate::requests::create_topic;
-use crate::running::{Running, command, has_kcat};
+use test_needs::needs;
+
+use super::requests::create_topic;
+use super::running::{Running, command};
+use crate::support::hex::hex;
+use crate::support::raw::Raw;
 
 /// Writes a self-signed `NAME.pem` and `NAME.key`.
 fn certify(dir: &Path, name: &str) {
@@ -53,11 +55,9 @@ const TLS: &str = "--tls-certificate-file @/broker.pem --tls-key-file @/broker.k
 /// A producer gives up as soon as its only broker rejects it.
 const REFUSED: &str = "-P -t t broker.pem";
 
+#[needs(kcat)]
 #[test]
 fn every_mechanism_carries_records_over_tls_and_refuses_a_wrong_password() {
-    if !has_kcat() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     certify(dir, "broker");
@@ -87,11 +87,9 @@ fn every_mechanism_carries_records_over_tls_and_refuses_a_wrong_password() {
     assert!(!broker.log().concat().contains("-password"));
 }
 
+#[needs(kcat)]
 #[test]
 fn a_certificate_is_renewed_without_a_restart_and_clients_need_theirs() {
-    if !has_kcat() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     for name in ["broker", "renewed", "client"] {

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Instant;
 
-use broker::meta::image::Endpoint;
 use broker::net::client::{decode_response, encode_request};
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::AddPartitionsToTxnRequest;
 use kafka_protocol::protocol::Request;
 
-use crate::admin::{produce_request, text};
-use crate::client::{Client, batch};
-use crate::producer::Protocol::{V1, V2};
-use crate::producer::{Producer, TIMEOUT_MS, init_request};
-use crate::raw::Raw;
-use crate::running::Running;
+use super::running::Running;
+use crate::support::client::Client;
+use crate::support::producer::Protocol::{V1, V2};
+use crate::support::producer::{Producer, TIMEOUT_MS, init_request};
+use crate::support::raw::Raw;
+use crate::support::records::batch;
+use crate::support::requests::{produce_request, text};
 
 const MB: u64 = 1_000_000;
 
@@ -25,14 +25,6 @@ fn ids_to_abandon() -> i32 {
         true => 100_000,
         false => 10_000,
     }
-}
-
-fn client_of(broker: &Running) -> Client {
-    let endpoint = Endpoint {
-        host: broker.client.ip().to_string(),
-        port: broker.client.port(),
-    };
-    Client::new([(1, endpoint)].into())
 }
 
 /// A well-behaved producer with a topic of its own.
@@ -58,7 +50,7 @@ impl Bystander {
 
 fn start(dir: &tempfile::TempDir, more: &[&str]) -> (Running, Client, Bystander) {
     let broker = Running::start(dir.path(), more);
-    let mut client = client_of(&broker);
+    let mut client = broker.kafka_client();
     client.create_topic("bystander", 1, 1);
     let mut bystander = Bystander {
         producer: Producer::init(&client, "bystander", V2),
@@ -238,7 +230,7 @@ fn abandoned_transactional_ids_take_little_memory() {
 
     broker.kill();
     let broker = Running::start(dir.path(), &[]);
-    bystander.producer.client = client_of(&broker);
+    bystander.producer.client = broker.kafka_client();
     for number in (0..ids).step_by(997) {
         let id = format!("abandoned-{number:06}");
         let described = bystander.producer.client.describe_transaction(&id);

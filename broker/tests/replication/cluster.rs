@@ -1,138 +1,36 @@
 //! Three brokers and the scripted controller.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker::api::{Context, Reply, replica_fetch};
-use broker::chaos::seeded_bug::BugSet;
 use broker::config::BrokerConfig;
 use broker::log::{LogConfig, LogStore, OpenError};
-use broker::meta::command::{Applied, Command, LogClaim, Rejected};
-use broker::meta::handle::{MetadataHandle, Proposal, ProposeError};
-use broker::meta::image::{Endpoint, MetadataImage};
-use broker::meta::latest;
-use broker::meta::state::MetadataState;
+use broker::meta::command::Command;
+use broker::meta::handle::MetadataHandle;
 use broker::replica::manager::{Found, ReplicaManager};
 use broker::replica::view::PartitionView;
-use broker::types::{BrokerEpoch, BrokerId, Offset, TopicId};
+use broker::types::{BrokerId, Offset};
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::{FetchRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::Instant;
 
-use crate::client::TOPIC;
-
-/// How long a condition may take to come true.
-const TIMEOUT: Duration = Duration::from_secs(20);
-
-pub const LAG_MAX: Duration = Duration::from_millis(600);
-
-/// The controller: applies commands in order, and publishes images to every connected broker.
-pub struct Controller {
-    state: Mutex<(MetadataState, u64)>,
-    images: Mutex<BTreeMap<i32, latest::Publisher<Arc<MetadataImage>>>>,
-    cut: Mutex<BTreeSet<i32>>,
-    granted: Mutex<BTreeMap<i32, latest::Publisher<Option<BrokerEpoch>>>>,
-}
-
-impl Controller {
-    fn new() -> Arc<Self> {
-        let empty = Arc::new(MetadataImage::default());
-        Arc::new(Self {
-            state: Mutex::new((MetadataState::from_image(empty), 0)),
-            images: Mutex::default(),
-            cut: Mutex::default(),
-            granted: Mutex::default(),
-        })
-    }
-
-    pub fn apply(&self, command: Command) -> Result<Applied, Rejected> {
-        let mut state = self.state.lock().expect("no panic");
-        state.1 += 1;
-        let index = state.1;
-        let applied = state.0.apply(index, command);
-        let image = state.0.image();
-        drop(state);
-        let cut = self.cut.lock().expect("no panic").clone();
-        for (id, sender) in self.images.lock().expect("no panic").iter() {
-            if !cut.contains(id) {
-                sender.send_replace(Arc::clone(&image));
-            }
-        }
-        applied
-    }
-
-    pub fn image(&self) -> Arc<MetadataImage> {
-        self.state.lock().expect("no panic").0.image()
-    }
-
-    /// Cuts broker `id` off from images and from responses to its proposals.
-    pub fn cut(&self, id: i32) {
-        self.cut.lock().expect("no panic").insert(id);
-    }
-
-    pub fn heal(&self, id: i32) {
-        self.cut.lock().expect("no panic").remove(&id);
-        let image = self.image();
-        if let Some(sender) = self.images.lock().expect("no panic").get(&id) {
-            sender.send_replace(image);
-        }
-    }
-
-    fn epoch(&self, id: i32) -> BrokerEpoch {
-        self.image().brokers[&BrokerId(id)].epoch
-    }
-
-    /// Fences the broker as if its session had expired, which moves its leaderships away.
-    pub fn fence(&self, id: i32) {
-        let epoch = self.epoch(id);
-        self.apply(Command::FenceBroker {
-            id: BrokerId(id),
-            epoch,
-        })
-        .expect("registered");
-    }
-
-    pub fn unfence(&self, id: i32) {
-        let epoch = self.epoch(id);
-        self.apply(Command::UnfenceBroker {
-            id: BrokerId(id),
-            epoch,
-        })
-        .expect("registered");
-    }
-
-    pub fn leader(&self, partition: usize) -> Option<i32> {
-        let image = self.image();
-        let topic = image.topic_by_name(TOPIC)?;
-        topic.partitions[partition].leader.map(BrokerId::get)
-    }
-
-    pub fn isr(&self, partition: usize) -> Vec<i32> {
-        let image = self.image();
-        let topic = image.topic_by_name(TOPIC).expect("created");
-        let mut isr: Vec<_> = topic.partitions[partition]
-            .isr
-            .iter()
-            .map(|id| id.get())
-            .collect();
-        isr.sort_unstable();
-        isr
-    }
-}
+use super::client::TOPIC;
+use crate::support::controller::Controller;
+use crate::support::nodes::{endpoint, free_ports};
+use crate::support::wait::poll_async;
 
 /// One running broker.
 pub struct Broker {
     pub ctx: Arc<Context>,
     manager: JoinHandle<()>,
-    tasks: Vec<JoinHandle<()>>,
+    listener: JoinHandle<()>,
 }
 
 /// Three brokers, their disks, and their links.
@@ -143,25 +41,32 @@ pub struct Cluster {
     ports: BTreeMap<i32, u16>,
     /// `true` blocks all fetches from this broker.
     gates: BTreeMap<i32, Arc<AtomicBool>>,
-    bugs: BugSet,
     fetch_wait: Duration,
+    lag_max: Duration,
 }
 
 impl Cluster {
     pub async fn start(partitions: i32) -> Self {
-        Self::start_with(partitions, BugSet::NONE, Duration::from_millis(300)).await
+        let (fetch_wait, lag_max) = (Duration::from_millis(300), Duration::from_millis(600));
+        Self::start_with(partitions, fetch_wait, lag_max).await
     }
 
-    pub async fn start_with(partitions: i32, bugs: BugSet, fetch_wait: Duration) -> Self {
+    /// An idle long poll outlasts the test, and no follower leaves the ISR for lag.
+    pub async fn start_without_timers(partitions: i32) -> Self {
+        let long = Duration::from_secs(600);
+        Self::start_with(partitions, long, long).await
+    }
+
+    async fn start_with(partitions: i32, fetch_wait: Duration, lag_max: Duration) -> Self {
         let dirs = (1..=3).map(|id| (id, tempfile::tempdir().expect("a directory")));
         let mut cluster = Self {
-            controller: Controller::new(),
+            controller: Arc::default(),
             brokers: BTreeMap::new(),
             dirs: dirs.collect(),
-            ports: BTreeMap::new(),
+            ports: (1..=3).zip(free_ports()).collect(),
             gates: (1..=3).map(|id| (id, Arc::default())).collect(),
-            bugs,
             fetch_wait,
+            lag_max,
         };
         for id in 1..=3 {
             cluster.restart(id).await;
@@ -169,14 +74,8 @@ impl Cluster {
         let (version, voters) = (broker_controller::image::METADATA_VERSION, Vec::new());
         let finalize = Command::FinalizeVersion { version, voters };
         cluster.controller.apply(finalize).expect("finalized");
-        let create = Command::CreateTopic {
-            name: TOPIC.to_owned(),
-            id: TopicId(uuid::Uuid::from_u128(7)),
-            partitions,
-            replication_factor: 3,
-            configs: BTreeMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]),
-        };
-        cluster.controller.apply(create).expect("created");
+        let id = uuid::Uuid::from_u128(7);
+        cluster.controller.create_topic(TOPIC, id, partitions);
         for partition in 0..partitions {
             cluster.wait_leader(partition).await;
         }
@@ -185,42 +84,25 @@ impl Cluster {
 
     /// Starts broker `id` on its disk, registers and unfences it.
     pub async fn restart(&mut self, id: i32) {
-        let listener = TcpListener::bind(("127.0.0.1", self.ports.get(&id).copied().unwrap_or(0)))
-            .await
-            .expect("a port");
-        let port = listener.local_addr().expect("bound").port();
-        self.ports.insert(id, port);
-        let endpoint = Endpoint {
-            host: "127.0.0.1".to_owned(),
-            port,
-        };
-        let registered = self.controller.apply(Command::RegisterBroker {
-            id: BrokerId(id),
-            incarnation: uuid::Uuid::from_u128(rand_like(id, self.controller.image().index)),
-            cluster_id: "story".to_owned(),
-            client: endpoint.clone(),
-            replication: endpoint,
-            log: LogClaim::Recovered,
-        });
-        let Ok(Applied::Registered { epoch }) = registered else {
-            panic!("{registered:?}");
-        };
-        let ctx = self.context(id, epoch).await;
-        let manager = tokio::spawn(Arc::clone(&ctx.replicas).run());
+        let port = self.ports[&id];
+        // A child process of another test holds this one's sockets between its fork and exec.
+        let bind = || std::net::TcpListener::bind(("127.0.0.1", port)).ok();
+        let listener = poll_async("the port to be free", bind).await;
+        listener.set_nonblocking(true).expect("a socket");
+        let listener = TcpListener::from_std(listener).expect("a runtime");
+        let meta = self.controller.register(id, endpoint(port), endpoint(port));
+        let ctx = self.context(id, meta).await;
         let gate = Arc::clone(&self.gates[&id]);
-        let tasks = vec![tokio::spawn(serve(listener, Arc::clone(&ctx), gate))];
-        self.brokers.insert(
-            id,
-            Broker {
-                ctx,
-                manager,
-                tasks,
-            },
-        );
+        let broker = Broker {
+            manager: tokio::spawn(Arc::clone(&ctx.replicas).run()),
+            listener: tokio::spawn(serve(listener, Arc::clone(&ctx), gate)),
+            ctx,
+        };
+        self.brokers.insert(id, broker);
         self.controller.unfence(id);
     }
 
-    async fn context(&self, id: i32, epoch: BrokerEpoch) -> Arc<Context> {
+    async fn context(&self, id: i32, meta: MetadataHandle) -> Arc<Context> {
         let voter = |id| {
             let mut voter = BrokerConfig::default().voters.remove(0);
             voter.id = BrokerId(id);
@@ -229,30 +111,13 @@ impl Cluster {
         let config = Arc::new(BrokerConfig {
             id: BrokerId(id),
             data_dir: self.dirs[&id].path().to_owned(),
-            replica_lag_time_max: LAG_MAX,
+            replica_lag_time_max: self.lag_max,
             replica_fetch_wait_max: self.fetch_wait,
             watermark_alarm: Duration::from_millis(100),
             follower_lag_alarm: 5,
-            bugs: self.bugs,
             voters: (1..=3).map(voter).collect(),
             ..BrokerConfig::default()
         });
-        let (proposals, inbox) = mpsc::channel(64);
-        let (image, images) = latest::channel(self.controller.image());
-        let (granted, epochs) = latest::channel(Some(epoch));
-        let (_, controllers) = latest::channel(None);
-        self.controller
-            .granted
-            .lock()
-            .expect("no panic")
-            .insert(id, granted);
-        self.controller
-            .images
-            .lock()
-            .expect("no panic")
-            .insert(id, image);
-        tokio::spawn(propose(Arc::clone(&self.controller), id, inbox));
-        let meta = MetadataHandle::new(proposals, images, epochs, controllers);
         let store = open_store(&config).await;
         let replicas = ReplicaManager::new(Arc::clone(&config), meta.clone(), store);
         Arc::new(Context::new(config, meta, replicas))
@@ -263,9 +128,25 @@ impl Cluster {
         let broker = self.brokers.remove(&id).expect("it runs");
         broker.ctx.replicas.stop();
         broker.manager.await.expect("no panic");
-        for task in &broker.tasks {
-            task.abort();
-        }
+        broker.listener.abort();
+    }
+
+    pub fn leader(&self, partition: usize) -> Option<i32> {
+        let image = self.controller.image();
+        let topic = image.topic_by_name(TOPIC)?;
+        topic.partitions[partition].leader.map(BrokerId::get)
+    }
+
+    pub fn isr(&self, partition: usize) -> Vec<i32> {
+        let image = self.controller.image();
+        let topic = image.topic_by_name(TOPIC).expect("created");
+        let mut isr: Vec<_> = topic.partitions[partition]
+            .isr
+            .iter()
+            .map(|id| id.get())
+            .collect();
+        isr.sort_unstable();
+        isr
     }
 
     pub fn ctx(&self, id: i32) -> &Arc<Context> {
@@ -311,66 +192,24 @@ impl Cluster {
     /// Waits until the elected leader of `partition` knows that it leads.
     pub async fn wait_leader(&self, partition: i32) -> i32 {
         let index = usize::try_from(partition).expect("positive");
-        let mut leader = 0;
-        wait_for("a leader that knows it", || {
-            let epoch = |id: &i32| {
-                let image = self.controller.image();
-                let topic = image.topic_by_name(TOPIC).expect("created");
-                let view = self.view(*id, partition)?;
-                let current = view.epoch == topic.partitions[index].leader_epoch;
-                (view.is_leader() && current).then_some(())
-            };
-            let found = self
-                .controller
-                .leader(index)
-                .filter(|id| epoch(id).is_some());
-            leader = found.unwrap_or(0);
-            found.is_some()
+        poll_async("a leader that knows it", || {
+            let image = self.controller.image();
+            let elected = &image.topic_by_name(TOPIC)?.partitions[index];
+            let leader = elected.leader?.get();
+            let view = self.view(leader, partition)?;
+            (view.is_leader() && view.epoch == elected.leader_epoch).then_some(leader)
         })
-        .await;
-        leader
-    }
-}
-
-fn rand_like(id: i32, index: u64) -> u128 {
-    (u128::from(index) << 32) + u128::from(id.unsigned_abs())
-}
-
-/// Polls until `condition` holds.
-pub async fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "waited too long for {what}");
-        // poll again soon
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-async fn propose(controller: Arc<Controller>, id: i32, mut inbox: mpsc::Receiver<Proposal>) {
-    while let Some(Proposal { command, reply }) = inbox.recv().await {
-        let is_cut = controller.cut.lock().expect("no panic").contains(&id);
-        let outcome = if is_cut {
-            Err(ProposeError::Unknown("cut off".to_owned()))
-        } else {
-            controller.apply(command).map_err(ProposeError::from)
-        };
-        // The proposer may be gone.
-        let _ = reply.send(outcome);
+        .await
     }
 }
 
 /// Opens the log once the broker's previous incarnation has released it.
 async fn open_store(config: &BrokerConfig) -> LogStore {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match LogStore::open(LogConfig::new(config.data_dir.clone())) {
-            Ok(store) => return store,
-            Err(OpenError::InUse { .. }) if Instant::now() < deadline => {}
-            Err(error) => panic!("{error}"),
-        }
-        // poll again soon
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let open = || match LogStore::open(LogConfig::new(config.data_dir.clone())) {
+        Err(OpenError::InUse { .. }) => None,
+        opened => Some(opened.expect("a sound log")),
+    };
+    poll_async("the log to be released", open).await
 }
 
 /// A replication listener: one request at a time per connection. Its connections end with it.

@@ -5,23 +5,25 @@ use std::time::Duration;
 use broker::api::produce as produce_api;
 use broker::types::Offset;
 
-use crate::client::{batch, list_offsets, numbered, produce, produce_request, produced, read_all};
-use crate::cluster::{Cluster, wait_for};
+use super::client::{list_offsets, produce, produce_request, produced, read_all};
+use super::cluster::Cluster;
+use crate::support::records::{batch, numbered};
+use crate::support::wait::wait_for;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_leader_is_replaced_without_loss_and_comes_back_as_a_follower() {
     let mut cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("h", 10), None)).await;
+    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("h", 10))).await;
     assert_eq!(response.error_code, 0);
     cluster.stop(old).await;
     cluster.controller.fence(old);
     let new = cluster.wait_leader(0).await;
-    let response = produce(cluster.ctx(new), 0, -1, batch(&numbered("i", 5), None)).await;
+    let response = produce(cluster.ctx(new), 0, -1, batch(&numbered("i", 5))).await;
     assert_eq!((response.error_code, response.base_offset), (0, 10));
     cluster.restart(old).await;
     wait_for("the restarted broker to be in the ISR again", || {
-        cluster.controller.isr(0) == [1, 2, 3]
+        cluster.isr(0) == [1, 2, 3]
     })
     .await;
     wait_for("the restarted broker to have everything", || {
@@ -39,12 +41,12 @@ async fn a_dead_leader_is_replaced_without_loss_and_comes_back_as_a_follower() {
 async fn an_isolated_leader_loses_its_tail_and_acknowledges_nothing_of_it() {
     let cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("j", 4), None)).await;
+    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("j", 4))).await;
     assert_eq!(response.error_code, 0);
     cluster.gate(old, true);
     cluster.controller.cut(old);
     // Each of these is in the old leader's log only.
-    let tail = batch(&numbered("lost", 3), None);
+    let tail = batch(&numbered("lost", 3));
     let waiting = produce_api::handle(
         cluster.ctx(old),
         9,
@@ -59,7 +61,7 @@ async fn an_isolated_leader_loses_its_tail_and_acknowledges_nothing_of_it() {
     cluster.controller.fence(old);
     let new = cluster.wait_leader(0).await;
     assert_ne!(new, old);
-    let response = produce(cluster.ctx(new), 0, -1, batch(&numbered("kept", 2), None)).await;
+    let response = produce(cluster.ctx(new), 0, -1, batch(&numbered("kept", 2))).await;
     assert_eq!((response.error_code, response.base_offset), (0, 4));
     assert_eq!(
         cluster.view(old, 0).expect("a replica").hw.get(),
@@ -78,7 +80,7 @@ async fn an_isolated_leader_loses_its_tail_and_acknowledges_nothing_of_it() {
     );
     wait_for("equal logs and a full ISR", || {
         let ends = (1..=3).map(|id| cluster.view(id, 0).expect("a replica").end().get());
-        ends.eq([6, 6, 6]) && cluster.controller.isr(0) == [1, 2, 3]
+        ends.eq([6, 6, 6]) && cluster.isr(0) == [1, 2, 3]
     })
     .await;
     cluster.controller.fence(new);
@@ -99,7 +101,7 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
     let followers: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
     let ctx = cluster.ctx(leader).clone();
     assert_eq!(
-        produce(&ctx, 0, -1, batch(&numbered("k", 1), None))
+        produce(&ctx, 0, -1, batch(&numbered("k", 1)))
             .await
             .error_code,
         0
@@ -107,37 +109,34 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
     // Silent but not fenced: it leaves the ISR for lag, and the pending records then commit.
     cluster.stop(followers[0]).await;
     assert_eq!(
-        produce(&ctx, 0, -1, batch(&numbered("l", 1), None))
+        produce(&ctx, 0, -1, batch(&numbered("l", 1)))
             .await
             .error_code,
         0
     );
     let mut left = vec![leader, followers[1]];
     left.sort_unstable();
-    assert_eq!(cluster.controller.isr(0), left);
+    assert_eq!(cluster.isr(0), left);
     // The second follower: the ISR falls below the minimum for acks=all.
     cluster.stop(followers[1]).await;
-    let records = batch(&numbered("m", 1), None);
+    let records = batch(&numbered("m", 1));
     let request = produce_request(0, -1, 300, records);
     let response = produced(produce_api::handle(&ctx, 9, request)).await;
     assert_eq!(response.error_code, 7, "it may be committed later");
-    wait_for("the leader to be alone", || {
-        cluster.controller.isr(0) == [leader]
-    })
-    .await;
+    wait_for("the leader to be alone", || cluster.isr(0) == [leader]).await;
     wait_for("the leader to know it", || {
         let view = cluster.view(leader, 0).expect("leads");
         view.leadership.as_ref().is_some_and(|l| l.isr.len() == 1)
     })
     .await;
-    let response = produce(&ctx, 0, -1, batch(&numbered("n", 1), None)).await;
+    let response = produce(&ctx, 0, -1, batch(&numbered("n", 1))).await;
     assert_eq!(
         response.error_code, 19,
         "NOT_ENOUGH_REPLICAS: {:?}",
         response.error_message
     );
     assert_eq!(
-        produce(&ctx, 0, 1, batch(&numbered("o", 1), None))
+        produce(&ctx, 0, 1, batch(&numbered("o", 1)))
             .await
             .error_code,
         0
@@ -151,7 +150,7 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
     // They come back: everything is committed.
     cluster.restart(followers[0]).await;
     cluster.restart(followers[1]).await;
-    wait_for("a full ISR", || cluster.controller.isr(0) == [1, 2, 3]).await;
+    wait_for("a full ISR", || cluster.isr(0) == [1, 2, 3]).await;
     wait_for("the watermark at the end", || {
         let view = cluster.view(leader, 0).expect("leads");
         view.hw.get() == 4
@@ -164,11 +163,11 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
 async fn a_new_leader_does_not_report_a_stale_latest_offset() {
     let mut cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("p", 3), None)).await;
+    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("p", 3))).await;
     assert_eq!(response.error_code, 0);
     // The followers have the records but cannot report it, so they are not committed.
     let successor = (1..=3).find(|id| *id != old).expect("another");
-    let request = produce_request(0, -1, 60_000, batch(&numbered("q", 2), None));
+    let request = produce_request(0, -1, 60_000, batch(&numbered("q", 2)));
     let waiting = tokio::spawn(produced(produce_api::handle(cluster.ctx(old), 9, request)));
     wait_for("the successor to have it", || {
         cluster.view(successor, 0).expect("a replica").end().get() == 5
@@ -210,7 +209,7 @@ async fn acknowledged_records_survive_a_chain_of_failovers_under_load() {
         for _ in 0..20 {
             let values = numbered(&format!("r{round}-{at}"), 3);
             at += 1;
-            let request = produce_request(0, -1, 3_000, batch(&values, None));
+            let request = produce_request(0, -1, 3_000, batch(&values));
             let response = produced(produce_api::handle(&ctx, 9, request));
             pending.push((values, tokio::spawn(response)));
         }
@@ -234,7 +233,7 @@ async fn acknowledged_records_survive_a_chain_of_failovers_under_load() {
             cluster.gate(leader, false);
             cluster.controller.unfence(leader);
         }
-        wait_for("a full ISR", || cluster.controller.isr(0) == [1, 2, 3]).await;
+        wait_for("a full ISR", || cluster.isr(0) == [1, 2, 3]).await;
     }
     let leader = cluster.wait_leader(0).await;
     wait_for("everything to be committed", || {
@@ -262,13 +261,13 @@ async fn acknowledged_records_survive_a_chain_of_failovers_under_load() {
 async fn a_leader_with_a_damaged_log_hands_over_and_is_repaired() {
     let cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("h", 10), None)).await;
+    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("h", 10))).await;
     assert_eq!(response.error_code, 0);
     cluster.flip_a_bit(old, b"h-5");
     cluster.damaged_at(old, 0, Offset(0));
     wait_for("another leader, and everybody in sync again", || {
-        let moved = cluster.controller.leader(0) != Some(old);
-        moved && cluster.controller.isr(0) == [1, 2, 3]
+        let moved = cluster.leader(0) != Some(old);
+        moved && cluster.isr(0) == [1, 2, 3]
     })
     .await;
 }

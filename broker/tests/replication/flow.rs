@@ -5,17 +5,14 @@ use std::time::Duration;
 use broker::api::produce as produce_api;
 use tokio::time::Instant;
 
-use crate::client::{
-    Producer, Read, batch, list_offsets, numbered, produce, produce_request, produced, read,
-    read_all, values,
-};
-use crate::cluster::{Cluster, wait_for};
+use super::client::{Read, list_offsets, produce, produce_request, produced, read, read_all};
+use super::cluster::Cluster;
+use crate::support::records::{ascending_batch, batch, idempotent, numbered, values};
+use crate::support::wait::wait_for;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acks_all_means_that_every_replica_has_it_and_watermarks_do_not_wait_for_a_poll() {
-    // A follower's idle long poll outlasts this test's timeout.
-    let wait = Duration::from_secs(60);
-    let cluster = Cluster::start_with(3, Default::default(), wait).await;
+    let cluster = Cluster::start_without_timers(3).await;
     for partition in 0..3 {
         let leader = cluster.wait_leader(partition).await;
         let started = Instant::now();
@@ -23,7 +20,7 @@ async fn acks_all_means_that_every_replica_has_it_and_watermarks_do_not_wait_for
             cluster.ctx(leader),
             partition,
             -1,
-            batch(&numbered("a", 5), None),
+            ascending_batch(&numbered("a", 5)),
         );
         let response = response.await;
         assert_eq!(
@@ -75,7 +72,7 @@ async fn pipelined_batches_keep_their_order_and_pages_of_any_size_skip_nothing()
     let mut pending = Vec::new();
     for at in 0..200 {
         let acks = [-1, 1][at % 2];
-        let records = batch(&numbered(&format!("b{at}"), 1 + at % 7), None);
+        let records = batch(&numbered(&format!("b{at}"), 1 + at % 7));
         pending.push(produce_api::handle(
             ctx,
             9,
@@ -136,7 +133,7 @@ async fn a_fetch_at_the_end_waits_and_is_woken_by_the_commit() {
     })
     .await;
     assert_eq!(
-        produce(&ctx, 0, -1, batch(&numbered("c", 1), None))
+        produce(&ctx, 0, -1, batch(&numbered("c", 1)))
             .await
             .error_code,
         0
@@ -150,15 +147,8 @@ async fn a_fetch_at_the_end_waits_and_is_woken_by_the_commit() {
 async fn a_repeated_batch_gets_its_first_offset_also_from_the_next_leader() {
     let mut cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let producer = |sequence| {
-        Some(Producer {
-            id: 77,
-            epoch: 0,
-            sequence,
-        })
-    };
-    let first = batch(&numbered("d", 3), producer(0));
-    let second = batch(&numbered("e", 2), producer(3));
+    let first = idempotent(&batch(&numbered("d", 3)), 0);
+    let second = idempotent(&batch(&numbered("e", 2)), 3);
     for records in [&first, &second, &first] {
         let response = produce(cluster.ctx(old), 0, -1, records.clone()).await;
         assert_eq!(response.error_code, 0);
@@ -167,7 +157,7 @@ async fn a_repeated_batch_gets_its_first_offset_also_from_the_next_leader() {
         cluster.ctx(old),
         0,
         -1,
-        batch(&numbered("f", 1), producer(9)),
+        idempotent(&batch(&numbered("f", 1)), 9),
     )
     .await;
     assert_eq!(gap.error_code, 45, "OUT_OF_ORDER_SEQUENCE_NUMBER");
@@ -185,7 +175,7 @@ async fn a_repeated_batch_gets_its_first_offset_also_from_the_next_leader() {
         cluster.ctx(new),
         0,
         -1,
-        batch(&numbered("f", 1), producer(5)),
+        idempotent(&batch(&numbered("f", 1)), 5),
     )
     .await;
     assert_eq!((next.error_code, next.base_offset), (0, 5));
@@ -196,7 +186,7 @@ async fn an_invalid_request_gets_its_error_and_affects_no_other() {
     let cluster = Cluster::start(2).await;
     let leader = cluster.wait_leader(0).await;
     let ctx = cluster.ctx(leader);
-    let sound = batch(&numbered("g", 1), None);
+    let sound = batch(&numbered("g", 1));
     let mut flipped = sound.to_vec();
     *flipped.last_mut().expect("bytes") ^= 1;
     assert_eq!(

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use broker::api::{
-    Context, Pending, Reply, fetch, offset_for_leader_epoch, produce, replica_fetch,
-};
+use broker::api::{Context, Reply, fetch, offset_for_leader_epoch, produce, replica_fetch};
 use bytes::Bytes;
+use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::fetch_request::{
     FetchPartition, FetchRequest, FetchTopic, ReplicaState,
 };
@@ -14,37 +13,20 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use kafka_protocol::messages::offset_for_leader_epoch_response::OffsetForLeaderEpochResponse;
-use kafka_protocol::messages::{BrokerId, TopicName};
-use kafka_protocol::protocol::{Decodable, StrBytes};
+use kafka_protocol::protocol::Decodable;
 
-use crate::client::{TOPIC, batch, numbered, produce as produced, produce_request, read_all};
-use crate::cluster::{Cluster, wait_for};
-
-async fn body(pending: Pending) -> Bytes {
-    match pending.await {
-        Reply::Body(body) => body.into_bytes(),
-        other => panic!("no answer: {other:?}"),
-    }
-}
-
-fn name() -> TopicName {
-    TopicName(StrBytes::from_static_str(TOPIC))
-}
+use super::client::{TOPIC, body, list_offsets, produce as produced, produce_request, read_all};
+use super::cluster::Cluster;
+use crate::support::reader::committed_fetch;
+use crate::support::records::{batch, numbered, values};
+use crate::support::requests::{fetch_request, topic_name};
+use crate::support::wait::wait_for;
 
 /// A consumer's Fetch of partition 0, with a current leader epoch and a last fetched epoch.
 async fn consume(ctx: &Arc<Context>, offset: i64, epoch: i32, last_epoch: i32) -> PartitionData {
-    let partition = FetchPartition::default()
-        .with_current_leader_epoch(epoch)
-        .with_last_fetched_epoch(last_epoch)
-        .with_fetch_offset(offset)
-        .with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default()
-        .with_topic(name())
-        .with_partitions(vec![partition]);
-    let request = FetchRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_max_bytes(1 << 20)
-        .with_topics(vec![topic]);
+    let mut request = fetch_request(TOPIC, 0, offset, 1 << 20);
+    let partition = &mut request.topics[0].partitions[0];
+    (partition.current_leader_epoch, partition.last_fetched_epoch) = (epoch, last_epoch);
     let mut body = body(fetch::handle(ctx, 12, request)).await;
     let mut response = FetchResponse::decode(&mut body, 12).expect("a Fetch response");
     response.responses.remove(0).partitions.remove(0)
@@ -76,7 +58,7 @@ async fn epoch_end(ctx: &Arc<Context>, current: i32, requested: i32) -> (i16, i3
         .with_current_leader_epoch(current)
         .with_leader_epoch(requested);
     let topic = OffsetForLeaderTopic::default()
-        .with_topic(name())
+        .with_topic(topic_name(TOPIC))
         .with_partitions(vec![partition]);
     let request = OffsetForLeaderEpochRequest::default()
         .with_replica_id(BrokerId(-1))
@@ -93,7 +75,7 @@ async fn consumers_learn_of_elections_by_epochs() {
     let mut cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
     let first = cluster.view(old, 0).expect("leads").epoch.get();
-    let response = produced(cluster.ctx(old), 0, -1, batch(&numbered("a", 4), None)).await;
+    let response = produced(cluster.ctx(old), 0, -1, batch(&numbered("a", 4))).await;
     assert_eq!(response.error_code, 0);
     cluster.stop(old).await;
     cluster.controller.fence(old);
@@ -101,7 +83,7 @@ async fn consumers_learn_of_elections_by_epochs() {
     let ctx = cluster.ctx(new).clone();
     let second = cluster.view(new, 0).expect("leads").epoch.get();
     assert!(second > first);
-    let response = produced(&ctx, 0, -1, batch(&numbered("b", 3), None)).await;
+    let response = produced(&ctx, 0, -1, batch(&numbered("b", 3))).await;
     assert_eq!((response.error_code, response.base_offset), (0, 4));
 
     assert_eq!(epoch_end(&ctx, second, first).await, (0, first, 4));
@@ -198,7 +180,7 @@ async fn acks_0_has_no_response_and_closes_the_connection_when_it_fails() {
     let cluster = Cluster::start(1).await;
     let leader = cluster.wait_leader(0).await;
     let ctx = cluster.ctx(leader);
-    let request = || produce_request(0, 0, 1_000, batch(&numbered("c", 2), None));
+    let request = || produce_request(0, 0, 1_000, batch(&numbered("c", 2)));
     assert!(matches!(
         produce::handle(ctx, 9, request()).await,
         Reply::NoAnswer
@@ -220,29 +202,18 @@ async fn every_version_of_a_response_can_be_encoded() {
     let leader = cluster.wait_leader(0).await;
     for ctx in [cluster.ctx(leader), cluster.ctx(leader % 3 + 1)] {
         for version in 3..=11 {
-            let request = produce_request(0, 1, 1_000, batch(&numbered("d", 1), None));
+            let request = produce_request(0, 1, 1_000, batch(&numbered("d", 1)));
             body(produce::handle(ctx, version, request)).await;
             let refused = produce_request(0, 7, 1_000, Bytes::new());
             body(produce::handle(ctx, version, refused)).await;
         }
         for version in 4..=12 {
-            let partition = FetchPartition::default()
-                .with_current_leader_epoch(-1)
-                .with_last_fetched_epoch(-1)
-                .with_partition_max_bytes(1 << 20);
-            let topic = FetchTopic::default()
-                .with_topic(name())
-                .with_partitions(vec![partition]);
-            let request = FetchRequest::default()
-                .with_replica_id(BrokerId(-1))
-                .with_max_bytes(1 << 20)
-                .with_isolation_level(1)
-                .with_topics(vec![topic]);
+            let request = committed_fetch(TOPIC, 0, 0, 1 << 20);
             body(fetch::handle(ctx, version, request)).await;
         }
         for version in 1..=7 {
             for timestamp in [-1, -2, -3, 0, i64::MAX, -9] {
-                crate::client::list_offsets(ctx, version, 0, timestamp).await;
+                list_offsets(ctx, version, 0, timestamp).await;
             }
         }
     }
@@ -285,11 +256,8 @@ async fn a_fetch_session_omits_idle_partitions_until_an_append_ends_the_long_pol
         assert_eq!((idle.error_code, idle.responses.len()), (0, 0));
     }
     let poll = send(4, 60_000);
-    produced(ctx, 0, 1, batch(&numbered("a", 1), None)).await;
+    produced(ctx, 0, 1, batch(&numbered("a", 1))).await;
     let woken = decoded(poll).await;
-    assert_eq!(
-        crate::client::values(&woken.responses[0].partitions[0]).len(),
-        1
-    );
+    assert_eq!(values(&woken.responses[0].partitions[0]).len(), 1);
     assert_eq!(decoded(send(4, 0)).await.error_code, 71);
 }

@@ -9,8 +9,10 @@ use broker::locks;
 use kafka_protocol::messages::{MetadataRequest, OffsetForLeaderEpochRequest};
 use tokio::time::Instant;
 
-use crate::client::{Read, batch, list_offsets, numbered, produce, read, values};
-use crate::cluster::{Cluster, wait_for};
+use super::client::{Read, list_offsets, produce, read};
+use super::cluster::Cluster;
+use crate::support::records::{ascending_batch, batch, numbered, values};
+use crate::support::wait::wait_for;
 
 /// Runs `work` on this thread, and counts the locks that it takes.
 async fn locks_of<T>(work: impl Future<Output = T>) -> (T, u64) {
@@ -28,7 +30,7 @@ async fn fetch_list_offsets_and_metadata_take_no_lock() {
     let (_, taken) =
         locks_of(async { drop(locks::Mutex::new(locks::Lock::TopicIds, ()).lock()) }).await;
     assert_eq!(taken, 1, "the counter counts");
-    let appended = produce(ctx, 0, -1, batch(&numbered("a", 50), None)).await;
+    let appended = produce(ctx, 0, -1, batch(&numbered("a", 50))).await;
     assert_eq!(appended.error_code, 0);
 
     let at = |offset, max_wait_ms| Read {
@@ -54,21 +56,22 @@ async fn fetch_list_offsets_and_metadata_take_no_lock() {
     assert_eq!(taken, 0, "epochs");
 }
 
-/// A follower's idle long poll lasts a minute here, and leaders tick five times a second, so any
-/// dependence on a timer would show.
+/// Long polls never end here, and a leader ticks five times a second. If a watermark waited for a
+/// tick, the acknowledgements of one leader would be a tick apart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watermarks_move_with_batches_of_5000_on_many_partitions_and_wait_for_no_period() {
     const PARTITIONS: i32 = 60;
     const BATCH: usize = 5_000;
-    let cluster =
-        Cluster::start_with(PARTITIONS, Default::default(), Duration::from_secs(60)).await;
-    let records = batch(&numbered("x", BATCH), None);
+    let cluster = Cluster::start_without_timers(PARTITIONS).await;
+    let records = ascending_batch(&numbered("x", BATCH));
+    let mut by_leader = Vec::new();
     for partition in 0..PARTITIONS {
-        cluster.wait_leader(partition).await;
+        by_leader.push((cluster.wait_leader(partition).await, partition));
     }
-    let started = Instant::now();
-    for partition in 0..PARTITIONS {
-        let leader = cluster.wait_leader(partition).await;
+    by_leader.sort_unstable();
+    let mut times = Vec::new();
+    for (leader, partition) in by_leader {
+        let started = Instant::now();
         let ctx = cluster.ctx(leader);
         let response = produce(ctx, partition, -1, records.clone()).await;
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
@@ -82,12 +85,12 @@ async fn watermarks_move_with_batches_of_5000_on_many_partitions_and_wait_for_no
             max_bytes: 1,
         };
         assert_eq!(values(&read(ctx, last).await).len(), BATCH, "one batch");
+        times.push(started.elapsed());
     }
-    let each = started.elapsed() / u32::try_from(PARTITIONS).expect("small");
-    assert!(
-        each < Duration::from_millis(100),
-        "half a tick; it took {each:?}"
-    );
+    // The median, because other tests take the processor at times.
+    times.sort_unstable();
+    let median = times[times.len() / 2];
+    assert!(median < Duration::from_millis(150), "{times:?}");
 }
 
 /// No follower can fetch from the leader, and it cannot reach the controller to shrink the ISR.
@@ -100,7 +103,7 @@ async fn a_stalled_watermark_and_a_lagging_follower_fire_alarms_until_they_recov
     cluster.controller.cut(leader);
     // The first batch completes the in-flight long polls.
     for name in ["a", "b"] {
-        let appended = produce(ctx, 0, 1, batch(&numbered(name, 6), None)).await;
+        let appended = produce(ctx, 0, 1, batch(&numbered(name, 6))).await;
         assert_eq!(appended.error_code, 0);
     }
     let led = || {

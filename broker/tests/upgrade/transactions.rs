@@ -6,11 +6,12 @@ use std::path::Path;
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest};
 
-use crate::admin::text;
-use crate::client::{Client, keyed_batch};
-use crate::nodes::wait_until;
-use crate::producer::{Outcome, Producer, Protocol, TRANSACTION, outcome};
-use crate::{Cluster, Load, old};
+use super::{Cluster, Load, old};
+use crate::support::client::Client;
+use crate::support::producer::{Outcome, Producer, Protocol, TRANSACTION, outcome};
+use crate::support::records::keyed_batch;
+use crate::support::requests::text;
+use crate::support::wait::wait_until;
 
 /// The names and levels of the finalized features of broker `id`.
 fn finalized_features(client: &mut Client, id: i32) -> Vec<(String, i16)> {
@@ -34,6 +35,7 @@ fn find_coordinator(client: &mut Client, id: i32) -> Outcome {
 }
 
 #[test]
+#[ignore = "nightly: builds an earlier release from the repository's history"]
 fn transactions_and_compaction_begin_to_work_when_the_last_broker_is_upgraded() {
     let old = &*old::build_without_transactions();
     let new = Path::new(env!("CARGO_BIN_EXE_broker"));

@@ -1,9 +1,9 @@
 //! Produce, Fetch, ListOffsets, OffsetForLeaderEpoch: records in, the same bytes out.
 
-use crate::batch::{NO_PRODUCER, Producer, batch, stored};
-use crate::broker::Single;
-use crate::hex::{hex, show};
-use crate::raw::Raw;
+use super::broker::Single;
+use crate::support::hex::{hex, show};
+use crate::support::raw::Raw;
+use crate::support::raw_batch::{NO_PRODUCER, Producer, batch, stored};
 
 fn produce(version: i16, acks: i16, records: &[u8]) -> Vec<u8> {
     let mut request = hex(&["0000"]);

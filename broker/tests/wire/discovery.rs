@@ -1,7 +1,7 @@
 //! A client's bootstrap requests: ApiVersions, Metadata, FindCoordinator, DescribeCluster.
 
-use crate::broker::Single;
-use crate::hex::{hex, show};
+use super::broker::Single;
+use crate::support::hex::{hex, show};
 
 /// Sends `request` on a new connection and compares the whole response.
 #[track_caller]

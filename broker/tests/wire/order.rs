@@ -1,8 +1,8 @@
 //! Pipelined requests start in order, and get their responses in order (invariant I25).
 
-use crate::batch::{NO_PRODUCER, batch};
-use crate::broker::Single;
-use crate::hex::hex;
+use super::broker::Single;
+use crate::support::hex::hex;
+use crate::support::raw_batch::{NO_PRODUCER, batch};
 
 /// Produce v3, acks=1 or all, one record.
 fn produce(correlation_id: i32, acks: i16) -> Vec<u8> {

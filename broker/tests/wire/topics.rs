@@ -1,7 +1,7 @@
 //! CreateTopics, DescribeConfigs, InitProducerId.
 
-use crate::broker::Single;
-use crate::hex::{hex, show};
+use super::broker::Single;
+use crate::support::hex::{hex, show};
 
 #[test]
 fn create_topics_v4_has_not_one_byte_too_many() {

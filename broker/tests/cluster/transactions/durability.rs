@@ -4,12 +4,13 @@ use broker::meta::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use kafka_protocol::ResponseError::UnstableOffsetCommit;
 use kafka_protocol::messages::ElectLeadersRequest;
 
-use super::producer::Protocol::{V1, V2};
-use super::producer::{GROUP, Producer, TRANSACTION};
-use super::reader::{EARLIEST, READ_COMMITTED};
 use super::{PROTOCOLS, start, wait_for_full_isrs};
-use crate::client::Client;
-use crate::nodes::{Nodes, wait_until};
+use crate::support::client::Client;
+use crate::support::nodes::Nodes;
+use crate::support::producer::Protocol::{V1, V2};
+use crate::support::producer::{GROUP, Producer, TRANSACTION};
+use crate::support::reader::{EARLIEST, READ_COMMITTED};
+use crate::support::wait::wait_until;
 
 /// Each broker is the preferred leader of one partition of every topic.
 const PARTITIONS: std::ops::Range<i32> = 0..3;

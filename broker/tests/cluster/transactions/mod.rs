@@ -4,18 +4,17 @@
 mod durability;
 mod offsets;
 mod operator;
-pub mod producer;
 mod protocol;
-pub mod reader;
 mod seeded;
 
 use std::time::Duration;
 
 use broker::config::BrokerConfig;
 
-use self::producer::Protocol;
-use crate::client::Client;
-use crate::nodes::{Nodes, wait_until};
+use crate::support::client::Client;
+use crate::support::nodes::Nodes;
+use crate::support::producer::Protocol;
+use crate::support::wait::wait_until;
 
 const PROTOCOLS: [Protocol; 2] = [Protocol::V1, Protocol::V2];
 
@@ -24,7 +23,7 @@ fn start(count: i32, adjust: impl Fn(&mut BrokerConfig) + 'static) -> (Nodes, Cl
         config.groups.initial_rebalance_delay = Duration::ZERO;
         adjust(config);
     });
-    let client = Client::new(nodes.addresses());
+    let client = nodes.client();
     (nodes, client)
 }
 

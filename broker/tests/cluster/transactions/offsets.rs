@@ -4,10 +4,10 @@ use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
-use super::producer::{GROUP, Producer, Protocol};
 use super::wait_for_full_isrs;
-use crate::admin::text;
-use crate::client::{Client, topic_name};
+use crate::support::client::Client;
+use crate::support::producer::{GROUP, Producer, Protocol};
+use crate::support::requests::{text, topic_name};
 
 /// Creates a topic, and a producer whose transactional id is its name. The group has it too.
 fn set_up(client: &mut Client, name: &str, protocol: Protocol) -> Producer {

@@ -3,9 +3,9 @@
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::*;
 
-use super::producer::{Outcome, Producer, Protocol, TIMEOUT_MS};
-use crate::admin::text;
-use crate::client::{Client, topic_name};
+use crate::support::client::Client;
+use crate::support::producer::{Outcome, Producer, Protocol, TIMEOUT_MS};
+use crate::support::requests::{text, topic_name};
 
 /// Each producer of partition 0: its id, epoch, last sequence, and its transaction's first offset.
 fn producers(client: &mut Client, topic: &str) -> Vec<(i64, i32, i32, i64)> {

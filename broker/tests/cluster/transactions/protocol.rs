@@ -2,13 +2,14 @@
 
 use kafka_protocol::ResponseError::*;
 
-use super::producer::Protocol::{V1, V2};
-use super::producer::{GROUP, Producer, Protocol};
-use super::reader::{
-    ALL, ONE_BATCH, READ_COMMITTED, READ_UNCOMMITTED, aborted, consume, fetch_request,
-};
 use super::start;
-use crate::client::{Client, batch_at};
+use crate::support::client::Client;
+use crate::support::producer::Protocol::{V1, V2};
+use crate::support::producer::{GROUP, Producer, Protocol};
+use crate::support::reader::{
+    ALL, ONE_BATCH, READ_COMMITTED, READ_UNCOMMITTED, aborted, committed_fetch, consume,
+};
+use crate::support::records::batch_at;
 
 /// Three partitions, so that some markers and verifications are local and some cross brokers.
 pub fn transactions_interleave(client: &mut Client) {
@@ -65,10 +66,10 @@ pub fn transactions_interleave(client: &mut Client) {
         (10, ALL, vec![second]),
         (12, ALL, vec![]),
     ] {
-        let data = client.fetch_page(&fetch_request(TOPIC, 0, from, max_bytes));
+        let data = client.fetch_page(&committed_fetch(TOPIC, 0, from, max_bytes));
         assert_eq!(aborted(&data), expected, "{max_bytes} bytes from {from}");
     }
-    let request = fetch_request(TOPIC, 0, 8, ALL).with_isolation_level(READ_UNCOMMITTED);
+    let request = committed_fetch(TOPIC, 0, 8, ALL).with_isolation_level(READ_UNCOMMITTED);
     let data = client.fetch_page(&request);
     assert_eq!(consume(&data, &mut 8), ["aborted", "c", "aborted"]);
 }

@@ -5,10 +5,10 @@ use broker::group::router::partition_of;
 use broker::meta::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use kafka_protocol::ResponseError::UnstableOffsetCommit;
 
-use super::producer::{GROUP, Outcome, Producer, Protocol, TRANSACTION};
-use super::reader::{ALL, consume, fetch_request, offset_fetch_request};
 use super::start;
-use crate::nodes::wait_until;
+use crate::support::producer::{GROUP, Outcome, Producer, Protocol, TRANSACTION};
+use crate::support::reader::{ALL, committed_fetch, consume, offset_fetch_request};
+use crate::support::wait::wait_until;
 
 /// Runs `scenario` without and with `bug`. It mostly waits, so both run at the same time.
 fn without_and_with<T: Send>(bug: SeededBug, scenario: fn(BugSet) -> T) -> (T, T) {
@@ -36,7 +36,7 @@ fn read_after_waiting(bugs: BugSet) -> Vec<String> {
         "without waiting"
     );
     // A client cannot see when its fetch begins to wait, so this one asks for more than there is.
-    let request = fetch_request("t", 0, 0, ALL)
+    let request = committed_fetch("t", 0, 0, ALL)
         .with_min_bytes(10_000)
         .with_max_wait_ms(500);
     let values = consume(&client.fetch_page(&request), &mut 0);

@@ -2,44 +2,16 @@
 
 use bytes::Bytes;
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 
-use crate::client::{Client, topic_name};
+use super::client::Client;
+use super::requests::{produce_request, text, topic_name};
 
 /// A resource's type and name.
 pub type Resource<'a> = (i8, &'a str);
 
 pub const TOPIC: i8 = 2;
 pub const SET: i8 = 0;
-
-pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-/// The same batch from producer 7, beginning with `sequence`.
-pub fn idempotent(batch: &[u8], sequence: i32) -> Bytes {
-    let mut bytes = batch.to_vec();
-    bytes[43..51].copy_from_slice(&7_i64.to_be_bytes());
-    bytes[51..53].fill(0);
-    bytes[53..57].copy_from_slice(&sequence.to_be_bytes());
-    let crc = crc32c::crc32c(&bytes[21..]);
-    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
-    bytes.into()
-}
-
-/// With acks=all.
-pub fn produce_request(topic: &str, index: i32, records: Bytes) -> ProduceRequest {
-    let data = produce_request::PartitionProduceData::default()
-        .with_index(index)
-        .with_records(Some(records));
-    let topic = produce_request::TopicProduceData::default()
-        .with_name(topic_name(topic))
-        .with_partition_data(vec![data]);
-    ProduceRequest::default()
-        .with_acks(-1)
-        .with_timeout_ms(30_000)
-        .with_topic_data(vec![topic])
-}
 
 impl Client {
     /// Retries the request on broker `id` until it responds.

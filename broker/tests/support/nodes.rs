@@ -12,7 +12,8 @@ use broker::node::Node;
 use broker::types::BrokerId;
 use tokio::runtime::Runtime;
 
-use crate::PATIENCE;
+use super::client::Client;
+use super::wait::TIMEOUT;
 
 struct Running {
     node: Node,
@@ -57,6 +58,10 @@ impl Nodes {
         self.ports.iter().map(client).collect()
     }
 
+    pub fn client(&self) -> Client {
+        Client::new(self.addresses())
+    }
+
     /// Starts broker `id` from its existing disk.
     pub fn restart(&mut self, id: i32) {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -65,7 +70,7 @@ impl Nodes {
             .build()
             .expect("a runtime");
         let config = self.config(id);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let node = loop {
             // A killed broker may not have released its directory and ports yet.
             match runtime.block_on(Node::start(config.clone())) {
@@ -169,14 +174,4 @@ pub fn free_ports() -> [u16; 4] {
         }
     };
     std::array::from_fn(|_| free())
-}
-
-/// Polls until `condition` holds.
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "waited too long for {what}");
-        // poll again soon
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }

@@ -13,8 +13,10 @@ use broker::meta::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
 use broker::meta::{MetaError, MetaOptions, start_here};
 use broker::storage::memory::MemoryStorage;
 use broker::types::{BrokerEpoch, BrokerId, Durability, TopicId};
-use cluster::{Cluster, TIMEOUT, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use self::cluster::Cluster;
+use crate::support::wait::{TIMEOUT, wait_for};
 
 fn creation(name: &str, replication_factor: i16) -> Command {
     Command::CreateTopic {
@@ -40,7 +42,7 @@ async fn create(handle: &MetadataHandle, name: &str, replication_factor: i16) {
             Err(ProposeError::Unknown(why)) => undecided.push(why),
             Err(ProposeError::Rejected(Rejected::TopicExists(_))) if !undecided.is_empty() => {
                 let there = || handle.image().topic_by_name(name).is_some();
-                eventually("the topic is known here", there).await;
+                wait_for("the topic is known here", there).await;
             }
             other => panic!("{name}: {other:?} after {undecided:?}"),
         }
@@ -209,7 +211,7 @@ async fn nothing_acknowledged_is_lost_while_leaders_are_killed_again_and_again()
             .collect();
         let leader = cluster.leader().await;
         let count = cluster.image(leader).topics.len();
-        eventually("topics are being created", || {
+        wait_for("topics are being created", || {
             cluster.image(leader).topics.len() > count + 20
         })
         .await;
@@ -217,7 +219,7 @@ async fn nothing_acknowledged_is_lost_while_leaders_are_killed_again_and_again()
         let survivor = 1 + leader % 3;
         cluster.another_leader(survivor, leader).await;
         let count = cluster.image(survivor).topics.len();
-        eventually("topics are being created again", || {
+        wait_for("topics are being created again", || {
             cluster.image(survivor).topics.len() > count + 20
         })
         .await;

@@ -1,32 +1,24 @@
 //! Three complete brokers in one process, each on its own killable runtime: real sockets, logs and
 //! metadata quorum, and a minimal Kafka client.
 
-mod admin;
-mod authority;
-mod client;
 mod compaction;
 mod compatibility;
 mod deletion;
 mod groups;
 mod mutual_tls;
-mod nodes;
 mod order;
 mod settings;
 mod topics;
 mod transactions;
 
-use std::time::Duration;
-
-use client::{Client, batch, numbered};
-use nodes::{Nodes, wait_until};
-
-/// Timeout of every wait. `client` and `nodes` expect this name in each crate that includes them.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::nodes::Nodes;
+use crate::support::records::{batch, numbered};
+use crate::support::wait::wait_until;
 
 #[test]
 fn what_is_acknowledged_survives_the_death_of_its_leader() {
     let mut nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("life", 3, 3);
     let mut kept = Vec::new();
     for partition in 0..3 {
@@ -79,7 +71,7 @@ fn what_is_acknowledged_survives_the_death_of_its_leader() {
 #[test]
 fn all_brokers_die_at_once_and_nothing_acknowledged_is_lost() {
     let mut nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("dark", 2, 3);
     let mut expected = Vec::new();
     for round in 0..20 {
@@ -116,7 +108,7 @@ fn all_brokers_die_at_once_and_nothing_acknowledged_is_lost() {
 #[test]
 fn a_follower_that_is_gone_for_long_leaves_the_isr_and_comes_back() {
     let mut nodes = Nodes::start(3);
-    let mut client = Client::new(nodes.addresses());
+    let mut client = nodes.client();
     client.create_topic("isr", 1, 3);
     client.produce("isr", 0, -1, batch(&numbered("a", 10)));
     let leader = client.leader("isr", 0).expect("a leader");

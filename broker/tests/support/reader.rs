@@ -6,9 +6,9 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::*;
 use kafka_protocol::records::RecordBatchDecoder;
 
+use super::client::Client;
 use super::producer::{Outcome, outcome};
-use crate::admin::text;
-use crate::client::{Client, topic_name};
+use super::requests::{fetch_request, list_offsets_request, text, topic_name};
 
 pub const READ_UNCOMMITTED: i8 = 0;
 pub const READ_COMMITTED: i8 = 1;
@@ -19,17 +19,8 @@ pub const ALL: i32 = 1 << 20;
 pub const ONE_BATCH: i32 = 1;
 
 /// A `read_committed` fetch that does not wait.
-pub fn fetch_request(topic: &str, index: i32, from: i64, max_bytes: i32) -> FetchRequest {
-    let partition = fetch_request::FetchPartition::default()
-        .with_partition(index)
-        .with_fetch_offset(from)
-        .with_partition_max_bytes(max_bytes);
-    let topic = fetch_request::FetchTopic::default()
-        .with_topic(topic_name(topic))
-        .with_partitions(vec![partition]);
-    FetchRequest::default()
-        .with_isolation_level(READ_COMMITTED)
-        .with_topics(vec![topic])
+pub fn committed_fetch(topic: &str, index: i32, from: i64, max_bytes: i32) -> FetchRequest {
+    fetch_request(topic, index, from, max_bytes).with_isolation_level(READ_COMMITTED)
 }
 
 /// The producer id and first offset of each aborted transaction in a response, by offset.
@@ -83,16 +74,7 @@ impl Client {
     }
 
     pub fn list_offset(&mut self, topic: &str, index: i32, isolation: i8, timestamp: i64) -> i64 {
-        let partition = list_offsets_request::ListOffsetsPartition::default()
-            .with_partition_index(index)
-            .with_timestamp(timestamp);
-        let topic = list_offsets_request::ListOffsetsTopic::default()
-            .with_name(topic_name(topic))
-            .with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_isolation_level(isolation)
-            .with_topics(vec![topic]);
+        let request = list_offsets_request(topic, index, timestamp).with_isolation_level(isolation);
         let response = self.ask(7, &request, |it| it.topics[0].partitions[0].error_code);
         response.expect("an offset").topics[0].partitions[0].offset
     }
@@ -102,7 +84,7 @@ impl Client {
     pub fn lso_and_hw(&mut self, topic: &str, index: i32) -> (i64, i64) {
         let lso = self.list_offset(topic, index, READ_COMMITTED, LATEST);
         let hw = self.list_offset(topic, index, READ_UNCOMMITTED, LATEST);
-        let data = self.fetch_page(&fetch_request(topic, index, lso, ALL));
+        let data = self.fetch_page(&committed_fetch(topic, index, lso, ALL));
         assert_eq!((data.last_stable_offset, data.high_watermark), (lso, hw));
         assert_eq!(data.records.unwrap_or_default().len(), 0, "past the LSO");
         (lso, hw)
@@ -118,7 +100,7 @@ impl Client {
             let (mut position, mut values) = (start, Vec::new());
             while position < end {
                 let from = position;
-                let data = self.fetch_page(&fetch_request(topic, index, from, max_bytes));
+                let data = self.fetch_page(&committed_fetch(topic, index, from, max_bytes));
                 values.extend(consume(&data, &mut position));
                 assert!(position > from, "{topic}-{index} has nothing at {from}");
             }

@@ -1,16 +1,6 @@
 //! Rolling upgrades, under load, of three brokers from earlier releases to the current build.
 
-#[path = "../cluster/admin.rs"]
-pub mod admin;
-#[path = "../cluster/client.rs"]
-pub mod client;
-#[path = "../cluster/nodes.rs"]
-pub mod nodes;
 mod old;
-#[path = "../cluster/transactions/producer.rs"]
-pub mod producer;
-#[path = "../cluster/transactions/reader.rs"]
-pub mod reader;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -19,15 +9,16 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
-use admin::{SET, TOPIC, idempotent, produce_request};
-use client::{Client, batch, numbered};
 use nix::sys::signal::{Signal, kill};
-use nodes::{endpoint, free_ports, wait_until};
 
-/// Bounds every wait.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::admin::{SET, TOPIC};
+use crate::support::client::Client;
+use crate::support::nodes::{endpoint, free_ports};
+use crate::support::records::{batch, idempotent, numbered};
+use crate::support::requests::produce_request;
+use crate::support::wait::wait_until;
+
 const PARTITIONS: i32 = 3;
 const RECORDS: i32 = 10;
 const NOT_LEADER: i16 = 6;
@@ -210,6 +201,7 @@ impl Load {
 }
 
 #[test]
+#[ignore = "nightly: builds an earlier release from the repository's history"]
 fn a_rolling_upgrade_loses_and_refuses_nothing() {
     let (old, new) = (
         old::build_format_1(),

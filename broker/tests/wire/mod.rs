@@ -2,11 +2,8 @@
 //! in-process controller. Expected bytes are written by hand from Kafka's message definitions, not
 //! produced by the library that the broker encodes with.
 
-mod batch;
 mod broker;
 mod data;
 mod discovery;
-mod hex;
 mod order;
-mod raw;
 mod topics;

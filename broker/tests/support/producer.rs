@@ -9,8 +9,9 @@ use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 
-use crate::admin::{produce_request, text};
-use crate::client::{Client, batch, topic_name};
+use super::client::Client;
+use super::records::{batch, from_producer};
+use super::requests::{produce_request, text, topic_name};
 
 pub type Outcome<T = ()> = Result<T, ResponseError>;
 
@@ -175,12 +176,7 @@ impl Producer {
         const TRANSACTIONAL: u8 = 0x10;
         let mut bytes = batch(&[value.to_owned()]).to_vec();
         bytes[22] |= TRANSACTIONAL;
-        bytes[43..51].copy_from_slice(&self.producer_id.to_be_bytes());
-        bytes[51..53].copy_from_slice(&self.epoch.to_be_bytes());
-        bytes[53..57].copy_from_slice(&sequence.to_be_bytes());
-        let crc = crc32c::crc32c(&bytes[21..]);
-        bytes[17..21].copy_from_slice(&crc.to_be_bytes());
-        bytes.into()
+        from_producer(&bytes, self.identity(), sequence)
     }
 
     /// Sends one record in the current transaction, and returns its offset.

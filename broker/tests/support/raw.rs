@@ -2,9 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+use super::hex::show;
+use super::wait::TIMEOUT;
 
 /// One connection, with a timeout on every operation.
 pub struct Raw {
@@ -49,7 +49,7 @@ impl Raw {
     /// Whether the broker closes the connection without another response.
     pub fn is_closed(&mut self) -> bool {
         match self.try_receive() {
-            Ok(response) => panic!("an answer instead: {}", crate::hex::show(&response)),
+            Ok(response) => panic!("an answer instead: {}", show(&response)),
             Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
         }
     }

@@ -1,0 +1,11 @@
+//! The broker as a process: startup, shutdown, restart, and hostile clients.
+
+mod full_disk;
+mod groups;
+mod hostile;
+mod lifecycle;
+mod mutual_tls;
+mod requests;
+mod running;
+mod secured;
+mod transactions;
