@@ -28,6 +28,14 @@ pub struct Ghost {
 }
 
 impl Ghost {
+    /// Whether [`Self::observe`] would change nothing.
+    pub fn knows(&self, epoch: LeaderEpoch, hw: Offset, log: &ListLog) -> bool {
+        let readable = log.below(hw);
+        self.hw_of_epoch.get(&epoch) == Some(&hw)
+            && readable.len() == index(hw)
+            && self.committed.starts_with(readable)
+    }
+
     /// Records a leader's high watermark: a consumer could now read everything below it.
     pub fn observe(&mut self, epoch: LeaderEpoch, hw: Offset, log: &ListLog) {
         let highest = self.hw_of_epoch.entry(epoch).or_insert(hw);

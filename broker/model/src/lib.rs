@@ -15,5 +15,6 @@ mod ghost;
 pub mod kips;
 pub mod properties;
 mod replica;
+pub mod shared;
 mod state;
 pub mod system;

@@ -4,6 +4,7 @@ use broker_base::types::{BrokerId, Durability};
 use stateright::{Model, Property};
 
 use crate::replica::Replica;
+use crate::shared::Shared;
 use crate::state::{Bounds, State, slot};
 
 /// Every property within these bounds.
@@ -32,7 +33,7 @@ fn expected<M: Model<State = State>>(bounds: &Bounds) -> Vec<Property<M>> {
         expected.push(Property::sometimes(
             "two brokers believe to lead",
             |_, state: &State| {
-                let leads = |replica: &&Replica| replica.core.as_leader().is_some();
+                let leads = |replica: &&Shared<Replica>| replica.core.as_leader().is_some();
                 state.replicas.iter().filter(leads).count() > 1
             },
         ));

@@ -1,7 +1,5 @@
 //! A state of the whole cluster, the actions that change it, and their bounds.
 
-use std::sync::Arc;
-
 use broker_base::types::{BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
 use broker_replication::cluster::PartitionMeta;
 use broker_replication::follower::FetchAnswer;
@@ -11,6 +9,7 @@ use broker_replication::leader::FollowerFetch;
 use crate::controller::Controller;
 use crate::ghost::Ghost;
 use crate::replica::{Record, Replica};
+use crate::shared::Shared;
 
 /// The bounds of the state space.
 #[derive(Clone, Copy, Debug)]
@@ -94,10 +93,10 @@ pub struct Waiter {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
-    pub replicas: Vec<Replica>,
-    pub controller: Controller,
+    pub replicas: [Shared<Replica>; 3],
+    pub controller: Shared<Controller>,
     /// Every image that the controller has committed.
-    pub images: Vec<Arc<PartitionMeta>>,
+    pub images: Vec<Shared<PartitionMeta>>,
     pub network: Vec<Message>,
     pub waiters: Vec<Waiter>,
     pub sent: u8,
@@ -107,7 +106,7 @@ pub struct State {
     pub crashed: u8,
     pub failed_over: u8,
     pub moved: u8,
-    pub ghost: Ghost,
+    pub ghost: Shared<Ghost>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

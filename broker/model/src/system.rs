@@ -1,7 +1,6 @@
 //! The cluster as a state machine: its transitions and properties.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -74,9 +73,11 @@ impl System {
             .min()
             .unwrap_or(0);
         let over = adopted.min(state.images.len() - 1);
-        state.images.drain(..over);
-        for replica in &mut state.replicas {
-            replica.images -= over;
+        if over > 0 {
+            state.images.drain(..over);
+            for replica in &mut state.replicas {
+                replica.images -= over;
+            }
         }
         let replicas = &state.replicas;
         let epoch = |id: BrokerId| replicas[slot(id)].core.epoch();
@@ -101,7 +102,7 @@ impl System {
                     push(&mut state.network, alter);
                 }
                 Effect::Truncate(to) => {
-                    let replica = &mut state.replicas[slot(id)];
+                    let replica = &mut *state.replicas[slot(id)];
                     replica.log.truncate(to);
                     let _ = replica.core.followed(None, &replica.log);
                     state.ghost.truncated = true;
@@ -116,9 +117,10 @@ impl System {
         }
         let replica = &state.replicas[slot(id)];
         if let Some(leader) = replica.core.as_leader() {
-            state
-                .ghost
-                .observe(leader.epoch(), leader.hw().get(), &replica.log);
+            let (epoch, hw) = (leader.epoch(), leader.hw().get());
+            if !state.ghost.knows(epoch, hw, &replica.log) {
+                state.ghost.observe(epoch, hw, &replica.log);
+            }
         }
         let ghost = &mut state.ghost;
         state.waiters.retain(|waiter| {
@@ -148,13 +150,13 @@ impl System {
             .filter(|_| image.leader_epoch > before.leader_epoch);
         state.ghost.elected_from_elr |= elected.is_some_and(|id| !before.isr.contains(&id));
         if image != **before {
-            state.images.push(Arc::new(image));
+            state.images.push(image.into());
         }
         within.then_some(())
     }
 
     fn adopt(state: &mut State, id: BrokerId) {
-        let replica = &mut state.replicas[slot(id)];
+        let replica = &mut *state.replicas[slot(id)];
         let image = state.images[replica.images].clone();
         replica.images += 1;
         let effects = replica.core.adopt(&image, &replica.log, NOW);
@@ -162,7 +164,7 @@ impl System {
     }
 
     fn produce(&self, state: &mut State, id: BrokerId) -> Option<()> {
-        let replica = &mut state.replicas[slot(id)];
+        let replica = &mut *state.replicas[slot(id)];
         let waits = replica.core.admit(Acks::All);
         let admitted = match waits {
             Err(_) if self.bounds.acks_one => replica.core.admit(Acks::One),
@@ -274,7 +276,7 @@ impl System {
                 proposal,
                 reply,
             } => {
-                let replica = &mut state.replicas[slot(*to)];
+                let replica = &mut *state.replicas[slot(*to)];
                 let effects = replica.core.alter_reply(proposal, reply, &replica.log, NOW);
                 Self::settle(state, *to, effects);
             }
@@ -288,7 +290,7 @@ impl System {
         to: BrokerId,
         fetch: &FollowerFetch,
     ) -> Option<(FetchAnswer, Vec<Record>)> {
-        let replica = &mut state.replicas[slot(to)];
+        let replica = &mut *state.replicas[slot(to)];
         let (outcome, effects) = replica.core.fetch(fetch, &replica.log, NOW);
         let from = index(fetch.offset).min(replica.log.0.len());
         let records = replica.log.0[from..].to_vec();
@@ -316,7 +318,7 @@ impl System {
     }
 
     fn deliver_response(state: &mut State, to: BrokerId, answer: &FetchAnswer, records: &[Record]) {
-        let replica = &mut state.replicas[slot(to)];
+        let replica = &mut *state.replicas[slot(to)];
         match replica.core.follow(answer, &replica.log) {
             FollowStep::Refuse if matches!(answer.said, LeaderResponse::Diverging(_)) => {
                 state.ghost.broken = Some("R11: told where the logs part, it cannot go on");
@@ -361,7 +363,7 @@ impl System {
         let disk = (log, self.bounds.durability);
         let mut replica = Replica::new((id, epoch), disk, self.bugs);
         replica.images = images.min(state.images.len() - 1);
-        state.replicas[slot(id)] = replica;
+        state.replicas[slot(id)] = replica.into();
         Some(())
     }
 
@@ -428,7 +430,7 @@ impl System {
                 )
             }
             Action::Tick(id) => {
-                let replica = &mut state.replicas[slot(*id)];
+                let replica = &mut *state.replicas[slot(*id)];
                 let effects = replica.core.tick(&replica.log, LATER);
                 Self::settle(state, *id, effects);
                 Some(())
@@ -476,11 +478,11 @@ impl Model for System {
         let controller = Controller::new(self.bugs, outside);
         let disk = || (ListLog::default(), self.bounds.durability);
         let start = |id| Replica::new((id, controller.epoch(id)), disk(), self.bugs);
-        let replicas = self.brokers.iter().copied().map(start).collect();
+        let replicas = [1, 2, 3].map(|id| start(BrokerId(id)).into());
         let mut state = State {
             replicas,
-            images: vec![Arc::new(controller.image())],
-            controller,
+            images: vec![controller.image().into()],
+            controller: controller.into(),
             network: Vec::new(),
             waiters: Vec::new(),
             sent: 0,
@@ -490,7 +492,7 @@ impl Model for System {
             crashed: 0,
             failed_over: 0,
             moved: 0,
-            ghost: Ghost::default(),
+            ghost: Ghost::default().into(),
         };
         for id in &self.brokers {
             Self::adopt(&mut state, *id);
@@ -503,6 +505,10 @@ impl Model for System {
         if state.ghost.broken.is_some() || ends {
             return;
         }
+        let image = state.images.last().expect("there is a first image");
+        // A move begins an epoch and changes the partition, and `commit` would refuse one too many.
+        let may_move = image.leader_epoch.get() + 1 < self.bounds.epochs
+            && image.partition_epoch.get() < self.bounds.changes;
         for id in &self.brokers {
             let replica = &state.replicas[slot(*id)];
             if replica.core.as_leader().is_some() {
@@ -519,8 +525,10 @@ impl Model for System {
             if replica.images < state.images.len() {
                 actions.push(Action::Adopt(*id));
             }
-            actions.push(Action::Unfence(*id));
-            if state.moved < self.bounds.moves {
+            if state.controller.is_fenced(*id) {
+                actions.push(Action::Unfence(*id));
+            }
+            if state.moved < self.bounds.moves && may_move && image.isr.contains(id) {
                 actions.push(Action::MoveLeader(*id));
             }
             if self.may_crash(state, *id) {

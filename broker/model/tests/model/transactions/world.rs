@@ -12,6 +12,7 @@ use broker_base::types::{
 use broker_config::transaction::TransactionConfig;
 use broker_controller::image::MetadataImage;
 use broker_group::offsets::Position;
+use broker_model::shared::Shared;
 use broker_records::marker::Marker;
 use broker_txn::Outcome;
 use broker_txn::coordinator::{Coordinator, Turn};
@@ -59,15 +60,15 @@ pub enum Event {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
-    coordinator: Coordinator,
-    log: BTreeMap<Arc<str>, Bytes>,
+    coordinator: Shared<Coordinator>,
+    log: Shared<BTreeMap<Arc<str>, Bytes>>,
     epoch: LeaderEpoch,
     now: Duration,
     next_producer_id: i64,
     /// The marker that the coordinator is writing, and the targets that have not acknowledged it.
     writing: Option<(Marker, BTreeSet<usize>)>,
-    group: group::Coordinator,
-    partitions: BTreeMap<usize, Partition>,
+    group: Shared<group::Coordinator>,
+    partitions: BTreeMap<usize, Shared<Partition>>,
     network: BTreeSet<Message>,
     pub producer: Producer,
     pub faults: usize,
@@ -93,14 +94,16 @@ impl World {
         bugs: BugSet,
     ) -> Self {
         let mut world = Self {
-            coordinator: Coordinator::default(),
-            log: BTreeMap::new(),
+            coordinator: Coordinator::default().into(),
+            log: BTreeMap::new().into(),
             epoch: LeaderEpoch(0),
             now: Duration::ZERO,
             next_producer_id: 0,
             writing: None,
-            group: group::Coordinator::new(1, bugs),
-            partitions: (1..targets).map(|at| (at, Partition::new(bugs))).collect(),
+            group: group::Coordinator::new(1, bugs).into(),
+            partitions: (1..targets)
+                .map(|at| (at, Partition::new(bugs).into()))
+                .collect(),
             network: BTreeSet::new(),
             producer: Producer {
                 version,
@@ -169,7 +172,9 @@ impl World {
     fn fail_over(&mut self) {
         (self.epoch, self.writing) = (LeaderEpoch(self.epoch.get() + 1), None);
         let records = self.log.iter().map(|(id, value)| (&**id, value));
-        self.coordinator = Coordinator::restore(records, MAX_SIZE, &self.turn()).unwrap();
+        self.coordinator = Coordinator::restore(records, MAX_SIZE, &self.turn())
+            .unwrap()
+            .into();
         self.decide(|_, _, _| ());
         self.group.fail_over();
     }
@@ -345,7 +350,7 @@ impl World {
 
     /// The first promise that is broken.
     pub fn violation(&self) -> Option<&'static str> {
-        let visible: Vec<_> = self.partitions.values().map(Partition::visible).collect();
+        let visible: Vec<_> = self.partitions.values().map(|it| it.visible()).collect();
         let offset = self.group.offsets().get(&0).copied();
         let mut seen = visible.iter().flatten().chain(&offset);
         if seen.any(|it| !self.producer.commit_sent.contains(it)) {
@@ -369,7 +374,7 @@ impl World {
         visible: &[BTreeSet<i64>],
         offset: Option<i64>,
     ) -> Option<&'static str> {
-        let is_open = |it: &Partition| it.state.first_unstable_offset().is_some();
+        let is_open = |it: &Shared<Partition>| it.state.first_unstable_offset().is_some();
         if self.partitions.values().any(is_open)
             || self.group.groups.is_unstable(GROUP, &("t".to_owned(), 0))
         {
