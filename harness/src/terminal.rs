@@ -37,19 +37,9 @@ pub fn table(header: &[&str], rows: &[Vec<String>], width: usize) -> String {
 
 /// Breaks text at spaces and newlines. A word that is wider than a line gets its own.
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    for paragraph in text.lines() {
-        let mut line = String::new();
-        for word in paragraph.split_whitespace() {
-            if line.chars().count() + word.chars().count() >= width && !line.is_empty() {
-                lines.push(std::mem::take(&mut line));
-            }
-            line.extend((!line.is_empty()).then_some(' '));
-            line.push_str(word);
-        }
-        lines.push(line);
-    }
-    lines
+    let fits = |line: &str| line.chars().count() <= width;
+    let paragraphs = text.lines().map(|it| checker_base::text::wrap(it, fits));
+    paragraphs.flatten().collect()
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use harness_base::exit::Exit;
 use harness_base::flag::Flag;
 use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeName;
-use harness_cluster::runtime::docker::ComposeDriver;
 use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
@@ -208,7 +207,7 @@ impl Config {
         let is_named = |kind: &FaultKind| self.nemesis.split(',').any(|it| it == kind.name());
         let for_disks = FaultKind::every()
             .filter(is_named)
-            .any(ComposeDriver::needs_copy);
+            .any(FaultKind::needs_data);
         OpenDriver::open(
             file.as_deref(),
             compose.as_deref(),

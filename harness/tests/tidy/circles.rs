@@ -5,12 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::{self, Source};
 
-/// Allowed imports (from, to) that close a cycle between files with one responsibility.
-const ONE_JOB: &[(&str, &str)] = &[
-    // The simulated network: machines own their sockets, and sockets know their links.
-    ("broker/runtime/src/sim/world", "broker/runtime/src/sim/net"),
-];
-
 /// The paths of the `use` tree or the path at the front of `text`, with `/` for `::`.
 fn paths(text: &str) -> Vec<String> {
     let (mut all, mut prefixes, mut path) = (Vec::new(), Vec::new(), String::new());
@@ -90,7 +84,7 @@ impl Modules {
             .filter(|(at, _)| !code[..*at].ends_with(':'))
             .flat_map(|(at, _)| paths(&code[at..]))
             .map(|path| self.resolve(from, &path))
-            .filter(|to| !within(from, to) && !within(to, from) && !ONE_JOB.contains(&(from, to)))
+            .filter(|to| !within(from, to) && !within(to, from))
             .collect()
     }
 

@@ -191,7 +191,7 @@ fn shards_that_were_cut_off_or_never_came_are_missed() {
         };
         let mut record = Writer::create(dir.path(), &plan).expect("writable");
         record
-            .add(&run(1, number, "all", verdict), verdict == Invalid)
+            .append(&run(1, number, "all", verdict), verdict == Invalid)
             .expect("writable");
     }
     for record in fs::read_dir(dir.path().join("series"))
