@@ -28,7 +28,7 @@ type Resolved = BTreeMap<String, Setting>;
 pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command, ParseError> {
     let clap = Cli::command();
     let (arguments, off) = settings::without_switches(&clap, arguments);
-    let matches = clap.clone().try_get_matches_from(arguments)?;
+    let matches = clap.clone().try_get_matches_from(&arguments)?;
     let (name, own) = matches.subcommand().unwrap_or((RUN, &matches));
     let resolve = |name, layers: &[Layer]| settings::resolve(&clap, name, Some(own), &off, layers);
     // A setting from another source is another spelling of a flag, so clap checks their conflicts.
@@ -58,6 +58,14 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
         }
         _ if settings::COMMANDS.contains(&name) => {
             return Ok(with(name, &resolve(name, &layers()?))?);
+        }
+        // These share `out` and `json` with `run`. The arguments are kept for `replay`'s folder.
+        Command::Heal { .. } | Command::Replay(_) => {
+            let mut stored = resolve(name, &layers()?);
+            stored.retain(|_, it| it.origin != Origin::Flag);
+            let words = stored.iter().flat_map(|(flag, it)| it.words(flag));
+            let line = arguments.into_iter().chain(words.map(OsString::from));
+            return Ok(command_of(&clap.clone().try_get_matches_from(line)?)?);
         }
         command => return Ok(command),
     };
@@ -103,4 +111,25 @@ fn defaults(all: &Resolved) -> Vec<Layer> {
 fn command_of(matches: &ArgMatches) -> Result<Command, clap::Error> {
     let cli = Cli::from_arg_matches(matches)?;
     Ok(cli.command.unwrap_or(Command::Run(Box::new(cli.run))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heal_and_replay_use_the_results_folder_of_runs() {
+        let around = Surroundings {
+            variables: vec![("HARNESS_OUT".to_owned(), "runs".to_owned())],
+            ..Surroundings::default()
+        };
+        let out = |line: &str| match parse(line.split(' ').map(Into::into).collect(), &around) {
+            Ok(Command::Heal { out, .. }) => out,
+            Ok(Command::Replay(args)) => args.out,
+            _ => panic!("`{line}` is another command"),
+        };
+        assert_eq!(out("harness heal").to_str(), Some("runs"));
+        assert_eq!(out("harness heal --out other").to_str(), Some("other"));
+        assert_eq!(out("harness replay folder").to_str(), Some("runs"));
+    }
 }

@@ -29,7 +29,7 @@ pub fn replay(args: &ReplayArgs) -> Exit {
 /// Builds the flags and faults that repeat the stored run.
 pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<RunOptions> {
     let stored = RunFile::read(&args.dir)
-        .context("`harness replay` needs a run's folder, with its run.get(&flags::JSON) intact")?;
+        .context("`harness replay` needs a run's folder, with its run.json intact")?;
     let mut run = settings(args, &stored)?;
     let path = args.dir.join("schedule.toml");
     let file = ScheduleFile::read(&path)?;
