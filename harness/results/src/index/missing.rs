@@ -25,7 +25,7 @@ pub fn of(found: &Found, expected: Expected) -> Vec<Digest> {
     let mut series: BTreeMap<_, Vec<&Progress>> = BTreeMap::new();
     for one in &found.series {
         series
-            .entry((&one.plan.flags, one.plan.seeds))
+            .entry((by_name(&one.plan.flags), one.plan.seeds))
             .or_default()
             .push(one);
     }
@@ -37,6 +37,13 @@ pub fn of(found: &Found, expected: Expected) -> Vec<Digest> {
         missing.push(gap("There is no run in this folder.", &again));
     }
     missing
+}
+
+/// Each flag with its value, sorted by name, because releases store them in different orders.
+fn by_name(words: &[String]) -> Vec<&[String]> {
+    let mut flags = Vec::from_iter(words.chunk_by(|_, next| !next.starts_with("--")));
+    flags.sort_by_key(|flag| flag[0].split('=').next());
+    flags
 }
 
 fn seeds(shards: &[&Progress], expected: Expected) -> Option<Digest> {
@@ -95,5 +102,18 @@ fn gap(sentence: &str, command: &str) -> Digest {
         sentence: sentence.to_owned(),
         incidents: Vec::new(),
         ..Digest::of("", &json!({"command": command}), None, None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_order_of_flags_does_not_separate_shards_but_their_values_do() {
+        let words = |line: &str| Vec::from_iter(line.split(' ').map(str::to_owned));
+        let one = words("--batch 5 --time 20");
+        assert_eq!(by_name(&one), by_name(&words("--time 20 --batch 5")));
+        assert_ne!(by_name(&one), by_name(&words("--time 5 --batch 20")));
     }
 }
