@@ -53,13 +53,24 @@ impl Leaders {
     }
 }
 
-/// The terms of each key, as the verdict counts them.
+/// The verdict's terms of each key, after that of a first leader that reported no epoch.
 #[must_use]
 pub fn leaders(history: &History, end: i64) -> Leaders {
     let watermarks = Watermarks::collect(history);
     let of_key = |key| {
         let mut terms: Vec<LeaderTerm> = Vec::new();
-        for responses in watermarks.of(key).terms() {
+        let all = watermarks.of(key);
+        // Some brokers report no leader epoch as long as the log is empty.
+        let early = all.answers.iter().take_while(|it| it.term.is_none());
+        let first_leader = early.filter(|it| !it.is_of_follower()).find_map(|it| {
+            Some(LeaderTerm {
+                from: super::ended(history.op(it.sample.op), end),
+                until: end,
+                leader: Some(it.sample.leader.filter(|leader| *leader >= 0)?),
+                epoch: None,
+            })
+        });
+        for responses in all.terms() {
             let first = &responses[0];
             let from = super::ended(history.op(first.sample.op), end);
             if let Some(last) = terms.last_mut() {
@@ -73,6 +84,12 @@ pub fn leaders(history: &History, end: i64) -> Leaders {
                 leader: named.find(|leader| *leader >= 0),
                 epoch: first.sample.epoch,
             });
+        }
+        if let (Some(first), Some(&next)) = (first_leader, terms.first())
+            && first.leader != next.leader
+        {
+            let until = next.from;
+            terms.insert(0, LeaderTerm { until, ..first });
         }
         terms
     };
