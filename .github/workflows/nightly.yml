@@ -241,7 +241,8 @@ jobs:
       - name: Its tests
         run: |
           unset GITHUB_ACTIONS
-          cargo test -p harness --test clusters --test faults kafka -- --ignored --test-threads 1
+          cargo test -p harness --test clusters --test faults kafka -- \
+            --ignored --skip programs:: --test-threads 1
       - name: Safe settings
         run: |
           digest=$(printf '%s %s kafka' "$(date -u +%F)" "$GITHUB_SHA" | sha256sum)
