@@ -215,9 +215,12 @@ fn every_result_can_be_had_as_json() {
 #[test]
 #[allow(deprecated)]
 fn the_released_functions_simulate_the_same_run() {
-    let args = arguments("--nemesis none --time 1 --messages 1 --members 0");
-    let (simulated, verdict) = harness::run::simulated::of_seed(&args, 3).expect("a run");
-    let outcome = run(&args, 3);
+    let flags = "--nemesis none --time 1 --messages 1 --members 0";
+    let line = format!("--runtime sim {flags}");
+    let released = harness::args::RunArgs::parsed(line.split(' ').map(str::to_owned));
+    let released = released.expect("flags").for_simulation();
+    let (simulated, verdict) = harness::run::simulated::of_seed(&released, 3).expect("a run");
+    let outcome = run(&arguments(flags), 3);
     assert!(simulated.history == outcome.history.expect("in memory").lines);
     assert_eq!(verdict.sentence, outcome.verdict.sentence);
 }

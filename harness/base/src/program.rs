@@ -257,6 +257,13 @@ mod tests {
     }
 
     #[test]
+    fn a_word_that_a_shell_would_read_otherwise_is_quoted() {
+        assert_eq!(quoted("a.b=1"), "a.b=1");
+        assert_eq!(quoted("a=$(reboot)"), "'a=$(reboot)'");
+        assert_eq!(quoted("it's"), r"'it'\''s'");
+    }
+
+    #[test]
     fn a_command_that_cannot_run_is_refused_with_the_fix() {
         assert_eq!(check_exists("sh -c 'exit 1'"), Ok(()));
         for (line, fix) in [

@@ -92,6 +92,7 @@ fn effect(step: &Step) -> String {
             Shape::Bridge { .. } => format!("split {who} from the others, except one bridge"),
             Shape::Ring { .. } => format!("put {who} in a majorities ring"),
             Shape::Clients { .. } | Shape::AllClients => format!("cut clients off from {who}"),
+            _ => format!("took effect on {who}"),
         },
         (_, FaultKind::Kill | FaultKind::KillFollowers | FaultKind::ApplicationKill) => {
             format!("killed {who}")

@@ -1,6 +1,6 @@
 //! Compacted topics in simulations.
 
-use checker::verdict::{Conclusion, Verdict};
+use checker::api::{Conclusion, Verdict};
 
 use super::{RunOptions, run};
 
