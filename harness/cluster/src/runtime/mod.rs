@@ -1,7 +1,7 @@
 //! The runtimes in which a cluster can run. Each has a module with its `Definition`, and a line in
 //! the `runtimes!` list.
 //!
-//! A [`Runtime`] starts the brokers, implements [`nemesis_core::Cluster`], and tears everything down.
+//! A [`Runtime`] starts the brokers, implements [`nemesis_core::Cluster`], and tears all down.
 //! With containers and namespaces, a node is a *pod*: a sidecar (the agent) owns the network
 //! namespace and the broker joins it, so the address, ports and firewall rules survive a kill of
 //! the broker. With plain processes, the harness owns them.
@@ -176,7 +176,7 @@ pub struct ClusterSpec {
     pub nodes: u32,
     /// The run's folder: logs go to `brokers/<id>.log` in it.
     pub dir: PathBuf,
-    /// The run's open [`nemesis_core::Journal`], whose lock shows other processes that the run is alive.
+    /// The run's open [`nemesis_core::Journal`], whose lock shows others that the run is alive.
     pub journal: PathBuf,
     pub program: Program,
     /// Replaces the broker's image in a target file.

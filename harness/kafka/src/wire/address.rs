@@ -110,8 +110,8 @@ impl Addresses {
         Ok(ours.join(","))
     }
 
-    /// See [`nemesis_core::Cluster::wire`]; node ids are broker ids. Fails until a response has named
-    /// that broker.
+    /// See [`nemesis_core::Cluster::wire`]; node ids are broker ids. Fails until a response has
+    /// named that broker.
     pub async fn obey(
         &self,
         node: NodeId,
