@@ -131,7 +131,7 @@ fn about(history: &History, findings: &Findings, key: KeyId, value: Value) -> Ve
     };
     // Numbered as by `explain`: forbidden findings first, then allowed ones.
     let mut names = Vec::new();
-    for &kind in Kind::ALL {
+    for &kind in std::collections::BTreeSet::from_iter(Kind::ALL) {
         let forbidden = findings.forbidden().filter(|&(of, _)| of == kind);
         let allowed = findings.allowed().filter(|&(of, _)| of == kind);
         let listed = forbidden

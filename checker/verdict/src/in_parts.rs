@@ -189,7 +189,8 @@ fn spanning(model: Model) -> &'static str {
 fn found(verdict: &Verdict, model: Model) -> Vec<String> {
     let total = |kind: Kind| verdict.totals.get(kind.name()).copied().unwrap_or(1);
     let found = verdict.anomalies.keys();
-    let found: Vec<Kind> = found.filter_map(|name| Kind::named(name)).collect();
+    let mut found: Vec<Kind> = found.filter_map(|name| Kind::named(name)).collect();
+    found.sort();
     if model == Model::ListAppend {
         let counted = found
             .iter()

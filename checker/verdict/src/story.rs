@@ -129,12 +129,8 @@ fn subjects(facts: &Facts, findings: &Findings, evidence: &Evidence, limit: usiz
             subjects.push(subject(facts, Some(kind), key, number));
         }
     };
-    for kind in Kind::tagged(Tag::Loss) {
-        for finding in findings
-            .get(kind)
-            .into_iter()
-            .flat_map(|found| &found.listed)
-        {
+    for (kind, found) in findings.forbidden().filter(|it| it.0.is(Tag::Loss)) {
+        for finding in &found.listed {
             let number = |(key, value): (KeyId, Value)| {
                 facts.key(key).find(value).map(|number| (key, number))
             };

@@ -125,3 +125,12 @@ fn keys_too_large_for_the_bound_are_named() {
     assert!(verdict.sentence.contains(says), "{}", verdict.sentence);
     assert!(verdict.notes.iter().any(|note| note.contains(says)));
 }
+
+#[test]
+fn the_sentence_leads_with_the_more_severe_finding() {
+    let mut verdict = Verdict::default();
+    for name in ["broker-exit", "resurrected-key"] {
+        verdict.anomalies.insert(name.to_owned(), Json::Null);
+    }
+    assert_eq!(found(&verdict, Model::Kafka)[0], "1 deleted key came back");
+}
