@@ -32,6 +32,7 @@ pub mod wording;
 pub use anomalies::final_end;
 pub use cycles::read_skew;
 pub use evidence::full_reads::{FullRead, FullReads};
+pub use evidence::leaders::{Term, leader_terms};
 pub use evidence::losses::ProvenLosses;
 pub use evidence::reported_watermarks::ReportedWatermarks;
 pub use evidence::retention;

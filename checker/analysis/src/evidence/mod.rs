@@ -6,6 +6,7 @@ pub mod group_offsets;
 pub mod jumps;
 pub mod late_end_txn;
 pub mod late_requests;
+pub mod leaders;
 pub mod losses;
 pub mod observed;
 pub mod pipeline;

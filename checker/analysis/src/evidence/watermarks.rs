@@ -203,23 +203,17 @@ impl KeyResponses {
         two.find(|response| response.sample.log_start > Some(offset) && response.invoked > moment)
     }
 
-    /// The partition's timeline of leaders: for each term, the responses from its first until the
-    /// first of a higher term. Some of them may come from deposed leaders.
-    pub fn terms(&self) -> impl Iterator<Item = &[ListOffsetsResponse]> {
-        let first = self.answers.iter().position(|it| it.term.is_some());
-        let mut rest = &self.answers[first.unwrap_or(self.answers.len())..];
-        std::iter::from_fn(move || {
-            let term = rest.first()?.term;
-            let next = rest.iter().position(|it| it.term > term);
-            rest.split_off(..next.unwrap_or(rest.len()))
-        })
-    }
-
     /// The number of leader changes that were seen before the event `until`.
     #[must_use]
     pub fn epochs_begun(&self, until: u32) -> u64 {
-        let later = self.terms().skip(1);
-        later.filter(|term| term[0].completed < until).count() as u64
+        let mut highest = None;
+        let seen = self.answers.iter().filter(|it| it.completed < until);
+        let begun = seen.filter(|it| {
+            let is_new = it.term > highest;
+            highest = highest.max(it.term);
+            is_new
+        });
+        begun.skip(1).count() as u64
     }
 
     /// Whether the response at `position`, whose high watermark does not cover `offset`, is known

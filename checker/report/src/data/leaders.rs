@@ -1,6 +1,6 @@
 //! Each partition's leaders over time, as the sampler observed them.
 
-use checker_analysis::Watermarks;
+use checker_analysis::{Watermarks, leader_terms};
 use checker_history::{History, KeyId};
 
 /// One leader's term for one key, from the first response that reported it.
@@ -53,43 +53,23 @@ impl Leaders {
     }
 }
 
-/// The verdict's terms of each key, after that of a first leader that reported no epoch.
+/// The verdict's terms of each key.
 #[must_use]
 pub fn leaders(history: &History, end: i64) -> Leaders {
     let watermarks = Watermarks::collect(history);
     let of_key = |key| {
         let mut terms: Vec<LeaderTerm> = Vec::new();
-        let all = watermarks.of(key);
-        // Some brokers report no leader epoch as long as the log is empty.
-        let early = all.answers.iter().take_while(|it| it.term.is_none());
-        let first_leader = early.filter(|it| !it.is_of_follower()).find_map(|it| {
-            Some(LeaderTerm {
-                from: super::ended(history.op(it.sample.op), end),
-                until: end,
-                leader: Some(it.sample.leader.filter(|leader| *leader >= 0)?),
-                epoch: None,
-            })
-        });
-        for responses in all.terms() {
-            let first = &responses[0];
-            let from = super::ended(history.op(first.sample.op), end);
+        for term in leader_terms(history, watermarks.of(key)) {
+            let from = term.first.time.max(0);
             if let Some(last) = terms.last_mut() {
                 last.until = from;
             }
-            let own = responses.iter().filter(|it| it.term == first.term);
-            let mut named = own.filter_map(|it| it.sample.leader.or(it.sample.asked));
             terms.push(LeaderTerm {
                 from,
                 until: end,
-                leader: named.find(|leader| *leader >= 0),
-                epoch: first.sample.epoch,
+                leader: (term.broker >= 0).then_some(term.broker),
+                epoch: term.epoch,
             });
-        }
-        if let (Some(first), Some(&next)) = (first_leader, terms.first())
-            && first.leader != next.leader
-        {
-            let until = next.from;
-            terms.insert(0, LeaderTerm { until, ..first });
         }
         terms
     };

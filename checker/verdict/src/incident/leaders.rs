@@ -1,7 +1,6 @@
 //! The leaders of one partition over time, as ListOffsets responses show them.
 
-use std::collections::BTreeMap;
-
+use checker_analysis::{Term, leader_terms};
 use checker_history::{KeyId, Moment};
 
 use super::Sources;
@@ -9,52 +8,15 @@ use super::Sources;
 /// A leader that is first sampled later than this after an event had no part in it.
 const SAMPLED_WITHIN_NS: i64 = 3_000_000_000;
 
-/// One leader's term. Responses are samples, so it began before `first` and may outlast `last`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Term {
-    /// Its leader epoch, or the checker's own number if brokers report none.
-    pub number: i64,
-    pub broker: i64,
-    pub epoch: Option<i64>,
-    pub first: Moment,
-    pub last: Moment,
-}
-
-impl Term {
-    /// ` (leader epoch 3)`, if that is known.
-    pub fn epoch_note(&self) -> String {
-        let note = |epoch| format!(" (leader epoch {epoch})");
-        self.epoch.map(note).unwrap_or_default()
-    }
-}
-
 /// The terms of one partition, in ascending order.
 pub(super) struct Leaders(Vec<Term>);
 
 impl Leaders {
     pub fn of(sources: &Sources, key: Option<KeyId>) -> Self {
-        let mut terms: BTreeMap<i64, Term> = BTreeMap::new();
-        let responses = key.map(|key| &sources.evidence.watermarks.of(key).answers);
-        for response in responses.into_iter().flatten() {
-            let (sample, is_of_follower) = (response.sample, response.is_of_follower());
-            let broker = sample.asked.or(sample.leader).filter(|_| !is_of_follower);
-            // Some brokers report no leader epoch as long as the log is empty.
-            let is_first = terms.keys().all(|number| *number < 0);
-            let number = response.term.or(is_first.then_some(-1));
-            let (Some(number), Some(broker)) = (number, broker) else {
-                continue;
-            };
-            let seen = sources.facts.history.op(sample.op).completed;
-            let term = terms.entry(number).or_insert(Term {
-                number,
-                broker,
-                epoch: sample.epoch,
-                first: seen,
-                last: seen,
-            });
-            term.last = seen;
-        }
-        Self(terms.into_values().collect())
+        let responses = key.map(|key| sources.evidence.watermarks.of(key));
+        let terms = responses.map(|it| leader_terms(sources.facts.history, it));
+        let terms = terms.into_iter().flatten();
+        Self(terms.filter(|it| it.broker >= 0).collect())
     }
 
     /// The highest term that was known at this event, or else the first.
@@ -75,11 +37,7 @@ impl Leaders {
 
     /// The last term before this one.
     pub fn before(&self, later: &Term) -> Option<Term> {
-        let earlier = self.0.iter().rfind(|term| term.number < later.number);
-        // Without an epoch, only another broker shows that there was an election.
-        earlier
-            .copied()
-            .filter(|it| it.number >= 0 || it.broker != later.broker)
+        self.0.iter().rfind(|it| it.number < later.number).copied()
     }
 }
 

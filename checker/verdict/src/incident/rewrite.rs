@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_analysis::Kind;
+use checker_analysis::Term;
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, acknowledged};
 use checker_base::text::moment;
@@ -12,7 +13,7 @@ use super::Sources;
 use super::draft::{Draft, OUTCOME, partition, plural, range};
 use super::faults::{Scope, Suspect, restart};
 use super::groups::{Family, Group};
-use super::leaders::{Change, Leaders, Term};
+use super::leaders::{Change, Leaders};
 use super::other::watermark_step;
 use crate::Whereabouts;
 use crate::phrase::grouped;
