@@ -154,7 +154,14 @@ impl Effect for PortDelay {
             let why = format!("{:#} still has the rule `{}`", self.node, rule.what);
             return Err(Failure::Measured(why));
         }
-        let took = self.round_trip(context).await?;
+        // A delay that is still in effect slows every attempt, and a busy machine only some.
+        let mut took = Duration::MAX;
+        for _ in 0..5 {
+            took = self.round_trip(context).await?;
+            if took * 2 < self.both() {
+                break;
+            }
+        }
         if took * 2 > self.both() {
             return Err(Failure::Measured(format!(
                 "connecting still takes {} us",
