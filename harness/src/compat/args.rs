@@ -253,13 +253,14 @@ macro_rules! delegate {
 }
 
 impl RunArgs {
-    /// Fails rather than leave out a fault.
+    /// Fails rather than leave out a fault, a role or an option of the schedule.
     pub(super) fn try_of(options: &RunOptions) -> Result<Self, String> {
         let kinds = options.get(&flags::NEMESIS).unwrap_or_default().0;
         let of_kinds = kinds.iter().map(|it| FaultKind::try_from(it).map(drop));
         let faults = options.faults.iter().flatten();
         let mut all = of_kinds.chain(faults.map(|it| Fault::try_from(it).map(drop)));
         all.try_for_each(|it| it)
+            .and_then(|()| ScheduleSpec::try_from(options::schedule_spec(options)).map(drop))
             .map_err(|error| error.to_string())?;
         Ok(Self::of(options))
     }
