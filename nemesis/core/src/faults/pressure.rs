@@ -88,7 +88,7 @@ struct PressureEffect {
 }
 
 impl PressureEffect {
-    async fn strain(&self, context: &Context) -> Result<agent::Strain, Failure> {
+    async fn measure_pressure(&self, context: &Context) -> Result<agent::Strain, Failure> {
         let response = context.agent(self.node, AgentCommand::Strain).await?;
         let none = || {
             Failure::Measured(format!(
@@ -114,7 +114,7 @@ impl Effect for PressureEffect {
     async fn verify_active(&self, context: &Context) -> Measured {
         let began = Instant::now();
         loop {
-            let strain = self.strain(context).await?;
+            let strain = self.measure_pressure(context).await?;
             let busy =
                 self.threads_per_cpu == 0 || (strain.threads > 0 && strain.stretch >= MIN_STRETCH);
             if busy && strain.mib >= u64::from(self.mib) {
@@ -132,7 +132,7 @@ impl Effect for PressureEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        let strain = self.strain(context).await?;
+        let strain = self.measure_pressure(context).await?;
         match (strain.threads, strain.mib) {
             (0, 0) => Ok(json!(strain)),
             _ => Err(Failure::Measured(format!(

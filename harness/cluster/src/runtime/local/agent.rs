@@ -69,7 +69,7 @@ impl Loopback {
             AgentCommand::Strand(ports) => {
                 let peers = self.ends(&ports.peers)?;
                 let routes = self.links.open_connections(node, &ports.ports, &peers);
-                (&ports.tag, Order::Strand { routes })
+                (&ports.tag, Order::HalfOpen { routes })
             }
             AgentCommand::Heal { tag } => {
                 self.links.heal(node, tag.as_deref());
@@ -90,7 +90,7 @@ impl Loopback {
             }
             AgentCommand::Press(order) => return self.press(node, order).map(|()| reply),
             AgentCommand::Strain => {
-                reply.strain = Some(self.strain(node).await?);
+                reply.strain = Some(self.measure_pressure(node).await?);
                 return Ok(reply);
             }
         };
@@ -202,7 +202,7 @@ impl Loopback {
         taken.retain(|pressed| !mine(pressed));
     }
 
-    async fn strain(&self, node: NodeId) -> Result<Strain, String> {
+    async fn measure_pressure(&self, node: NodeId) -> Result<Strain, String> {
         let stretch = tokio::task::spawn_blocking(pressure::stretch).await;
         let stretch = stretch.map_err(|error| error.to_string())?;
         let mut strain = Strain {

@@ -109,7 +109,7 @@ pub enum Order {
     /// Resets existing and new connections from these peers to these ports of the node.
     Reset { ports: Vec<u16>, peers: Vec<End> },
     /// Makes connections half-open: the node receives nothing more on them.
-    Strand {
+    HalfOpen {
         /// The ids of the connections that were open when the fault began.
         routes: BTreeSet<u64>,
     },
@@ -144,7 +144,7 @@ impl Rule {
                 let index = senders.iter().position(|sender| *sender == from)?;
                 (hit && !spare.contains(&route.port)).then_some(index as u64)
             }
-            Order::Strand { routes } => routes.contains(&route.id).then_some(route.id),
+            Order::HalfOpen { routes } => routes.contains(&route.id).then_some(route.id),
             _ => None,
         }
     }
@@ -229,7 +229,7 @@ fn counters(order: &Order) -> BTreeMap<u64, (String, u64, u64)> {
         )),
         Order::Impair { manner, .. } => one(format!("slow: {manner:?}")),
         Order::Reset { ports, .. } => one(format!("reset connections to ports {ports:?}")),
-        Order::Strand { routes } => {
+        Order::HalfOpen { routes } => {
             let what = |id: &u64| (*id, (format!("hold what connection {id} carries"), 0, 0));
             routes.iter().map(what).collect()
         }

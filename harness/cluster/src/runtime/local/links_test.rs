@@ -140,7 +140,7 @@ async fn resets_hit_open_and_new_connections_and_strands_only_open_ones() {
     let old = links.connect(End::Node(ONE), TWO, PORT).unwrap();
     let routes = links.open_connections(TWO, &[PORT], &peers);
     assert_eq!(routes, BTreeSet::from([old.route.id]));
-    links.execute(TWO, "f1", Order::Strand { routes });
+    links.execute(TWO, "f1", Order::HalfOpen { routes });
     let new = links.connect(End::Node(ONE), TWO, PORT).unwrap();
     assert_eq!(
         crosses(&links, &old.route, Direction::Forward, 1).await,
