@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use crate::deletion::{self, DELETE_RECORDS};
 use crate::record_keys::{RECORD_KEYS, TOMBSTONES};
-use crate::transactions::UNANSWERED;
+use crate::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use crate::{Detail, History, KeyId, Value};
 
 /// An operation of [`crate::Function::Other`] that keeps its value: see [`History::observed`].
@@ -42,6 +42,7 @@ pub(crate) struct Field {
 
 pub(crate) const FIELDS: &[Field] = &[
     Field::of_completion(UNANSWERED),
+    Field::of_completion(UNANSWERED_COUNTS),
     Field::of_messages(RECORD_KEYS),
     Field::of_messages(TOMBSTONES),
 ];

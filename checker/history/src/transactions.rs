@@ -8,6 +8,8 @@ use crate::{History, Op, Sample};
 
 /// The field of a `txn` or `commit-offsets` with the APIs of its requests that got no response.
 pub const UNANSWERED: &str = "unanswered";
+/// The field of a `txn` with the number of those requests, by API.
+pub const UNANSWERED_COUNTS: &str = "unanswered-counts";
 /// The field of a `list-offsets` with the results of a search by time, by key.
 pub const BY_TIME: &str = "by-time";
 /// The setting that holds the producers' `transaction.timeout.ms`.
@@ -20,6 +22,13 @@ impl History {
     pub fn unanswered(&self, op: &Op) -> Option<&[Json]> {
         let list = self.detail(op)?.other.get(UNANSWERED)?;
         list.as_array().map(Vec::as_slice)
+    }
+
+    /// How many of a transaction's requests of one API got no response, if its client counted them.
+    #[must_use]
+    pub fn unanswered_count(&self, op: &Op, api: &str) -> Option<u64> {
+        let counts = self.detail(op)?.other.get(UNANSWERED_COUNTS)?;
+        counts.get(api)?.as_u64()
     }
 
     /// The offset that a read_committed search by time returned just before this sample.

@@ -1,7 +1,6 @@
 //! Consumes a topic as a member of a group, through librdkafka, and reports every assignment and
 //! revocation.
 
-use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -153,9 +152,9 @@ impl GroupReader {
     }
 
     /// The APIs of the last commit's requests that got no response.
-    pub(super) fn unanswered(&self) -> BTreeSet<String> {
+    pub(super) fn unanswered(&self) -> Vec<String> {
         let has_any = self.has_unanswered.load(Ordering::Relaxed);
-        BTreeSet::from_iter(has_any.then(|| COMMIT.to_owned()))
+        Vec::from_iter(has_any.then(|| COMMIT.to_owned()))
     }
 
     pub(super) fn list(&self, next: &[(i32, i64)]) -> KafkaResult<TopicPartitionList> {

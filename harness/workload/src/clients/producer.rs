@@ -3,7 +3,6 @@
 //! Invariant: every message of a completed batch has exactly one outcome. A message without a
 //! report, because the client gave up, is [`DeliveryOutcome::Unknown`].
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -157,7 +156,7 @@ impl BatchProducer {
     }
 
     /// The APIs of the requests to coordinators that went unanswered since the last call.
-    pub(super) fn take_unanswered(&self, is_discarded: bool) -> BTreeSet<String> {
+    pub(super) fn take_unanswered(&self, is_discarded: bool) -> Vec<String> {
         self.reports.take_unanswered(is_discarded)
     }
 

@@ -30,6 +30,8 @@ use super::{DeliveryOutcome, WriteKind, code_text};
 
 /// How often the listener checks whether to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the listener may take to read a line that librdkafka has logged.
+const LOG_LAG_MAX: Duration = Duration::from_secs(1);
 
 /// A message's ticket, its outcome, and when that was reported.
 pub(super) type Report = (usize, DeliveryOutcome, Instant);
@@ -172,7 +174,13 @@ impl Reports {
     }
 
     /// See [`TransactionLog::take_unanswered`].
-    pub fn take_unanswered(&self, is_discarded: bool) -> BTreeSet<String> {
+    pub fn take_unanswered(&self, is_discarded: bool) -> Vec<String> {
+        // A retry that is read from the log too late would count for the next transaction.
+        let lags = |it: &mut Pending| !is_discarded && it.transactions.is_ending();
+        drop(
+            self.news
+                .wait_timeout_while(self.pending(), LOG_LAG_MAX, lags),
+        );
         self.pending().transactions.take_unanswered(is_discarded)
     }
 

@@ -18,8 +18,8 @@ pub(super) struct TransactionLog {
     pub identity: Option<(i64, i16)>,
     /// The APIs whose latest request has no response so far.
     in_flight: BTreeSet<String>,
-    /// The APIs of requests that were sent again without having had a response.
-    unanswered: BTreeSet<String>,
+    /// The API of each request that was sent again without having had a response.
+    unanswered: Vec<String>,
 }
 
 impl TransactionLog {
@@ -43,11 +43,16 @@ impl TransactionLog {
         }
     }
 
+    /// Whether the log so far shows an EndTxn request without its response.
+    pub fn is_ending(&self) -> bool {
+        self.in_flight.contains("EndTxn")
+    }
+
     /// The APIs of the requests that went unanswered since the last call. Those that are still in
     /// flight count only if the producer `is_discarded`: their responses may not be logged yet.
-    pub fn take_unanswered(&mut self, is_discarded: bool) -> BTreeSet<String> {
+    pub fn take_unanswered(&mut self, is_discarded: bool) -> Vec<String> {
         if is_discarded {
-            self.unanswered.append(&mut self.in_flight);
+            self.unanswered.extend(std::mem::take(&mut self.in_flight));
         }
         std::mem::take(&mut self.unanswered)
     }
@@ -82,15 +87,13 @@ mod tests {
             ("SEND", "b/1: Sent AddPartitionsToTxnRequest (v0, 60 bytes)"),
             ("SEND", "b/1: Sent EndTxnRequest (v1, 40 bytes)"),
             ("SEND", "b/1: Sent EndTxnRequest (v1, 40 bytes)"),
+            ("SEND", "b/1: Sent EndTxnRequest (v1, 40 bytes)"),
             ("RECV", "b/1: Received EndTxnResponse (v1, 6 bytes)"),
         ] {
             log.read(facility, line);
         }
         assert_eq!(log.identity, Some((3, 1)));
-        assert_eq!(Vec::from_iter(log.take_unanswered(false)), ["EndTxn"]);
-        assert_eq!(
-            Vec::from_iter(log.take_unanswered(true)),
-            ["AddPartitionsToTxn"]
-        );
+        assert_eq!(log.take_unanswered(false), ["EndTxn"; 2]);
+        assert_eq!(log.take_unanswered(true), ["AddPartitionsToTxn"]);
     }
 }

@@ -1,6 +1,5 @@
 //! One interface over the transactional producers of both libraries.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::own::OwnTransactions;
@@ -140,9 +139,9 @@ impl TransactionalProducer {
         }
     }
 
-    /// The APIs of the requests to coordinators that went unanswered since the last call. Of a
+    /// The API of each request to a coordinator that went unanswered since the last call. Of a
     /// producer that was killed, any may have.
-    pub(crate) fn take_unanswered(&mut self, is_discarded: bool) -> BTreeSet<String> {
+    pub(crate) fn take_unanswered(&mut self, is_discarded: bool) -> Vec<String> {
         let known = match &mut self.inner {
             Inner::Own(producer) => Some(producer.take_unanswered()),
             Inner::InProcess(it) => Some(it.take_unanswered(is_discarded)),

@@ -6,11 +6,11 @@
 //! A transactional id is only ever initialised inside an operation whose invocation names no
 //! `producer`. From that the checker knows who may have fenced whom.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use checker_history::transactions::UNANSWERED;
+use checker_history::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use serde_json::{Value as Json, json};
 
 use super::Clients;
@@ -290,7 +290,7 @@ impl Transaction<'_> {
                 let unanswered = producer.take_unanswered(!self.is_usable);
                 (unanswered, producer.is_gone())
             }
-            None => (BTreeSet::from(["InitProducerId".to_owned()]), false),
+            None => (vec!["InitProducerId".to_owned()], false),
         };
         let error = match (self.purpose, self.error.take()) {
             _ if kind == Kind::Ok => None,
@@ -300,7 +300,15 @@ impl Transaction<'_> {
             (None, error) => error,
         };
         let mut event = session.event(kind, value, self.identity).with_error(error);
-        (event.beside).insert(UNANSWERED.to_owned(), json!(unanswered));
+        let mut counts = BTreeMap::<_, u64>::new();
+        for api in unanswered {
+            *counts.entry(api).or_default() += 1;
+        }
+        (event.beside).insert(UNANSWERED.to_owned(), counts.keys().cloned().collect());
+        // Of a producer that was killed, the numbers are not known.
+        if !counts.is_empty() && !is_gone {
+            (event.beside).insert(UNANSWERED_COUNTS.to_owned(), json!(counts));
+        }
         clients.recorder.record(amend(event));
         if is_gone && kind != Kind::Info {
             clients.record_crash(session.process);

@@ -57,7 +57,7 @@ struct Session {
     transaction_timeout: Duration,
     /// A request is retried for this long.
     patience: Duration,
-    unanswered: BTreeSet<String>,
+    unanswered: Vec<String>,
 }
 
 enum Request<'a> {
@@ -115,7 +115,7 @@ impl OwnTransactions {
             identity: (-1, -1),
             transaction_timeout: settings.transaction_timeout(),
             patience: INIT_WITHIN,
-            unanswered: BTreeSet::new(),
+            unanswered: Vec::new(),
         };
         session.call(Request::Init(None)).await?;
         session.patience = settings.delivery_timeout;
@@ -134,7 +134,7 @@ impl OwnTransactions {
     }
 
     /// The APIs of the requests to coordinators that got no response since the last call.
-    pub fn take_unanswered(&mut self) -> BTreeSet<String> {
+    pub fn take_unanswered(&mut self) -> Vec<String> {
         std::mem::take(&mut self.session.unanswered)
     }
 
@@ -263,7 +263,7 @@ impl Session {
                 attempts += 1;
                 result = self.send(&mut request).await;
                 if matches!(result, Err(GroupError::Request(_))) {
-                    self.unanswered.insert(api.to_owned());
+                    self.unanswered.push(api.to_owned());
                 }
             }
             let Err(error) = result else { return Ok(()) };

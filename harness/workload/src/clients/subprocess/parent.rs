@@ -2,7 +2,6 @@
 //! response. A paused client responds late. A killed one never does, which is not an error but an
 //! indeterminate outcome.
 
-use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::Arc;
@@ -158,7 +157,7 @@ impl SubprocessClient {
     pub(in crate::clients) fn take_unanswered(
         &mut self,
         is_discarded: bool,
-    ) -> Option<BTreeSet<String>> {
+    ) -> Option<Vec<String>> {
         match self.call(&Command::Unanswered { is_discarded }, &|| false)? {
             Response::Unanswered(apis) => Some(apis),
             _ => None,

@@ -1,7 +1,6 @@
 //! The protocol between the harness and a client subprocess: one line of JSON for each command, and
 //! one for its response.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rdkafka::types::RDKafkaErrorCode;
@@ -87,7 +86,7 @@ pub enum Response {
     /// The outcome of each message, and the error of the abort, if any.
     Aborted(Vec<EncodedOutcome>, Option<String>),
     Identity(Option<(i64, i16)>),
-    Unanswered(BTreeSet<String>),
+    Unanswered(Vec<String>),
     /// The outcome of a transaction, whether the producer is still usable, and any error.
     Committed(Kind, bool, Option<String>),
     /// The result of a poll, and the partitions assigned or revoked.
