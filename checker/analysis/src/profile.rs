@@ -156,8 +156,8 @@ impl Profile {
         }
         let excuse = match clause.allowed {
             Allowed::BeforeKip890 => {
-                "permitted by the protocol only before KIP-890, after an EndTxn request that got \
-                 no response"
+                "permitted by the protocol only before KIP-890, where an earlier transaction's \
+                 EndTxn request may have arrived late"
             }
             other => other.says(),
         };
@@ -487,7 +487,8 @@ mod tests {
             )
         };
         let aborted = r#"
-            {"process":0,"type":"ok","f":"txn","value":[["send","x",[0,1]]],"unanswered":["EndTxn"]}
+            0 ok txn x=1@0
+            {"process":0,"type":"fail","f":"txn","value":[["send","y",1]],"unanswered":["EndTxn"]}
             0 ok txn x=2@2
             0 ok txn x=3@4
             1 ok poll x:1@0,3@4

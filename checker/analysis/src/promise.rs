@@ -33,8 +33,8 @@ pub enum Allowed {
     /// Polls were not required to be snapshots (`--strict-reads`).
     UnlessStrictReads,
     /// A transaction sent the message under the protocol before KIP-890, which permits the anomaly:
-    /// the run's `transaction-version` is 0 or 1, and an EndTxn request of that producer epoch got
-    /// no response.
+    /// the run's `transaction-version` is 0 or 1, and an earlier EndTxn request of that producer
+    /// epoch may have arrived late.
     BeforeKip890,
 }
 

@@ -44,6 +44,14 @@ pub struct Evidence {
 /// Runs every analysis of the dialect.
 #[must_use]
 pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
+    let found = analyse(facts, judge, options);
+    match facts.late_end_txn() {
+        Some(late) if late.refuse_excess(facts.history) => analyse(facts, judge, options),
+        _ => found,
+    }
+}
+
+fn analyse<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
     let watermarks = Watermarks::collect(facts.history);
     let context = &Context {
         facts,

@@ -6,7 +6,7 @@
 //! messages was read. If a client may have rewound the group's offset in between, consuming the
 //! record again is legal.
 
-use checker_history::{Function, KeyId, Op, OpId, RunKind};
+use checker_history::{Function, KeyId, Op, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
@@ -112,7 +112,15 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         .collect();
     twice.sort_by_key(|((_, key, offset, number), by)| (by[1], *key, *offset, *number));
     for ((group, key, offset, number), by) in twice {
-        let about = blaming(facts, About::from(key), &by);
+        // Aborting the last of them would not explain why it got the record again.
+        let (earlier, last) = (&by[..by.len() - 1], history.op(by[by.len() - 1]));
+        let follows = earlier.iter().all(|&op| history.op(op).precedes(last));
+        let ended = if follows && last.outcome == Outcome::Ok {
+            earlier
+        } else {
+            &by
+        };
+        let about = blaming(facts, About::from(key), ended);
         findings.add(Kind::DoubleConsume, about, || {
             Details::new(history)
                 .key(key)

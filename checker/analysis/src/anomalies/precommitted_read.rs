@@ -7,7 +7,8 @@ use checker_history::{KeyId, Op, RunKind, Value};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::presence::blaming;
+use crate::evidence::late_end_txn::End;
+use crate::evidence::presence::blaming_for;
 use crate::facts::{Facts, NONE, clojure};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -64,7 +65,12 @@ fn find(context: &Context, findings: &mut Findings) {
     let facts = context.facts;
     for (id, op) in facts.data_ops() {
         if let Some((key, value)) = own_read(facts, op) {
-            let about = blaming(facts, About::from(key), &[id]);
+            // Only a commit exposes records early. It may also tear an indeterminate transaction.
+            let end = |op: &Op| match End::against(op) {
+                End::Either => End::Either,
+                End::Commit | End::Abort => End::Commit,
+            };
+            let about = blaming_for(facts, About::from(key), &[id], end);
             findings.add(Kind::PrecommittedRead, about, || {
                 Details::new(facts.history)
                     .op("op", Some(id))

@@ -92,8 +92,11 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 let is_certain = history.op(it.op).outcome == Outcome::Fail;
                 it.completed == u32::MAX && is_certain && ops.contains(&it.op)
             };
-            let about = blaming(facts, About::from(key), ops);
-            let about = about.inexcusable(about.inexcusable && !entries.iter().any(is_late));
+            let about = if entries.iter().any(is_late) {
+                About::from(key).transactional(true)
+            } else {
+                blaming(facts, About::from(key), ops)
+            };
             findings.add(Kind::UnprocessedInput, about, || {
                 Details::new(history)
                     .key(key)

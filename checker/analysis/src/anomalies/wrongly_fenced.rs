@@ -152,12 +152,16 @@ impl<'h> Reasons<'h> {
         let init = own.clone().rfind(|op| may_initialise(history, op))?;
         let may_fence = |op: &Op| {
             let is_rival = op.process != fenced.process && !op.precedes(init);
-            is_rival && may_initialise(history, op) || self.inits.is_left_by(history, op)
+            is_rival && may_initialise(history, op) || self.inits.may_be_repeated(history, op)
         };
         if earlier.clone().any(may_fence) {
             return None;
         }
-        let may_open = |op: &&Op| self.openers.iter().any(|it| it.is_left_by(history, op));
+        let may_open = |op: &&Op| {
+            self.openers
+                .iter()
+                .any(|it| it.may_be_repeated(history, op))
+        };
         let opener = own.filter(|op| !op.precedes(init)).find(may_open);
         let began = opener.unwrap_or(fenced).invoked;
         let is_dated = began.time >= 0 && began.seq < fenced.completed.seq;

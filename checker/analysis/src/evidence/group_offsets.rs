@@ -220,7 +220,7 @@ impl<'h> GroupOffsets<'h> {
             false => source(op),
         };
         let may_be_late = facts.excuses_aborts
-            && late_offsets.is_left_by(history, op)
+            && late_offsets.left_by(history, op) > 0
             && super::late_end_txn::has_successor(history, op);
         let Some(detail) = history.detail(op) else {
             return;

@@ -2,13 +2,63 @@
 //!
 //! In transaction version 1, a producer keeps its epoch from one transaction to the next, so the
 //! coordinator cannot tell which of them an EndTxn request is meant for. A request that got no
-//! response may still be under way. It endangers the producer's transactions from then on, until
-//! the epoch changes.
+//! response may still be in transit, and end one later transaction of that epoch. A late commit can
+//! expose records and offsets, and a late abort can hide them, but not the reverse.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use checker_history::{History, Op, OpId, Outcome, ProcessId};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::late_requests::InTransit;
+
+/// What an EndTxn request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum End {
+    Commit,
+    Abort,
+    Either,
+}
+
+impl End {
+    /// What a transaction's own requests asked for. A client that did not mean to abort may have
+    /// tried to commit first.
+    fn requested_by(history: &History, op: &Op) -> End {
+        match op.outcome {
+            Outcome::Ok => End::Commit,
+            Outcome::Fail if history.aborted_on_purpose(op) => End::Abort,
+            _ => End::Either,
+        }
+    }
+
+    /// The request that can contradict a transaction's outcome, or tear an indeterminate one.
+    pub fn against(op: &Op) -> End {
+        match op.outcome {
+            Outcome::Ok => End::Abort,
+            Outcome::Fail => End::Commit,
+            Outcome::Info | Outcome::Open => End::Either,
+        }
+    }
+}
+
+/// A number of requests for each [`End`].
+#[derive(Clone, Copy, Debug, Default)]
+struct Requests([u64; 3]);
+
+impl Requests {
+    fn plus(mut self, end: End, count: u64) -> Self {
+        self.0[end as usize] += count.min(u32::MAX.into());
+        self
+    }
+
+    fn cover(self, needed: Self) -> bool {
+        let [commits, aborts, either] = self.0;
+        needed.0[End::Commit as usize] <= commits + either
+            && needed.0[End::Abort as usize] <= aborts + either
+            && needed.0.iter().sum::<u64>() <= commits + aborts + either
+    }
+}
 
 /// One epoch of one producer, as exactly as the history identifies it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -29,20 +79,65 @@ fn producer<'h>(history: &'h History, op: &Op) -> Producer<'h> {
     }
 }
 
-/// Each transaction that left an EndTxn request under way, and the later ones of its epoch.
-pub(crate) fn endangered(history: &History) -> FxHashSet<OpId> {
-    let end_txn = InTransit::of(history, "EndTxn", "end-txn");
-    let (mut producers, mut endangered) = (FxHashSet::default(), FxHashSet::default());
-    for (id, op) in history.iter().filter(|(_, op)| op.transactional) {
-        let producer = producer(history, op);
-        if end_txn.is_left_by(history, op) {
-            producers.insert(producer);
+/// Decides which transactions a late request excuses.
+///
+/// Only the analyses know which transactions were harmed. So they first [`claim`](Self::claim) a
+/// request for each, and run again if there were [too few](Self::refuse_excess).
+#[derive(Debug, Default)]
+pub(crate) struct LateEndTxn {
+    /// By transaction, the requests that the earlier ones of its epoch left in transit.
+    in_transit: FxHashMap<OpId, Requests>,
+    claimed: Mutex<BTreeSet<(OpId, End)>>,
+    refused: OnceLock<FxHashSet<(OpId, End)>>,
+}
+
+impl LateEndTxn {
+    pub fn of(history: &History) -> Self {
+        let end_txn = InTransit::of(history, "EndTxn", "end-txn");
+        let (mut late, mut by_producer) = (Self::default(), FxHashMap::default());
+        for (id, op) in history.iter().filter(|(_, op)| op.transactional) {
+            let left: &mut Requests = by_producer.entry(producer(history, op)).or_default();
+            if left.0 != [0; 3] {
+                late.in_transit.insert(id, *left);
+            }
+            *left = left.plus(End::requested_by(history, op), end_txn.left_by(history, op));
         }
-        if producers.contains(&producer) {
-            endangered.insert(id);
-        }
+        late
     }
-    endangered
+
+    /// Whether such a request may have ended the transaction.
+    pub fn may_end(&self, op: OpId, end: End) -> bool {
+        let one = Requests::default().plus(end, 1);
+        self.in_transit.get(&op).is_some_and(|it| it.cover(one))
+            && self.refused.get().is_none_or(|it| !it.contains(&(op, end)))
+    }
+
+    /// Whether a late request may have ended one of these transactions. If only one is possible, it
+    /// uses that request up.
+    pub fn claim(&self, candidates: impl Iterator<Item = (OpId, End)>) -> bool {
+        let possible = Vec::from_iter(candidates.filter(|&(op, end)| self.may_end(op, end)));
+        if let [only] = possible[..] {
+            let mut claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
+            claimed.insert(only);
+        }
+        !possible.is_empty()
+    }
+
+    /// Refuses the claims for which no request is left, and returns whether there were any.
+    pub fn refuse_excess(&self, history: &History) -> bool {
+        let (mut by_producer, mut refused) = (FxHashMap::default(), FxHashSet::default());
+        let claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
+        for &(op, end) in claimed.iter() {
+            let producer = producer(history, history.op(op));
+            let used: &mut Requests = by_producer.entry(producer).or_default();
+            if self.in_transit[&op].cover(used.plus(end, 1)) {
+                *used = used.plus(end, 1);
+            } else {
+                refused.insert((op, end));
+            }
+        }
+        !refused.is_empty() && self.refused.set(refused).is_ok()
+    }
 }
 
 /// Whether a later transaction of the same epoch may have committed, which a late request of `op`
@@ -54,4 +149,99 @@ pub(crate) fn has_successor(history: &History, op: &Op) -> bool {
             && later.outcome != Outcome::Fail
             && producer(history, later) == producer(history, op)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use checker_history::script::script;
+    use serde_json::json;
+
+    use crate::testing::forbidden;
+
+    /// The forbidden findings of one producer's transactions. `commit` and `abort` end as they
+    /// should, `lost` is committed but hidden, and `shown` is aborted but visible. Each `?` is an
+    /// unanswered EndTxn. `+fault` and `-fault` begin and end a fault, and `bump` is a new epoch.
+    fn found(words: &str) -> Vec<&'static str> {
+        let config = json!({"profile": "txn", "transaction-version": 1});
+        let mut events =
+            vec![json!({"process": "sampler", "type": "ok", "f": "config", "value": config})];
+        let (mut polled, mut epoch) = (Vec::new(), 0);
+        for (at, word) in words.split(' ').chain(["commit"]).enumerate() {
+            if let Some(fault) = word.strip_prefix(['+', '-']) {
+                let steps = if word.starts_with('+') {
+                    ["asked", "effective"]
+                } else {
+                    ["healed", "verified"]
+                };
+                events.extend(steps.map(|step| {
+                    let wire = json!({"request": "end-txn"});
+                    let value = json!({"fault": fault, "id": fault, "step": step, "wire": wire});
+                    json!({"process": "nemesis", "type": "info", "f": fault, "value": value})
+                }));
+                continue;
+            }
+            let (name, unanswered) = (word.trim_end_matches('?'), word.matches('?').count());
+            epoch += u8::from(name == "bump");
+            let mut event = json!({"process": 0, "type": "invoke", "f": "txn"});
+            (event["value"], event["producer"]) = (json!([["send", "x", at]]), json!([7, epoch]));
+            events.push(event.clone());
+            (event["type"], event["value"][0][2]) = (json!("ok"), json!([2 * at, at]));
+            if matches!(name, "abort" | "shown") {
+                (event["type"], event["error"]) = (json!("fail"), json!({"code": "_ABORTED"}));
+            }
+            if unanswered > 0 {
+                event["unanswered"] = json!(["EndTxn"]);
+                event["unanswered-counts"] = json!({"EndTxn": unanswered});
+            }
+            events.push(event);
+            if !matches!(name, "abort" | "lost") {
+                polled.push(format!("{at}@{}", 2 * at));
+            }
+        }
+        let lines = Vec::from_iter(events.iter().map(ToString::to_string)).join("\n");
+        forbidden(&script(&format!(
+            "{lines}\n1 ok poll x:{}",
+            polled.join(",")
+        )))
+    }
+
+    #[test]
+    fn the_excuse_is_as_wide_as_the_flaw() {
+        for (inside, outside, anomaly) in [
+            ("abort? lost", "commit? lost", "lost-write"),
+            ("commit? shown", "abort? shown", "G1a"),
+            ("abort? commit lost", "lost abort?", "lost-write"),
+            ("commit? shown?", "shown?", "G1a"),
+            ("bump abort? lost", "abort? bump lost", "lost-write"),
+            ("abort?? lost lost", "abort? lost lost", "lost-write"),
+            (
+                "commit? commit? shown shown",
+                "commit? shown shown commit?",
+                "G1a",
+            ),
+            (
+                "commit? abort? shown lost",
+                "commit? abort? shown shown",
+                "G1a",
+            ),
+            (
+                "+duplicate-request commit -duplicate-request shown",
+                "+duplicate-request -duplicate-request commit shown",
+                "G1a",
+            ),
+            (
+                "+drop-response -drop-response abort? lost",
+                "+drop-response abort? -drop-response lost",
+                "lost-write",
+            ),
+            (
+                "+drop-response +pause abort? -pause -drop-response lost",
+                "+drop-response abort? +pause -pause -drop-response lost",
+                "lost-write",
+            ),
+        ] {
+            assert_eq!(found(inside), [""; 0], "{inside}");
+            assert_eq!(found(outside), [anomaly], "{outside}");
+        }
+    }
 }

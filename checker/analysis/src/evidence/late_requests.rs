@@ -3,63 +3,120 @@
 
 use checker_history::{FaultStage, History, NemesisStep, Op};
 
-/// The periods of such faults, as event numbers.
+const DELAY: &str = "delay-request";
+const DUPLICATE: &str = "duplicate-request";
+
+/// One fault, between two event numbers.
+#[derive(Debug)]
+struct Period {
+    from: u32,
+    to: u32,
+    /// How many requests it affected; at least 1.
+    affected: u64,
+}
+
+/// The periods of some faults.
 #[derive(Debug, Default)]
-pub(crate) struct LateRequests(Vec<(u32, u32)>);
+pub(crate) struct LateRequests(Vec<Period>);
+
+fn is_of(step: &NemesisStep, fault: &str, request: &str) -> bool {
+    step.fault == fault && step.value["wire"]["request"] == request
+}
 
 impl LateRequests {
     /// Collects the faults of `request`, which is named as in a schedule.
     pub fn of(history: &History, request: &str) -> Self {
-        Self::of_faults(history, request, &["delay-request", "duplicate-request"])
+        let resends = |it: &_| is_of(it, DELAY, request) || is_of(it, DUPLICATE, request);
+        Self::of_faults(history, FaultStage::Healed, resends)
     }
 
-    /// Like [`Self::of`], but only the duplicates. Their sender gets its response as usual, so it
-    /// cannot know that a copy is under way.
-    pub fn duplicates(history: &History, request: &str) -> Self {
-        Self::of_faults(history, request, &["duplicate-request"])
-    }
-
-    fn of_faults(history: &History, request: &str, faults: &[&str]) -> Self {
-        let steps = |stage| history.nemesis.iter().filter(move |it| it.step == stage);
-        let resends = |step: &&NemesisStep| {
-            faults.contains(&step.fault.as_str()) && step.value["wire"]["request"] == request
-        };
+    fn of_faults(
+        history: &History,
+        until: FaultStage,
+        is_wanted: impl Fn(&NemesisStep) -> bool,
+    ) -> Self {
         let period = |asked: &NemesisStep| {
-            let healed = steps(FaultStage::Healed).find(|step| step.id == asked.id);
-            (asked.at.seq, healed.map_or(u32::MAX, |step| step.at.seq))
+            let steps = || history.nemesis.iter().filter(|step| step.id == asked.id);
+            let ended = steps().find(|it| it.step == until || it.step == FaultStage::Skipped);
+            let hit = steps().filter_map(|it| it.value["measured"]["hit"].as_u64());
+            Period {
+                from: asked.at.seq,
+                to: ended.map_or(u32::MAX, |step| step.at.seq),
+                affected: hit.fold(1, u64::max),
+            }
         };
-        Self(
-            steps(FaultStage::Asked)
-                .filter(resends)
-                .map(period)
-                .collect(),
-        )
+        let asked = history
+            .nemesis
+            .iter()
+            .filter(|it| it.step == FaultStage::Asked);
+        Self(asked.filter(|it| is_wanted(it)).map(period).collect())
+    }
+
+    /// How many requests were affected by the faults that the operation overlaps.
+    fn affected(&self, op: &Op) -> u64 {
+        let periods = self.0.iter();
+        let periods = periods.filter(|it| op.invoked.seq < it.to && op.completed.seq > it.from);
+        periods.map(|it| it.affected).fold(0, u64::saturating_add)
     }
 
     /// Whether the operation overlaps one of the faults.
     pub fn may_affect(&self, op: &Op) -> bool {
-        let mut periods = self.0.iter();
-        periods.any(|&(from, to)| op.invoked.seq < to && op.completed.seq > from)
+        self.affected(op) > 0
     }
 }
 
-/// The transactions that may have left a request of one API under way.
+/// The requests of one API that transactions may have left in transit.
 pub(crate) struct InTransit {
     api: &'static str,
+    /// Their sender gets its response as usual, so it cannot know that a copy is in transit.
     duplicates: LateRequests,
+    delays: LateRequests,
+    dropped_responses: LateRequests,
+    other_faults: LateRequests,
 }
 
 impl InTransit {
     /// `api` is Kafka's name of the request, and `request` its name in a schedule.
     pub fn of(history: &History, api: &'static str, request: &str) -> Self {
-        let duplicates = LateRequests::duplicates(history, request);
-        Self { api, duplicates }
+        const DROP: &str = "drop-response";
+        let of = |fault| {
+            LateRequests::of_faults(history, FaultStage::Healed, |it| is_of(it, fault, request))
+        };
+        let is_other = |it: &_| !is_of(it, DROP, request);
+        Self {
+            api,
+            duplicates: of(DUPLICATE),
+            delays: of(DELAY),
+            dropped_responses: of(DROP),
+            other_faults: LateRequests::of_faults(history, FaultStage::Verified, is_other),
+        }
+    }
+
+    fn unanswered(&self, history: &History, op: &Op) -> u64 {
+        let apis = history.unanswered(op).into_iter().flatten();
+        match (
+            history.unanswered_count(op, self.api),
+            apis.filter(|it| *it == self.api).count(),
+        ) {
+            (Some(count), _) => count,
+            (None, 0) => 0,
+            // A client that does not count them may have sent all that the nemesis delayed.
+            (None, listed) => self.delays.affected(op).max(listed as u64),
+        }
     }
 
     /// Whether one of the transaction's requests got no response, or may have been duplicated.
-    pub fn is_left_by(&self, history: &History, op: &Op) -> bool {
-        let mut unanswered = history.unanswered(op).into_iter().flatten();
-        op.transactional && (unanswered.any(|it| it == self.api) || self.duplicates.may_affect(op))
+    pub fn may_be_repeated(&self, history: &History, op: &Op) -> bool {
+        op.transactional && (self.unanswered(history, op) > 0 || self.duplicates.may_affect(op))
+    }
+
+    /// The most requests that may reach a broker after the transaction. One whose response was
+    /// dropped has arrived, but any other fault may have held one back.
+    pub fn left_by(&self, history: &History, op: &Op) -> u64 {
+        if self.dropped_responses.may_affect(op) && !self.other_faults.may_affect(op) {
+            return 0;
+        }
+        (self.unanswered(history, op)).saturating_add(self.duplicates.affected(op))
     }
 }
 

@@ -1,15 +1,22 @@
 //! Where and since when a message is known to have been in its log.
 
-use checker_history::{KeyId, OpId};
+use checker_history::{KeyId, Op, OpId};
 
 use super::full_reads::read_is_proof;
+use super::late_end_txn::End;
 use crate::facts::{Facts, KeyFacts, Message, NONE};
 use crate::findings::About;
 
 /// Adds what a profile needs to know about the operations that a finding blames: whether they are
 /// transactions, and whether a late EndTxn may have ended one of them.
 pub(crate) fn blaming(facts: &Facts, about: About, ops: &[OpId]) -> About {
-    let is_excused = ops.iter().any(|&op| facts.is_excused(op));
+    blaming_for(facts, about, ops, End::against)
+}
+
+/// Like [`blaming`], for a finding that only the request `end` explains.
+pub(crate) fn blaming_for(facts: &Facts, about: About, ops: &[OpId], end: fn(&Op) -> End) -> About {
+    let candidates = ops.iter().map(|&op| (op, end(facts.history.op(op))));
+    let is_excused = facts.late_end_txn().is_some_and(|it| it.claim(candidates));
     about
         .transactional(ops.iter().any(|&op| facts.history.op(op).transactional))
         .inexcusable(about.inexcusable || facts.excuses_aborts && !is_excused)

@@ -29,6 +29,7 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
+use crate::evidence::late_end_txn::{End, LateEndTxn};
 use log::LogBuilder;
 use numbering::Span;
 
@@ -201,8 +202,7 @@ pub struct Facts<'h> {
     committed: Vec<bool>,
     /// By key, see [`Facts::in_transactions`].
     transactional: OnceLock<Vec<bool>>,
-    /// See [`Facts::is_excused`].
-    endangered: OnceLock<rustc_hash::FxHashSet<OpId>>,
+    late_end_txn: OnceLock<LateEndTxn>,
     /// By key, see [`Facts::last_read`].
     last_read: OnceLock<Vec<Option<u32>>>,
     compaction: OnceLock<Compaction>,
@@ -238,7 +238,7 @@ impl<'h> Facts<'h> {
             message_of,
             committed: Vec::new(),
             transactional: OnceLock::new(),
-            endangered: OnceLock::new(),
+            late_end_txn: OnceLock::new(),
             last_read: OnceLock::new(),
             compaction: OnceLock::new(),
         };
@@ -270,10 +270,16 @@ impl<'h> Facts<'h> {
         keys[key.at()]
     }
 
-    /// Whether the profile excuses this transaction, because a late EndTxn may have ended it.
+    /// The EndTxn requests that may have been late, if the profile excuses what they do.
+    pub(crate) fn late_end_txn(&self) -> Option<&LateEndTxn> {
+        let derive = || LateEndTxn::of(self.history);
+        (self.excuses_aborts).then(|| self.late_end_txn.get_or_init(derive))
+    }
+
+    /// Whether a late EndTxn may have ended this transaction against its client's decision.
     pub(crate) fn is_excused(&self, op: OpId) -> bool {
-        let endangered = || crate::evidence::late_end_txn::endangered(self.history);
-        self.excuses_aborts && self.endangered.get_or_init(endangered).contains(&op)
+        let end = End::against(self.history.op(op));
+        self.late_end_txn().is_some_and(|it| it.may_end(op, end))
     }
 
     /// The last index of a key at which a message was read; `None` if none was. Duplicated messages
