@@ -280,4 +280,38 @@ mod tests {
             assert!(names(&findings).is_empty(), "{:?}", names(&findings));
         }
     }
+
+    #[test]
+    fn a_commit_in_transit_is_fenced_with_its_generation() {
+        for (protocol, member, generation, regressions) in [
+            ("classic", "a", 1, 0),
+            ("classic", "a", 2, 1),
+            ("consumer", "a", 2, 0),
+            ("consumer", "b", 2, 1),
+        ] {
+            for outcome in ["ok", "info"] {
+                let config = json!({"group-protocol": protocol, "auto-commit": false});
+                let config =
+                    json!({"process": "sampler", "type": "ok", "f": "config", "value": config});
+                let mut lines = format!("{config}\n0 ok send x=1@0 x=2@1 x=3@2\n");
+                for (process, f, offset, member, generation, outcome) in [
+                    (1, "commit-offsets", 1, "a", 1, outcome),
+                    (2, "commit-offsets", 3, member, generation, "ok"),
+                    (2, "fetch-offsets", 1, member, generation, "ok"),
+                ] {
+                    for kind in ["invoke", outcome] {
+                        let event = json!({
+                            "process": process, "type": kind, "f": f,
+                            "value": {"group": "g", "offsets": {"x": offset}},
+                            "member": member, "generation": generation,
+                            "unanswered": ["OffsetCommit"],
+                        });
+                        lines += &format!("{event}\n");
+                    }
+                }
+                let found = crate::testing::own(&lines).total(Kind::CommittedOffsetRegression);
+                assert_eq!(found, regressions, "{lines}");
+            }
+        }
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Shared by `committed-offset-regression` and `committed-offset-overrun`. An ok commit, an ok
 //! transaction that sent offsets, and a `fetch-offsets` response each prove an offset. An info
-//! commit may take effect at any later time, or never; a failed one never does. A read_uncommitted
+//! commit may take effect until it is fenced, or never; a failed one never does. A read_uncommitted
 //! consumer may fetch an offset from before a transaction, so transactions prove nothing at that
 //! isolation level.
 //!
@@ -165,6 +165,9 @@ impl<'h> GroupOffsets<'h> {
                 (entry.invoked, entry.proven, entry.reached) = (since, false, reached);
                 all.add((group, key), entry);
             });
+        }
+        for entries in all.by_group.values_mut() {
+            end_fenced_attempts(history, entries);
         }
         all.delivered
             .values_mut()
@@ -392,6 +395,30 @@ impl<'h> GroupOffsets<'h> {
         self.unknown
             .iter()
             .any(|&(invoked, completed)| completed > from && invoked < to)
+    }
+}
+
+/// An OffsetCommit that is still in transit can take effect only until its generation is fenced,
+/// which a successful commit of a later generation proves. In the consumer protocol (KIP-848), an
+/// old member epoch may stay valid while the member keeps the partition.
+fn end_fenced_attempts(history: &History, entries: &mut [Entry]) {
+    let is_classic = (history.config.get("group-protocol")).is_none_or(|it| it == "classic");
+    let sender = |entry: &Entry| {
+        let op = Some(history.op(entry.op)).filter(|it| it.function == Function::CommitOffsets)?;
+        let detail = history.detail(op)?;
+        Some((detail.generation.filter(|it| *it >= 0)?, &detail.member))
+    };
+    for at in 0..entries.len() {
+        let late = entries[at];
+        let Some((generation, member)) = sender(&late).filter(|_| late.completed == u32::MAX)
+        else {
+            continue;
+        };
+        let fence = entries[at..].iter().find(|later| {
+            let fences = |(other, by)| other > generation && (is_classic || by != member);
+            later.proven && later.invoked > late.invoked && sender(later).is_some_and(fences)
+        });
+        entries[at].completed = fence.map_or(u32::MAX, |it| it.invoked);
     }
 }
 
