@@ -49,7 +49,7 @@ impl Need {
             Need::LeaderEpochs => samples.any(|sample| sample.epoch.is_some()),
             Need::AcksAll => facts.acks == Acks::All,
             Need::LogStart => samples.any(|sample| sample.log_start.is_some()),
-            Need::KnownRetention => limits_deletion(facts, evidence),
+            Need::KnownRetention => limits_deletion(facts),
             Need::LastStableOffset => samples.any(|sample| sample.last_stable.is_some()),
             Need::ReadCommitted => !history.reads_uncommitted(),
             Need::Transactions => history.ops().iter().any(|op| op.transactional),
@@ -98,14 +98,9 @@ fn sends_and_polls(history: &History, op: &Op) -> bool {
 }
 
 /// Whether the settings rule out the deletion of some record.
-fn limits_deletion(facts: &Facts, evidence: &Evidence) -> bool {
+fn limits_deletion(facts: &Facts) -> bool {
     !facts.history.deletes_records()
-        || Retention::of(facts.history).is_some_and(|limits| {
-            facts.keys.iter().any(|key| {
-                let end = evidence.watermarks.of(key.key).highest_watermark;
-                !limits.may_be_full(key, end)
-            })
-        })
+        || Retention::of(facts.history).is_some_and(|limits| !limits.is_size_unbounded())
 }
 
 /// The checks that could not have failed, each with the reason.

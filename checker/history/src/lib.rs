@@ -320,10 +320,20 @@ impl History {
     /// Whether the run's settings enable compaction. Topic configs override broker configs.
     #[must_use]
     pub fn compacts(&self) -> bool {
+        self.has_cleanup_policy("compact")
+    }
+
+    /// Whether the topics are compacted without `delete`, so that no retention limit applies.
+    #[must_use]
+    pub fn only_compacts(&self) -> bool {
+        self.compacts() && !self.has_cleanup_policy("delete")
+    }
+
+    fn has_cleanup_policy(&self, name: &str) -> bool {
         let policy = |field: &str, name: &str| self.config.get(field)?.get(name);
         let policy = policy("topic-config", "cleanup.policy")
             .or_else(|| policy("broker-config", "log.cleanup.policy"));
-        policy.is_some_and(|policy| policy.to_string().contains("compact"))
+        policy.is_some_and(|policy| policy.to_string().contains(name))
     }
 
     /// Whether the run was cut off before its regular end.
@@ -386,7 +396,7 @@ impl History {
         let brokers = brokers.into_iter().flatten();
         let brokers = brokers.filter(|(name, _)| !overridden(name));
         let mut all = topics.into_iter().flatten().chain(brokers);
-        all.any(|(name, value)| self.expires_by(name, value))
+        !self.only_compacts() && all.any(|(name, value)| self.expires_by(name, value))
             || self
                 .unknown_functions
                 .contains_key(deletion::DELETE_RECORDS)

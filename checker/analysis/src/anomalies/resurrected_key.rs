@@ -100,12 +100,18 @@ impl Pass {
     }
 }
 
-/// The passes of consumers with assigned partitions.
+/// The passes of consumers with assigned partitions, and of final reads.
 fn of_consumers(facts: &Facts) -> Vec<Pass> {
     let (history, mut passes) = (facts.history, Vec::new());
     let mut open: FxHashMap<ProcessId, Vec<Pass>> = FxHashMap::default();
     let mut drains: FxHashMap<OpId, Vec<_>> = FxHashMap::default();
+    let mut final_reads: FxHashMap<(ProcessId, KeyId), Vec<_>> = FxHashMap::default();
     for drain in &history.drains {
+        let op = history.op(drain.op);
+        final_reads
+            .entry((op.process, drain.key))
+            .or_default()
+            .push(op);
         drains.entry(drain.op).or_default().push(drain);
     }
     for (id, op) in history.iter() {
@@ -119,6 +125,17 @@ fn of_consumers(facts: &Facts) -> Vec<Pass> {
             }
             Function::Poll if is_ok => {
                 for run in runs.filter(|run| run.kind == RunKind::Poll) {
+                    // A final read needs no `assign`.
+                    if current.iter().all(|it| it.key != run.key) {
+                        let mut reads = final_reads
+                            .get(&(op.process, run.key))
+                            .into_iter()
+                            .flatten();
+                        let read = reads.find(|it| {
+                            (it.invoked.seq..it.completed.seq).contains(&op.invoked.seq)
+                        });
+                        current.extend(read.map(|it| Pass::new(run.key, it.invoked)));
+                    }
                     let pass = current.iter_mut().find(|it| it.key == run.key);
                     let Some((pass, log)) = pass.zip(facts.compaction().log(run.key)) else {
                         continue;

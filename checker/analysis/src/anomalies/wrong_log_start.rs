@@ -5,7 +5,7 @@
 //! requested. Consumers that start there skip it. The response does not show whether the message
 //! can still be fetched. It is lost only if consumers request it and do not receive it, which
 //! [`super::vanished`] and related anomalies cover. Retention excuses a message that was old
-//! enough, or a log that may have been full ([`crate::evidence::retention`]). Without
+//! enough, or that enough bytes may have followed ([`crate::evidence::retention`]). Without
 //! `topic-config` retention is unknown, and a higher log start offset proves nothing. A request to
 //! delete records excuses those below its offset, from its invocation on. There is one finding per
 //! key, for the first message without an excuse.
@@ -18,7 +18,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{known_since, proven_at};
-use crate::evidence::retention::Retention;
+use crate::evidence::retention::{LogEnds, Retention};
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::Message;
 use crate::findings::{Details, Finding, Findings};
@@ -76,9 +76,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         let Some(highest) = responses.log_start.filter(|&start| start > 0) else {
             continue;
         };
-        if retention.is_some_and(|limits| limits.may_be_full(key, responses.highest_watermark)) {
-            continue;
-        }
+        let ends = retention.map(|limits| (limits, LogEnds::of(facts, key)));
         let times = |message: &Message, response: &ListOffsetsResponse| {
             // Without an invocation, the record's age is unknown.
             let writer = message.writer().map(|writer| history.op(writer));
@@ -91,7 +89,10 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             let offset = offset.filter(|&offset| offset < highest)?;
             let response = responses.begins_above(offset, known_since(facts, message))?;
             let (sent, now) = times(message, response);
-            let expired = retention.is_some_and(|limits| limits.may_have_expired(sent, now));
+            let expired = ends.as_ref().is_some_and(|(limits, ends)| {
+                limits.may_have_expired(sent, now)
+                    || limits.may_fill(ends.records_after(offset, response))
+            });
             let responded = history.op(response.sample.op).completed;
             let compacted = (facts.compaction()).may_have_removed(key.key, number, responded);
             let excused =
@@ -106,6 +107,9 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             if let Some(limit) = retention.and_then(|limits| limits.time) {
                 let (sent, now) = times(message, response);
                 details = details.json("age", now - sent).json("retention", limit);
+            }
+            if let Some(bytes) = retention.and_then(|limits| limits.bytes) {
+                details = details.json("retention-bytes", bytes);
             }
             if let Some(before) = responses.requested_below(response.completed) {
                 details = details.json("requested", before);
@@ -157,6 +161,10 @@ fn describe(witness: &Json) -> String {
                 is("requested")
             )
         }
+        None if has(witness, "retention-bytes") => format!(
+            "the rest of the log was smaller than retention.bytes ({})",
+            is("retention-bytes")
+        ),
         None => "nothing should have been deleted".to_owned(),
     };
     format!(
@@ -291,5 +299,26 @@ mod tests {
             let findings = script(settings, "2 ok poll x:2@1\n2< ok drain x=1..2");
             assert!(names(&findings).is_empty(), "{:?}", names(&findings));
         }
+    }
+
+    #[test]
+    fn retention_bytes_leaves_at_least_that_much() {
+        // A record takes up to 300 bytes, so two must stay.
+        let found = |pending: &str, start: u8| {
+            let settings = json!({"topic-config": {"retention.bytes": 600}, "size": [100, 100]});
+            names(&own(&format!(
+                r#"{{"process":"sampler","type":"ok","f":"config","value":{settings}}}
+                0 ok send x=1@0 x=2@1 x=3@2
+                1 ok poll x:1@0,2@1,3@2
+                {pending}
+                sample x start={start} hw=3 epoch=1 asked=1
+                0 ok send x=4@3 x=5@4
+                1 ok poll x:4@3,5@4"#
+            )))
+        };
+        assert_eq!(found("", 1), [""; 0]);
+        assert_eq!(found("", 2), ["wrong-log-start"]);
+        assert_eq!(found("2 info send x=9", 2), [""; 0]);
+        assert_eq!(found("2 info send x=9", 3), ["wrong-log-start"]);
     }
 }

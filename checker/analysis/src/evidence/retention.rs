@@ -1,10 +1,12 @@
 //! The deletions that retention can explain. Kafka deletes a record only when it is older than
-//! `retention.ms`, or when its log has grown beyond `retention.bytes`.
+//! `retention.ms`, or when the rest of its log has at least `retention.bytes`. Neither limit
+//! applies to a topic that is only compacted.
 
 use checker_history::History;
 use serde_json::Value as Json;
 
-use crate::facts::KeyFacts;
+use super::watermarks::ListOffsetsResponse;
+use crate::facts::{Facts, KeyFacts, NONE, idempotent};
 
 /// The value of a topic setting that the cluster did not report.
 pub const UNKNOWN: &str = "unknown";
@@ -22,7 +24,7 @@ const MAX_MESSAGE_BYTES: i64 = 1_048_588;
 pub(crate) struct Retention {
     /// `retention.ms` in ns; `None` is unlimited.
     pub time: Option<i64>,
-    bytes: Option<i64>,
+    pub bytes: Option<i64>,
     /// The largest payload that the workload sends, or that the topic accepts.
     payload: i64,
     /// The rate of the fastest broker clock.
@@ -33,7 +35,8 @@ pub(crate) struct Retention {
 #[must_use]
 pub fn is_unknown(history: &History) -> bool {
     let settings = history.config.get("topic-config").and_then(Json::as_object);
-    settings.is_some_and(|all| all.values().any(|value| value == UNKNOWN))
+    !history.only_compacts()
+        && settings.is_some_and(|all| all.values().any(|value| value == UNKNOWN))
 }
 
 impl Retention {
@@ -81,13 +84,17 @@ impl Retention {
         })
     }
 
-    /// Whether this log may have grown beyond `retention.bytes`.
-    pub fn may_be_full(&self, key: &KeyFacts, end: Option<i64>) -> bool {
-        let Some(bytes) = self.bytes else {
-            return false;
-        };
-        let records = (key.messages.len() as i64).max(end.unwrap_or(0));
-        records.saturating_mul(self.payload.saturating_add(RECORD_OVERHEAD)) >= bytes
+    /// Whether `retention.bytes` may delete any record at any time, because the history does not
+    /// bound the size of what follows it.
+    pub fn is_size_unbounded(&self) -> bool {
+        self.bytes
+            .is_some_and(|bytes| bytes == 0 || self.payload == i64::MAX)
+    }
+
+    /// Whether this many records may take up `retention.bytes`.
+    pub fn may_fill(&self, records: i64) -> bool {
+        let size = records.saturating_mul(self.payload.saturating_add(RECORD_OVERHEAD));
+        self.is_size_unbounded() || self.bytes.is_some_and(|bytes| size >= bytes)
     }
 
     /// Whether a record whose send began at `sent` may have expired by `now`. Both are in ns, and
@@ -100,5 +107,62 @@ impl Retention {
                 || now < 0
                 || age >= (limit - (limit / 4).clamp(CLOCK_SKEW.0, CLOCK_SKEW.1)) as f64
         })
+    }
+}
+
+/// Upper bounds of a leader's log end offset over time. Kafka counts uncommitted records towards
+/// `retention.bytes`, so the high watermark alone is none.
+pub(crate) struct LogEnds(Vec<Sent>);
+
+/// What had been sent to a log by some event.
+#[derive(Clone, Copy, Default)]
+struct Sent {
+    by: u32,
+    /// The offset after the highest known one.
+    end: i64,
+    /// The messages at unknown offsets.
+    unplaced: i64,
+    /// Until this event, the log may end in any number of copies of a retried batch.
+    retried_until: u32,
+}
+
+impl LogEnds {
+    pub fn of(facts: &Facts, key: &KeyFacts) -> Self {
+        let history = facts.history;
+        let may_repeat = !idempotent(history, facts.acks) && !history.nemesis.is_empty();
+        let mut all = Vec::from_iter(key.messages.iter().map(|message| {
+            let (op, last) = (message.writer().map(|it| history.op(it)), key.last(message));
+            Sent {
+                by: op.map_or(0, |op| op.invoked.seq),
+                end: if last == NONE {
+                    0
+                } else {
+                    key.log.offsets.at(last).saturating_add(1)
+                },
+                unplaced: i64::from(last == NONE),
+                retried_until: op.filter(|_| may_repeat).map_or(0, |op| op.completed.seq),
+            }
+        }));
+        all.sort_unstable_by_key(|it| it.by);
+        let mut before = Sent::default();
+        for sent in &mut all {
+            sent.end = sent.end.max(before.end);
+            sent.unplaced += before.unplaced;
+            sent.retried_until = sent.retried_until.max(before.retried_until);
+            before = *sent;
+        }
+        Self(all)
+    }
+
+    /// The most records that may have followed `offset` when this response was made.
+    pub fn records_after(&self, offset: i64, response: &ListOffsetsResponse) -> i64 {
+        let earlier = &self.0[..self.0.partition_point(|it| it.by < response.completed)];
+        let mut sent = earlier.last().copied().unwrap_or_default();
+        if sent.retried_until > response.invoked {
+            // The copies are not counted anywhere, so allow for as much as was ever sent.
+            sent.unplaced += self.0.len() as i64;
+        }
+        let end = sent.end.max(response.sample.high_watermark.unwrap_or(0));
+        (end.saturating_sub(offset) - 1).saturating_add(sent.unplaced)
     }
 }

@@ -3,7 +3,7 @@
 //! A message may be gone once a later message with its record key has been sent, unless that send
 //! definitely failed. An indeterminate send that no consumer polled, not even in a final read,
 //! replaces nothing by itself: had it been the latest record of its key, it would have been polled.
-//! That does not hold for a tombstone, which may have expired. A tombstone may be gone
+//! That does not hold for a tombstone that may have expired by then. A tombstone may be gone
 //! `delete.retention.ms` after it was sent, and a transaction's message at any time unless the
 //! transaction is known to have committed. So may a message whose record key is not recorded.
 
@@ -74,12 +74,12 @@ impl Compaction {
         let mut logs = record_keys(facts);
         let offsets = acknowledged_offsets(facts);
         for (log, key) in logs.iter_mut().zip(&facts.keys) {
-            log.replaced = replacements(facts, key, log, &offsets);
             let expires = |(message, is_tombstone): (&Message, &bool)| match message.writer() {
                 Some(writer) if *is_tombstone => clocks.expiry(history.op(writer).invoked),
                 _ => i64::MAX,
             };
             log.expires = (key.messages.iter().zip(&log.is_tombstone).map(expires)).collect();
+            log.replaced = replacements(facts, key, log, &offsets);
         }
         let retention = (clocks.retention / clocks.fastest) as i64;
         Self { logs, retention }
@@ -220,14 +220,14 @@ fn acknowledged_offsets(facts: &Facts) -> FxHashMap<(KeyId, u32), i64> {
     offsets
 }
 
-/// The invocation of the last final read of a key that reached its end; 0 if there is none.
-fn last_complete_read(history: &History, key: KeyId) -> u32 {
+/// The last final read of a key that reached its end.
+fn last_complete_read(history: &History, key: KeyId) -> Option<&Op> {
     let is_complete = |op: &&Op| {
         op.outcome == Outcome::Ok && history.detail(op).is_none_or(|it| it.error.is_none())
     };
     let reads = history.drains.iter().filter(|it| it.key == key);
     let reads = reads.map(|it| history.op(it.op)).filter(is_complete);
-    reads.map(|op| op.invoked.seq).max().unwrap_or(0)
+    reads.max_by_key(|op| op.invoked.seq)
 }
 
 fn replacements(
@@ -238,6 +238,11 @@ fn replacements(
 ) -> Vec<u32> {
     let history = facts.history;
     let final_read = last_complete_read(history, key.key);
+    let may_expire = |number: u32| {
+        let expires = log.expires[number as usize];
+        log.is_tombstone[number as usize]
+            && final_read.is_none_or(|it| expires <= it.completed.time)
+    };
     let is_idempotent = super::idempotent(history, facts.acks);
     let write = |&number: &u32| {
         let message = &key.messages[number as usize];
@@ -266,15 +271,15 @@ fn replacements(
             is_unplaced: offset.is_none() || !is_once,
             is_lasting: is_placed
                 || is_written
-                || log.is_tombstone[number as usize]
-                || op.completed.seq > final_read,
+                || may_expire(number)
+                || final_read.is_none_or(|it| op.completed.seq > it.invoked.seq),
         })
     };
     let mut replaced = vec![0; key.messages.len()];
     for messages in &log.messages {
         let mut writes = Vec::from_iter(messages.iter().filter_map(write));
         writes.sort_by_key(|it| std::cmp::Reverse(it.offset));
-        let successors = Successors::of(&writes, &log.is_tombstone);
+        let successors = Successors::of(&writes, may_expire);
         for (at, write) in writes.iter().enumerate() {
             let message = &key.messages[write.number as usize];
             let is_uncommitted =
@@ -301,15 +306,14 @@ struct Successors<'w> {
 
 impl<'w> Successors<'w> {
     /// `writes` are in descending order of their offsets, with the unknown ones last.
-    fn of(writes: &'w [Write], is_tombstone: &[bool]) -> Self {
+    fn of(writes: &'w [Write], may_expire: impl Fn(u32) -> bool) -> Self {
         let mut so_far = (NEVER, false);
         let before = writes.iter().map(|write| {
             let next = (so_far.0.min(write.invoked), so_far.1 || write.is_lasting);
             std::mem::replace(&mut so_far, next)
         });
         // An unknown copy of a message that is known elsewhere would have been polled, too.
-        let lasts =
-            |it: &Write| it.is_lasting && (it.offset.is_none() || is_tombstone[it.number as usize]);
+        let lasts = |it: &Write| it.is_lasting && (it.offset.is_none() || may_expire(it.number));
         let unplaced = writes.iter().filter(|it| it.is_unplaced);
         let mut unplaced = Vec::from_iter(unplaced.map(|it| (it, lasts(it))));
         // A search ends at the first write that was invoked earlier.

@@ -527,3 +527,48 @@ fn a_line_that_is_too_long_for_the_memory_is_refused_with_the_limit() {
         "{printed_text}"
     );
 }
+
+#[test]
+fn only_what_kafka_allows_is_excused() {
+    for (name, anomaly) in [
+        ("v1-retried-commit-lost", "lost-write"),
+        ("v1-retried-commit-torn", "torn-transaction"),
+        ("v1-retried-abort-visible", "G1a"),
+        ("v1-many-commits-lost-no-abort", "lost-write"),
+        ("v1-every-abort-visible", "G1a"),
+        ("v1-last-commits-lost", "vanished"),
+        ("v1-offsets-lost-all-processed-twice", "double-consume"),
+        (
+            "offset-back-to-fenced-generation",
+            "committed-offset-regression",
+        ),
+        ("compact-only-deleted-by-size", "wrong-log-start"),
+        ("compact-only-deleted-by-time", "wrong-log-start"),
+        ("value-lost-behind-unstored-tombstone", "lost-write"),
+        ("value-deleted-by-aborted-tombstone", "lost-write"),
+        ("deleted-key-back", "resurrected-key"),
+        ("log-emptied-under-retention-bytes", "wrong-log-start"),
+    ] {
+        let found = verdict(&trial(&format!("excuses/{name}.jsonl")), &[]);
+        assert_eq!(found["verdict"], "invalid", "{name}");
+        assert!(
+            found["anomalies"].get(anomaly).is_some(),
+            "{name}: {}",
+            found["totals"]
+        );
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let (compact, both) = (r#""compact""#, r#""compact,delete""#);
+    for (name, from, to) in [
+        ("v1-late-abort-tears-next", "", ""),
+        ("v1-late-commit-shows-next", "", ""),
+        ("late-offset-commit", "", ""),
+        ("compact-only-deleted-by-size", compact, both),
+        ("compact-only-deleted-by-time", compact, both),
+        ("value-lost-behind-unstored-tombstone", "86400000", "10"),
+    ] {
+        let text = read(&format!("excuses/{name}.jsonl")).replace(from, to);
+        let found = verdict(&written(&folder, "history.jsonl", &text), &[]);
+        assert_eq!(found["verdict"], "valid", "{name}: {}", found["sentence"]);
+    }
+}
