@@ -182,7 +182,7 @@ impl Restarts {
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    regression_holds(raw, finding, |sample| sample.epoch)
+    regression_holds(raw, finding, [|sample| sample.epoch; 2])
 }
 
 fn describe(witness: &Json) -> String {

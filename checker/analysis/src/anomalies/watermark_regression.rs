@@ -4,6 +4,9 @@
 //! least as high. A leader's high watermark never decreases within its epoch, and a new leader does
 //! not respond until its own has reached the start of its epoch. A follower's high watermark lags.
 //! For responses without an epoch, see [`crate::evidence::terms`].
+//!
+//! The last stable offset is at most the high watermark, so it bounds later high watermarks too.
+//! Within one sample it may be the higher, because they come from two requests.
 
 use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
@@ -17,7 +20,7 @@ use crate::lookup::logs::regression_holds;
 use crate::lookup::{Claim, Lookup, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, operations_of};
+use crate::wording::{field, has, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "watermark-regression",
@@ -53,11 +56,17 @@ const IN_LOGS: InLogs = InLogs {
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
-type Field = (&'static str, fn(&Sample) -> Option<i64>);
+type Select = fn(&Sample) -> Option<i64>;
+/// A field's name, the least value that a sample proves for it, and its reported value.
+type Field = (&'static str, Select, Select);
 
 const FIELDS: [Field; 2] = [
-    ("high-watermark", |sample| sample.high_watermark),
-    ("lso", |sample| sample.last_stable),
+    (
+        "high-watermark",
+        |it| it.high_watermark.max(it.last_stable),
+        |it| it.high_watermark,
+    ),
+    ("lso", |it| it.last_stable, |it| it.last_stable),
 ];
 
 /// Finds watermarks that went back.
@@ -99,7 +108,7 @@ impl<'a> Highest<'a> {
         }
     }
 
-    fn take_in(&mut self, settled: &[&'a ListOffsetsResponse], (_, field): Field) {
+    fn take_in(&mut self, settled: &[&'a ListOffsetsResponse], (_, field, _): Field) {
         for &response in &settled[self.seen..] {
             let (Some(epoch), Some(offset)) = (response.term, field(&response.sample)) else {
                 continue;
@@ -124,7 +133,7 @@ impl<'a> Highest<'a> {
     fn above(
         &self,
         response: &ListOffsetsResponse,
-        (_, field): Field,
+        (_, _, field): Field,
     ) -> Option<&'a ListOffsetsResponse> {
         let (epoch, offset) = (response.term?, field(&response.sample)?);
         let &(_, highest, earlier) = self.by_epoch[..self.up_to(epoch)].last()?;
@@ -135,14 +144,18 @@ impl<'a> Highest<'a> {
 fn detail(
     facts: &Facts,
     key: KeyId,
-    (name, field): Field,
+    (name, proven, field): Field,
     earlier: &ListOffsetsResponse,
     later: &ListOffsetsResponse,
 ) -> crate::findings::Finding {
-    Details::new(facts.history)
+    let mut details = Details::new(facts.history);
+    if proven(&earlier.sample) != field(&earlier.sample) {
+        details = details.json("from-field", "lso");
+    }
+    details
         .key(key)
         .json("field", name)
-        .json("from", field(&earlier.sample))
+        .json("from", proven(&earlier.sample))
         .json("to", field(&later.sample))
         .json("epochs", vec![earlier.sample.epoch, later.sample.epoch])
         .json("asked", vec![earlier.sample.asked, later.sample.asked])
@@ -151,19 +164,21 @@ fn detail(
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    let stable = text(finding, "field") == "lso";
-    regression_holds(raw, finding, |sample| {
-        if stable {
-            sample.last_stable
-        } else {
-            sample.high_watermark
-        }
-    })
+    let (_, proven, field) = FIELDS[usize::from(text(finding, "field") == "lso")];
+    regression_holds(raw, finding, [proven, field])
 }
 
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
+    if has(witness, "from-field") {
+        return format!(
+            "the high watermark of {key} was {}, after its last stable offset had been {} ({}).",
+            is("to"),
+            is("from"),
+            operations_of(witness)
+        );
+    }
     format!(
         "the {} of {key} decreased from {} to {} ({}).",
         match is("field").as_str() {
@@ -213,5 +228,16 @@ mod tests {
             sample x hw=9 epoch=4 asked=2
         "#);
         assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+
+    #[test]
+    fn a_last_stable_offset_bounds_later_high_watermarks_but_not_its_own() {
+        let found = |later: u8| {
+            crate::testing::forbidden(&checker_history::script::script(&format!(
+                "sample x hw=5 lso=9 epoch=3 asked=1\nsample x hw={later} lso=9 epoch=3 asked=1"
+            )))
+        };
+        assert_eq!(found(9), [""; 0]);
+        assert_eq!(found(8), ["watermark-regression"]);
     }
 }

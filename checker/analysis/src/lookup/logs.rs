@@ -106,7 +106,7 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
 pub fn regression_holds(
     raw: &Lookup,
     finding: &Finding,
-    select: impl Fn(&Sample) -> Option<i64>,
+    [from, to]: [fn(&Sample) -> Option<i64>; 2],
 ) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two responses");
@@ -120,13 +120,13 @@ pub fn regression_holds(
         "the second is lower",
     )?;
     let queried = integer(finding, "asked");
-    let reports = |op: &Op, field: &str| {
+    let reports = |op: &Op, field: &str, select: fn(&Sample) -> Option<i64>| {
         let value = integer(finding, field);
         samples(raw, op, finding)
             .any(|sample| select(sample) == value && (queried.is_none() || sample.asked == queried))
     };
     claim(
-        reports(earlier, "from") && reports(later, "to"),
+        reports(earlier, "from", from) && reports(later, "to", to),
         "the response says so",
     )
 }
