@@ -68,7 +68,11 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     };
     let is_dated = lead.to.seq < sources.facts.history.events;
     let follows_restart = is_dated && restart(sources).is_some_and(|it| it.seq < lead.to.seq);
-    let can_be_late_end_txn = matches!(lead.kind, Kind::G1a | Kind::TornTransaction);
+    // A profile that excuses late requests forbids only what they do not explain.
+    let version = sources.facts.history.config.get("transaction-version");
+    let can_be_late_end_txn = matches!(lead.kind, Kind::G1a | Kind::TornTransaction)
+        && !sources.facts.excuses_aborts
+        && version.and_then(serde_json::Value::as_u64) < Some(2);
     Draft {
         what: what(lead, (at_least, count), name.as_deref()),
         steps,

@@ -155,3 +155,22 @@ fn a_valid_history_has_none_and_its_sentence_is_its_headline() {
     assert!(verdict.incidents.is_empty());
     assert_eq!(verdict.headline(), verdict.sentence);
 }
+
+#[test]
+fn kafka_17754_is_not_named_where_it_is_ruled_out() {
+    use serde_json::json;
+    for (profile, version, is_named) in [("safe", 1, true), ("safe", 2, false), ("txn", 1, false)] {
+        let config = json!({"profile": profile, "transaction-version": version});
+        let config = json!({"process": "sampler", "type": "ok", "f": "config", "value": config});
+        let wire = json!({"wire": "delay-request", "request": "end-txn"});
+        let fault = json!({"fault": "delay-request", "id": 1, "step": "effective", "wire": wire});
+        let fault =
+            json!({"process": "nemesis", "type": "info", "f": "delay-request", "value": fault});
+        let text =
+            format!("{config}\n{fault}\n0 ok txn x=1@0\n0 fail txn x=2@2\n1 ok poll x:1@0,2@2");
+        let history = checker_history::script::script(&text);
+        let verdict = crate::check(&history, &Default::default()).expect("a verdict");
+        let cause = &verdict.incidents[0].likely_cause;
+        assert_eq!(cause.contains("KAFKA-17754"), is_named, "{config}: {cause}");
+    }
+}
