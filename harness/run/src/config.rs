@@ -102,6 +102,7 @@ pub struct ClusterConfig {
     pub bootstrap: Option<String>,
     pub driver: Option<PathBuf>,
     pub compose: Option<PathBuf>,
+    pub compose_project: Option<String>,
     /// The faults that the driver or the compose project offers.
     pub driver_faults: Option<Vec<FaultKind>>,
     /// The driver, if the caller has opened it already.
@@ -154,6 +155,7 @@ impl Default for ClusterConfig {
             bootstrap: None,
             driver: None,
             compose: None,
+            compose_project: None,
             driver_faults: None,
             open_driver: None,
         }
@@ -210,7 +212,9 @@ impl Config {
             .any(FaultKind::needs_data);
         OpenDriver::open(
             file.as_deref(),
-            compose.as_deref(),
+            compose
+                .as_deref()
+                .map(|it| (it, self.cluster.compose_project.as_deref())),
             &self.clients.access,
             (lock, for_disks),
         )

@@ -35,7 +35,7 @@ impl std::fmt::Debug for OpenDriver {
 impl OpenDriver {
     pub(crate) fn open(
         file: Option<&Path>,
-        compose: Option<&Path>,
+        compose: Option<(&Path, Option<&str>)>,
         access: &Access,
         (lock, for_disks): (bool, bool),
     ) -> Result<Option<Self>, (Exit, String)> {
@@ -46,7 +46,7 @@ impl OpenDriver {
             (Some(path), _) => {
                 Arc::new(FileDriver::read(path).map_err(|why| (Exit::BadInput, why.to_string()))?)
             }
-            (None, Some(path)) => {
+            (None, Some((path, name))) => {
                 if let Err(error) = path.metadata() {
                     let why = format!("--compose {}: {error}", path.display());
                     return Err((Exit::Usage, why));
@@ -56,7 +56,12 @@ impl OpenDriver {
                 }
                 let harness = Executable::this().map_err(|it| (Exit::Internal, it.to_string()))?;
                 let connector = access.connector.clone();
-                let found = block_on(ComposeDriver::open(path, connector, &harness, for_disks));
+                let found = block_on(ComposeDriver::open_project(
+                    (path, name),
+                    connector,
+                    &harness,
+                    for_disks,
+                ));
                 let found = found.map_err(|error| (Exit::Internal, error.to_string()))?;
                 Arc::new(found.map_err(|why| (Exit::Infrastructure, why.to_string()))?)
             }

@@ -9,14 +9,13 @@ use harness_workload::clients::ClientOptions;
 use super::RunOptions;
 use super::flags::{self, *};
 
-/// The flags for which a [`Config`] has a field. It records all others by name, so this list does
-/// not grow.
+/// The flags for which a [`Config`] has a field. It records all others by name.
 #[rustfmt::skip]
 static NOT_BY_NAME: Registry = &[
     &NEMESIS, &OVERLAP, &SCHEDULE, &CUT_CLIENTS, &RECOVERY_LIMIT, &AMBUSH, &WORKLOAD,
     &TIME, &TARGET, &RUNTIME, &IMAGE, &DURABILITY, &BROKERS, &BROKER_CONFIG, &REPLICATION_FACTOR,
     &MIN_INSYNC_REPLICAS, &TOPIC_CONFIG, &SEEDED_BUG, &BROKER_BINARY, &ODD, &SECURE, &FAIL_FAST,
-    &BOOTSTRAP, &COMPOSE,
+    &BOOTSTRAP, &COMPOSE, &COMPOSE_PROJECT,
     &DRIVER, &CLIENT_CONFIG_FILE, &CLIENT_CONFIG, &PREFIX, &PARTITIONS, &MESSAGES, &CONSUMERS,
     &PRODUCERS, &BATCH, &RATE, &SIZE, &TRICKLES, &HOT, &REPEAT, &TRANSACTIONS, &ACKS,
     &NO_IDEMPOTENCE, &PIPELINE, &DELIVERY_TIMEOUT, &ZOMBIES, &REQUEST_TIMEOUT, &SUB_VIA, &MEMBERS,
@@ -121,6 +120,7 @@ impl RunOptions {
         cluster.bootstrap = self.get(&BOOTSTRAP);
         cluster.driver = self.get(&DRIVER);
         cluster.compose = self.get(&COMPOSE);
+        cluster.compose_project = self.get(&COMPOSE_PROJECT);
         cluster.driver_faults = self.driven.clone();
 
         let topic = &mut config.topic;

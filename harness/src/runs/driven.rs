@@ -66,7 +66,11 @@ pub fn keep_container_logs(
     args: &RunOptions,
     folder: impl FnOnce() -> Option<Folder>,
 ) -> Option<Folder> {
-    let logs = block_on(ComposeDriver::logs(&args.get(&flags::COMPOSE)?)).ok()?;
+    let (file, name) = (
+        args.get(&flags::COMPOSE)?,
+        args.get(&flags::COMPOSE_PROJECT),
+    );
+    let logs = block_on(ComposeDriver::project_logs(&file, name.as_deref())).ok()?;
     let logs = logs.ok().filter(|logs| !logs.is_empty())?;
     let folder = folder()?;
     for (container, log) in logs {

@@ -162,6 +162,12 @@ harness_base::flags! {
         .brief("Test the running containers of a Compose file")
         .of_cluster();
 
+    /// The project of --compose, as in `docker compose -p`. The default is COMPOSE_PROJECT_NAME,
+    /// also from `.env`, or else the file's only running project.
+    COMPOSE_PROJECT: Optional<String> = Flag::parsed("compose-project", "NAME")
+        .customized(|arg| arg.requires(COMPOSE.name))
+        .of_cluster();
+
     /// Test an external cluster whose brokers are started, stopped, killed and paused by the
     /// commands in this `driver.toml` (docs/drivers.md). Implies --runtime external.
     DRIVER: Optional<PathBuf> = Flag::path("driver", "FILE")

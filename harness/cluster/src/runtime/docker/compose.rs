@@ -1,6 +1,6 @@
 //! Drives an external cluster that is defined by a Compose file (`--compose FILE`).
 //!
-//! Running containers are found by the label that Compose gives them. Then [`discovery`] finds the
+//! [`selection`] picks the running containers of one project. Then [`discovery`] finds the
 //! brokers, and [`project`] and [`ports`] the other roles. Network faults go through [`agents`].
 //! Disk faults act on a [`copy`] of the project, which a [`session`] owns.
 
@@ -14,6 +14,7 @@ mod ports;
 mod project;
 mod restarts;
 mod rewrite;
+mod selection;
 mod session;
 mod sidecar;
 mod storage;
@@ -87,9 +88,10 @@ impl ComposeDriver {
 
     /// [`Self::find`] with optional TLS and SASL.
     pub async fn find_secured(file: &Path, connector: Option<&Connector>) -> Result<Self, String> {
-        let (file, engine, containers) = running(file).await?;
+        let name = selection::project_name(file, None)?;
+        let (file, engine, containers) = running(file, name.as_deref()).await?;
         if containers.is_empty() {
-            return Err(not_running(&file, &engine));
+            return Err(not_running(&file, name.as_deref(), &engine));
         }
         Self::discover(&file, &engine.docker, containers, connector).await
     }
@@ -102,13 +104,24 @@ impl ComposeDriver {
         harness: &Executable,
         for_disks: bool,
     ) -> Result<Self, String> {
-        let (file, engine, containers) = running(file).await?;
+        Self::open_project((file, None), connector, harness, for_disks).await
+    }
+
+    /// [`Self::open`] with the value of `--compose-project`.
+    pub async fn open_project(
+        (file, name): (&Path, Option<&str>),
+        connector: Option<Arc<Connector>>,
+        harness: &Executable,
+        for_disks: bool,
+    ) -> Result<Self, String> {
+        let name = selection::project_name(file, name)?;
+        let (file, engine, containers) = running(file, name.as_deref()).await?;
         let (docker, secured) = (&engine.docker, connector.as_deref());
         let is_running = !containers.is_empty();
         if !is_running && !for_disks {
-            return Err(not_running(&file, &engine));
+            return Err(not_running(&file, name.as_deref(), &engine));
         }
-        let definition = Definition::read(&file, containers.first());
+        let definition = Definition::read(&file, &containers);
         let (definition, image) = tokio::join!(definition, AgentImage::of(docker, harness));
         let examine = async |containers| {
             let mut driver = Self::discover(&file, docker, containers, secured).await?;
@@ -146,12 +159,20 @@ impl ComposeDriver {
 
     /// The name and log of each container of a Compose file, also of those that have exited.
     pub async fn logs(file: &Path) -> Result<Vec<(String, Vec<u8>)>, String> {
+        Self::project_logs(file, None).await
+    }
+
+    /// [`Self::logs`] with the value of `--compose-project`.
+    pub async fn project_logs(
+        file: &Path,
+        name: Option<&str>,
+    ) -> Result<Vec<(String, Vec<u8>)>, String> {
+        let name = selection::project_name(file, name)?;
         let path = file.canonicalize().map_err(|error| error.to_string())?;
         let (docker, mut logs) = (engine::connect().await?, Vec::new());
-        for container in containers::list(&docker, &[FILES], true).await? {
-            if containers::is_of(&container, &path)
-                && let Ok(log) = containers::log(&docker, &container.name, LOG_LINES).await
-            {
+        let all = containers::list(&docker, &[FILES], true).await?;
+        for container in selection::select(all, &path, name.as_deref())? {
+            if let Ok(log) = containers::log(&docker, &container.name, LOG_LINES).await {
                 logs.push((container.name, log));
             }
         }
@@ -267,22 +288,31 @@ fn launcher(docker: Docker, image: AgentImage, labels: HashMap<String, String>) 
     }
 }
 
-/// The file's full path, the engine, and the file's running containers.
-async fn running(file: &Path) -> Result<(PathBuf, Engine, Vec<Container>), String> {
+/// The file's full path, the engine, and the project's running containers.
+async fn running(
+    file: &Path,
+    name: Option<&str>,
+) -> Result<(PathBuf, Engine, Vec<Container>), String> {
     let path = file.canonicalize();
     let path = path.map_err(|error| format!("{}: {error}", file.display()))?;
     let engine = Engine::find().await?;
-    let mut containers = containers::list(&engine.docker, &[FILES], false).await?;
-    containers.retain(|it| containers::is_of(it, &path));
+    let all = containers::list(&engine.docker, &[FILES], false).await?;
+    let containers = selection::select(all, &path, name)?;
     Ok((path, engine, containers))
 }
 
-fn not_running(file: &Path, engine: &Engine) -> String {
+fn not_running(file: &Path, name: Option<&str>, engine: &Engine) -> String {
     let compose = match engine.is_podman {
         true => "podman-compose",
         false => "docker compose",
     };
     let (file, description) = (file.display(), &engine.description);
+    if let Some(name) = name {
+        return format!(
+            "no container of {file} is running in project {name}; run `{compose} -f {file} -p \
+             {name} up -d` first, or name another with --compose-project ({description})"
+        );
+    }
     format!(
         "no container of {file} is running; run `{compose} -f {file} up -d` first, or select \
          another engine with DOCKER_HOST ({description})"

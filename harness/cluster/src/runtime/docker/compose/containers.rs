@@ -18,6 +18,7 @@ use crate::runtime::docker::signals;
 pub const FILES: &str = "com.docker.compose.project.config_files";
 /// The label with the project's directory.
 pub const FOLDER: &str = "com.docker.compose.project.working_dir";
+pub const PROJECT: &str = "com.docker.compose.project";
 pub const SERVICE: &str = "com.docker.compose.service";
 /// The time allowed for a graceful shutdown.
 const GRACE_SECONDS: i32 = 10;
@@ -38,6 +39,11 @@ pub struct Container {
 }
 
 impl Container {
+    /// Empty if it lacks the label.
+    pub fn label(&self, name: &str) -> &str {
+        self.labels.get(name).map_or("", String::as_str)
+    }
+
     pub fn has(&self, ip: Ipv4Addr) -> bool {
         self.addresses.values().any(|own| *own == ip)
     }
@@ -79,13 +85,16 @@ pub async fn list(docker: &Docker, labels: &[&str], all: bool) -> Result<Vec<Con
 /// Whether Compose created the container from `file`. podman-compose records paths as typed,
 /// relative to an unknown directory, and also the first file's directory.
 pub fn is_of(container: &Container, file: &Path) -> bool {
-    let label = |name| container.labels.get(name).map_or("", String::as_str);
-    let folder = Path::new(label(FOLDER));
+    let folder = Path::new(container.label(FOLDER));
     let is_it = |path: PathBuf| path.canonicalize().is_ok_and(|path| path == file);
-    label(FILES).split(',').map(Path::new).any(|named| {
-        let name = named.file_name().filter(|_| named.is_relative());
-        is_it(folder.join(named)) || name.is_some_and(|name| is_it(folder.join(name)))
-    })
+    container
+        .label(FILES)
+        .split(',')
+        .map(Path::new)
+        .any(|named| {
+            let name = named.file_name().filter(|_| named.is_relative());
+            is_it(folder.join(named)) || name.is_some_and(|name| is_it(folder.join(name)))
+        })
 }
 
 fn failed(name: &str) -> impl Fn(bollard::errors::Error) -> String {

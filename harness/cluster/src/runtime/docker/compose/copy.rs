@@ -2,7 +2,7 @@
 //!
 //! Everything in the copy has the run's labels, so it is removed like any cluster of ours.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -18,16 +18,16 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-use super::containers::{self, Container, FILES, FOLDER, SERVICE};
+use super::containers::{self, Container, FILES, FOLDER, PROJECT, SERVICE};
 use super::discovery::{self, RETRY_BACKOFF};
 use super::project::Project;
 use super::rewrite::{self, Changes};
+use super::selection;
 use super::sidecar::Launcher;
 use super::storage::{self, DataDirs};
 use crate::runtime::docker::{endpoint, engine};
 
 const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
-const PROJECT: &str = "com.docker.compose.project";
 const ENV_FILE: &str = "com.docker.compose.project.environment_file";
 /// For one command of the CLI, which may pull images and wait for health checks.
 const CLI_TIMEOUT: Duration = Duration::from_secs(600);
@@ -46,11 +46,16 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// Reads `file`, or the files that `running`, a container of the project, was created from.
-    pub async fn read(file: &Path, running: Option<&Container>) -> Result<Self, String> {
-        let label = |name| running.and_then(|it| it.labels.get(name));
+    /// Reads `file`, or the files that the `running` containers of the project were created from.
+    pub async fn read(file: &Path, running: &[Container]) -> Result<Self, String> {
+        let label = |name| running.first().and_then(|it| it.labels.get(name));
         let paths = |name| {
-            let paths = label(name).into_iter().flat_map(|it| it.split(','));
+            // A project that was started file by file has other files in each container.
+            let (mut seen, all) = (BTreeSet::new(), running.iter());
+            let all = all.take(if name == FILES { running.len() } else { 1 });
+            let paths = all
+                .flat_map(|it| it.label(name).split(','))
+                .filter(|it| seen.insert(*it));
             Vec::from_iter(
                 paths
                     .map(PathBuf::from)
@@ -75,7 +80,9 @@ impl Definition {
         for program in PROGRAMS {
             if run(program, &["version".into()], &[]).await.is_ok() {
                 let config = serde_json::from_slice(&run(program, &arguments, &[]).await?);
-                let config = config.map_err(|error| format!("`compose config`: {error}"))?;
+                let mut config = config.map_err(|error| format!("`compose config`: {error}"))?;
+                let profiles = selection::variable("COMPOSE_PROFILES", file)?;
+                rewrite::activate(&mut config, &profiles.unwrap_or_default());
                 return Ok(Self { program, config });
             }
         }

@@ -110,14 +110,48 @@ pub fn published_ports(config: &Json) -> Vec<u16> {
     ports.filter_map(published).collect()
 }
 
+/// Enables the services of these comma-separated profiles.
+pub fn activate(config: &mut Json, profiles: &str) {
+    let is_active = |it: &Json| {
+        profiles
+            .split(',')
+            .any(|name| name == "*" || it == name.trim())
+    };
+    for (_, service) in entries(&mut config["services"]) {
+        if items(&service["profiles"]).any(is_active) {
+            remove(service, "profiles");
+        }
+    }
+}
+
+/// Enables a service and those that it requires, such as a job that has finished.
+fn enable(config: &mut Json, name: &str, seen: &mut BTreeSet<String>) {
+    let Some(service) = config["services"]
+        .get_mut(name)
+        .filter(|_| seen.insert(name.to_owned()))
+    else {
+        return;
+    };
+    remove(service, "profiles");
+    let dependencies = service.get("depends_on").and_then(Json::as_object).cloned();
+    for (name, how) in dependencies.unwrap_or_default() {
+        if how["required"] != false {
+            enable(config, &name, seen);
+        }
+    }
+}
+
 /// Rewrites the project. The error names the setting that cannot be copied.
 pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
     let original = unescaped(&config["name"]);
     let labels = changes.labels.iter();
     let labels = Map::from_iter(labels.map(|(key, it)| (key.clone(), escaped(it).into())));
     config["name"] = json!(changes.name);
+    for name in &changes.running {
+        enable(&mut config, name, &mut BTreeSet::new());
+    }
     if let Some(all) = config["services"].as_object_mut() {
-        all.retain(|name, it| remove(it, "profiles").is_none() || changes.running.contains(name));
+        all.retain(|_, it| it.get("profiles").is_none());
     }
     let on_disks = sources_on_disks(&config, changes);
     for (name, service) in entries(&mut config["services"]) {
@@ -487,5 +521,26 @@ mod tests {
         }});
         assert_eq!(other_writer(&config, "a", "/data").unwrap(), "format");
         assert_eq!(other_writer(&config, "a", "/wal"), None);
+    }
+
+    #[test]
+    fn a_copy_has_the_active_profiles_and_what_running_services_require() {
+        for (profiles, running) in [("other,kafka", None), ("", Some("log".to_owned()))] {
+            let mut config = json!({"name": "mine", "services": {
+                "format": {"profiles": ["kafka"]},
+                "log": {"profiles": ["kafka"], "depends_on": {"format": {}}},
+                "ui": {"profiles": ["tools"]},
+            }});
+            activate(&mut config, profiles);
+            let changes = Changes {
+                running: running.into_iter().collect(),
+                ..Changes::default()
+            };
+            let copied = copy(config, &changes).expect("a copy");
+            assert_eq!(
+                Vec::from_iter(services(&copied).map(|it| it.0)),
+                ["format", "log"]
+            );
+        }
     }
 }
