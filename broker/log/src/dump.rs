@@ -11,7 +11,7 @@
 //!   * for each batch `{"kind":"batch", "topic_id", "partition", "base_offset", "last_offset",
 //!     "leader_epoch", "size", "records", "compression", "control", "transactional", "producer_id",
 //!     "producer_epoch", "base_sequence", "max_timestamp"}`, plus `"undecoded"` with the reason if
-//!     its records are omitted (as compressed ones are);
+//!     its records cannot be decoded;
 //!   * for each of its records `{"kind":"record", "topic_id", "partition", "offset",
 //!     "leader_epoch", "timestamp", "key", "value"}`: key and value are strings if valid UTF-8,
 //!     null if absent, and otherwise in `"key_base64"` and `"value_base64"`;
@@ -26,7 +26,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{LeaderEpoch, Offset, TopicPartition};
-use broker_records::batch::{BatchHeader, HEADER_LEN, headers};
+use broker_records::batch::{BatchHeader, headers};
 use broker_records::records;
 use broker_records::records::Record;
 use broker_storage::Storage;
@@ -249,9 +249,11 @@ fn walk(
             for header in headers(chunk).map_while(Result::ok) {
                 let batch = &chunk[at..at + header.size];
                 at += header.size;
-                let decoded = match header.compression() {
-                    0 => decode(&header, &batch[HEADER_LEN..]),
-                    _ => Err("its records are compressed"),
+                let mut room = records::UNPACKED_MAX;
+                let unpacked = records::unpack(&header, batch, &mut room);
+                let decoded = match &unpacked {
+                    Ok(plain) => decode(&header, plain),
+                    Err(_) => Err("its records cannot be decompressed"),
                 };
                 visit(Item::Batch(header, decoded))?;
             }
@@ -360,7 +362,7 @@ fn insert_bytes(fields: &mut Fields, name: &str, bytes: Option<&[u8]>) {
     };
 }
 
-/// Decodes all records of an uncompressed batch, or fails.
+/// Decodes all decompressed records of a batch, or fails.
 fn decode<'a>(header: &BatchHeader, records: &'a [u8]) -> Result<Vec<Record<'a>>, &'static str> {
     let mut decoded = Vec::new();
     records::walk(header, records, |record| decoded.push(record))?;

@@ -83,9 +83,9 @@ pub fn encode(
     scan: impl FnOnce(&mut dyn FnMut(Found<'_>)) -> anyhow::Result<()>,
 ) -> anyhow::Result<String> {
     let mut text = String::from("{");
-    // The partition being read and the end of its readable log; `None` for another run's topic.
+    // The partition being read and its log end offset; `None` if it is left out.
     let mut current = None;
-    let mut first_record = true;
+    let (mut first_record, mut partition_start) = (true, 0);
     scan(&mut |found| match found {
         Found::Partition {
             tp,
@@ -97,6 +97,7 @@ pub fn encode(
             let Some(name) = topics.get(&tp.topic.0) else {
                 return;
             };
+            partition_start = text.len();
             let comma = if text.len() > 1 { "," } else { "" };
             // Writing to a string cannot fail.
             let _ = write!(
@@ -135,10 +136,10 @@ pub fn encode(
             };
         }
         Found::Damage { offset } => {
-            tracing::warn!(broker, %offset, "the rest of a log cannot be read");
-            // Records that could not be read must not count as missing.
-            if let Some((_, end)) = &mut current {
-                *end = offset.min(*end);
+            // The readable part would look like a log that has lost the rest.
+            if let Some((partition, _)) = current.take() {
+                tracing::warn!(broker, partition, %offset, "a replica cannot be read");
+                text.truncate(partition_start);
             }
         }
     })?;
@@ -163,27 +164,36 @@ mod tests {
     fn an_audit_says_nothing_of_what_could_not_be_read() {
         let topic = Uuid::from_u128(7);
         let topics = Topics::from([(topic, "orders".to_owned())]);
-        let shared = encode(2, &topics, 1, |found| {
-            found(Found::Partition {
-                tp: TopicPartition {
-                    topic: TopicId(topic),
-                    partition: 0,
-                },
-                log_start: Offset(0),
-                log_end: Offset(9),
-                high_watermark: Offset(9),
-            });
-            found(Found::Record {
-                offset: Offset(0),
+        let audit = encode(2, &topics, 1, |found| {
+            let record = |offset| Found::Record {
+                offset: Offset(offset),
                 epoch: LeaderEpoch(0),
                 value: None,
-            });
-            found(Found::Damage { offset: Offset(1) });
+            };
+            for partition in 0..3 {
+                found(Found::Partition {
+                    tp: TopicPartition {
+                        topic: TopicId(topic),
+                        partition,
+                    },
+                    log_start: Offset(0),
+                    log_end: Offset(3),
+                    high_watermark: Offset(3),
+                });
+                found(record(0));
+                found(if partition == 1 {
+                    record(1)
+                } else {
+                    Found::Damage { offset: Offset(1) }
+                });
+                found(record(2));
+            }
             Ok(())
         });
-        let shared: Json = serde_json::from_str(&shared.expect("it is told")).expect("JSON");
-        let log = &shared["orders-0"];
-        assert_eq!((&log["log-start"], &log["log-end"]), (&json!(0), &json!(1)));
-        assert_eq!(log["records"].as_array().map(Vec::len), Some(1));
+        let audit: Json = serde_json::from_str(&audit.expect("it is encoded")).expect("JSON");
+        let records = [0, 1, 2].map(|offset| json!([offset, 0, null]));
+        let mut log = json!({"broker": 2, "log-start": 0, "log-end": 3, "high-watermark": 3});
+        log["records"] = json!(records);
+        assert_eq!(audit, json!({"orders-1": log}));
     }
 }
