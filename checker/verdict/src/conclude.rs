@@ -128,8 +128,12 @@ pub fn conclude(
         }
         _ => Vec::new(),
     };
-    let late_end_txn = of_late_end_txn(applied, findings);
-    let late_end_txn = Vec::from_iter(late_end_txn.map(|(kind, it)| phrase(kind, it.total)));
+    let (losses, others): (Vec<_>, Vec<_>) =
+        of_late_end_txn(applied, findings).partition(|(kind, _)| kind.is(Tag::Loss));
+    // One message may count as lost under several types.
+    let lost = (!losses.is_empty()).then(|| phrase(Kind::LostWrite, counts.lost));
+    let others = others.into_iter().map(|(kind, it)| phrase(kind, it.total));
+    let late_end_txn = Vec::from_iter(lost.into_iter().chain(others));
     let summary = Summary {
         late_end_txn: &late_end_txn,
         verdict,
@@ -176,6 +180,7 @@ pub fn conclude(
         sentence: excerpt(history, &summary).unwrap_or_else(sentence),
         anomalies: list(findings.forbidden(), usize::MAX),
         allowed: list(findings.allowed(), listed),
+        excused: harmful(applied, findings),
         totals: totals(findings),
         counts,
         worst_realtime_lag: lag(facts, evidence),
@@ -217,6 +222,19 @@ fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, St
         )
     });
     permitted.chain(forbidden).collect()
+}
+
+/// Counts the allowed findings that are severe, or that safe settings would forbid.
+fn harmful(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, u64> {
+    let is_harmful = |kind| {
+        sentence::is_severe(kind)
+            || applied.profile.clause(kind).allowed == Allowed::BeforeKip890
+            || Profile::named("safe").is_ok_and(|it| it.clause(kind).allowed == Allowed::Never)
+    };
+    let harmful = findings.allowed().filter(|&(kind, _)| is_harmful(kind));
+    harmful
+        .map(|(kind, it)| (kind.name().to_owned(), it.total))
+        .collect()
 }
 
 /// The findings that are allowed because a late EndTxn request explains them.

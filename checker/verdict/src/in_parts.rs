@@ -250,6 +250,9 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
     });
     add_types(&mut sum.anomalies, part.anomalies, options.limit);
     add_types(&mut sum.allowed, part.allowed, options.limit);
+    for (name, total) in part.excused {
+        *sum.excused.entry(name).or_insert(0) += total;
+    }
     for (name, total) in part.totals {
         *sum.totals.entry(name).or_insert(0) += total;
     }

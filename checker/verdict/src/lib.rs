@@ -270,6 +270,10 @@ pub struct Verdict {
     pub anomalies: Map<String, Json>,
     /// Found, but allowed under the profile.
     pub allowed: Map<String, Json>,
+    /// How many of the allowed findings harm users, by type: losses, duplicates and the like that
+    /// the settings or a flaw of the protocol excuse.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub excused: BTreeMap<String, u64>,
     /// How many of each type were found; the lists above may be cut at `limit`.
     #[serde(default)]
     pub totals: BTreeMap<String, u64>,

@@ -1,8 +1,11 @@
 //! A run's summary in a few kilobytes: everything that `junit.xml`, `summary.md` and the run index
 //! need. It is stored as `digest.json`, so that ten thousand runs load without their histories.
 
+mod excused;
 mod figures;
 mod findings;
+
+use std::collections::BTreeMap;
 
 use checker_base::text::{capitalised, clip, in_words};
 use checker_history::History;
@@ -10,6 +13,7 @@ use checker_verdict::{Conclusion, Incident, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use excused::Excused;
 pub use figures::{FaultCost, Figures, main_phase};
 pub use findings::Finding;
 
@@ -54,6 +58,16 @@ pub struct Digest {
     pub command: String,
     /// Forbidden anomalies, the most severe type first.
     pub findings: Vec<Finding>,
+    /// See [`Verdict::excused`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub excused: BTreeMap<String, u64>,
+    /// The user's reasons for accepting its findings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<String>,
+    /// It is a vacuous or unknown run of a hunt. A drawn plan need not be conclusive, so this
+    /// verdict fails no job.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tolerated: bool,
     /// The names of the unmet criteria.
     pub unmet: Vec<String>,
     /// Further explanations of a verdict other than `valid`.
@@ -106,6 +120,9 @@ impl Digest {
             incidents: incidents.clone().take(INCIDENTS).cloned().collect(),
             command: command(run),
             findings: verdict.map_or_else(Vec::new, |verdict| findings::of(verdict, history)),
+            excused: verdict.map(|it| it.excused.clone()).unwrap_or_default(),
+            accepted: Vec::new(),
+            tolerated: false,
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
             notes: notes.take(NOTES).map(|note| clip(note, 600)).collect(),
             not_checked: verdict.map_or_else(Vec::new, Verdict::not_checked_lines),

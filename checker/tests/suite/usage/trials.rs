@@ -572,3 +572,12 @@ fn only_what_kafka_allows_is_excused() {
         assert_eq!(found["verdict"], "valid", "{name}: {}", found["sentence"]);
     }
 }
+
+#[test]
+fn what_is_excused_is_counted_and_told_once() {
+    let found = verdict(&trial("excuses/v1-late-abort-tears-next.jsonl"), &[]);
+    assert_eq!(found["excused"]["lost-write"], 1);
+    assert_eq!(found["excused"]["torn-transaction"], 1);
+    let sentence = found["sentence"].as_str().expect("text");
+    assert_eq!(sentence.matches("was lost").count(), 1, "{sentence}");
+}
