@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use checker_base::text::plural;
-use checker_report::digest::Digest;
+use checker_report::digest::{Digest, Excused};
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_cluster::artifacts::{Artifacts, Executable};
@@ -66,13 +66,18 @@ pub fn run(args: &RunOptions, first: u64, shard: Shard) -> anyhow::Result<Exit> 
             let run = folder.and_then(|dir| Run::read(dir, &mut Setups::default()));
             run.context("the folder of a run is gone")?
         };
+        tally.excused.add(&run.digest);
         last_folder.clone_from(&run.folder);
         record.as_mut().map_or(Ok(true), |record| record.add(run))
     })?;
+    let excused = tally
+        .excused
+        .sentence()
+        .map_or_else(String::new, |it| it + "\n");
     match (&simulated_broker, args.get(&flags::JSON)) {
-        (None, _) => to_stderr!("{}", tally.by_verdict()),
+        (None, _) => to_stderr!("{excused}{}", tally.by_verdict()),
         (_, true) => to_stdout!("{}", tally.to_json()),
-        (_, false) => to_stdout!("{}", tally.sentence()),
+        (_, false) => to_stdout!("{excused}{}", tally.sentence()),
     }
     // There may be more shards than seeds.
     let usual = if count == 0 {
@@ -98,6 +103,7 @@ struct Tally {
     vacuous: u64,
     /// Simulated seeds that failed, in order.
     failed: Vec<u64>,
+    excused: Excused,
     simulated: Duration,
     /// What `--json` prints of each stored simulation.
     stored: Vec<Json>,
@@ -111,6 +117,7 @@ impl Tally {
             counted: 0,
             vacuous: 0,
             failed: Vec::new(),
+            excused: Excused::default(),
             simulated: Duration::ZERO,
             stored: Vec::new(),
         }
@@ -140,7 +147,10 @@ impl Tally {
         // A run stored only because it failed would bias the statistics of its setup.
         file.setup.take_if(|_| args.get(&flags::SEEDS) > 1);
         let mut folder = None;
-        if failed || args.get(&flags::SEEDS) == 1 {
+        let is_rejected = args
+            .get(&flags::FAIL_ON)
+            .is_some_and(|it| it.rejects(&outcome.verdict.excused));
+        if failed || is_rejected || args.get(&flags::SEEDS) == 1 {
             let stored = store::outcome(args, Some(&finished.schedule), outcome, &mut file)?;
             self.print(args, seed, outcome, &stored);
             folder = Some(stored.folder);
@@ -187,17 +197,27 @@ impl Tally {
         to_stdout!("report: {report}");
     }
 
-    /// Returns the failures and trials for the confidence bound. A failed seed always counts.
+    /// Returns the failures and trials for the confidence bound. A failed seed always counts, so
+    /// beside one, short valid runs count too.
     fn trials(&self) -> Option<(u64, u64)> {
         let failed = self.failed.len() as u64;
-        Some((failed, self.counted + failed)).filter(|(_, trials)| *trials > 0)
+        Some((failed, self.clean() + failed)).filter(|(_, trials)| *trials > 0)
+    }
+
+    fn clean(&self) -> u64 {
+        if self.failed.is_empty() {
+            self.counted
+        } else {
+            self.valid()
+        }
     }
 
     fn to_json(&self) -> Json {
         json!({
             "seeds": self.runs(),
             "repeats-exactly": IS_DETERMINISTIC,
-            "counted": self.counted,
+            "counted": self.clean(),
+            "excused": self.excused,
             "failed": self.failed,
             "simulated-seconds": self.simulated.as_secs_f64(),
             "seconds": self.began.elapsed().as_secs_f64(),
@@ -218,7 +238,7 @@ impl Tally {
             text += &format!("; {}", bound::sentence("a run", failed, trials));
         }
         // A short series gets no bound anyway, so what it lacks for one does not matter.
-        let slight = self.valid().saturating_sub(self.counted);
+        let slight = self.valid().saturating_sub(self.clean());
         if slight > 0 && self.runs() as u64 >= bound::RUNS_MIN {
             text += &format!(
                 "; {} did too little to count towards a confidence bound, which takes 1,000 \

@@ -4,6 +4,7 @@ mod summary;
 
 use std::time::{Duration, Instant};
 
+use checker_report::digest::{Digest, Excused};
 use checker_verdict::Conclusion;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::flag::{Scope, Settings};
@@ -37,7 +38,7 @@ const SHRINK_SHARE: u32 = 3;
 
 pub fn main(args: &HuntArgs, job: &Settings) -> Result<Exit, Refusal> {
     let (summary, record) = hunt(args, job.clone(), true)?;
-    let is_red = |run: &checker_report::digest::Digest| match &job.get(&flags::FAIL_ON) {
+    let is_red = |run: &Digest| match &job.get(&flags::FAIL_ON) {
         Some(list) => list.matches(run),
         None => run.verdict != Conclusion::Valid && summary.exit() != Exit::Valid,
     };
@@ -109,6 +110,7 @@ pub(crate) fn hunt(
     drop(executor);
     summary.seconds = began.elapsed().as_secs_f64();
     let ended = record.end(searched.is_ok() && !summary.interrupted);
+    summary.excused = Excused::of(record.runs.iter().map(|run| &run.digest));
     summary.error = searched.err().map(|error| format!("{error:#}"));
     summary.index = ended.map_err(infrastructure)?;
     Ok((summary, record))
@@ -255,6 +257,7 @@ impl Hunt<'_> {
             .iter()
             .filter_map(|name| self.accepted.reason(name, &plan, &subject.given));
         let mut reasons = Vec::from_iter(reasons.map(str::to_owned));
+        reasons.sort();
         reasons.dedup();
         new.retain(|name| self.accepted.reason(name, &plan, &subject.given).is_none());
         let excuse = (has_findings && new.is_empty()).then(|| {
@@ -310,7 +313,7 @@ impl Hunt<'_> {
             }
         }
         self.show_progress(&ran);
-        self.record.add(&ran, place, excuse)?;
+        self.record.add(&ran, place, (excuse, reasons))?;
         self.broken_in_a_row = if is_broken {
             self.broken_in_a_row + 1
         } else {

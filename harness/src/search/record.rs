@@ -63,7 +63,7 @@ impl Record {
         &mut self,
         ran: &Ran,
         stored: Option<(PathBuf, String)>,
-        excuse: Option<String>,
+        (excuse, reasons): (Option<String>, Vec<String>),
     ) -> anyhow::Result<()> {
         let (seed, summary) = (ran.trial.seed, &ran.outcome.summary);
         let (folder, replay) = stored.unzip();
@@ -100,12 +100,14 @@ impl Record {
         self.is_conclusive |= is_failure || verdict.verdict == Conclusion::Valid;
         self.newest = Some(digest.clone());
         // A drawn plan need not exercise what a single run must, and then proves nothing.
-        let slight = excuse.is_some()
-            || matches!(verdict.verdict, Conclusion::Vacuous | Conclusion::Unknown);
+        digest.tolerated = matches!(verdict.verdict, Conclusion::Vacuous | Conclusion::Unknown);
+        digest.accepted = reasons;
+        let slight = excuse.is_some() || digest.tolerated;
         if slight {
-            digest.sentence = excuse.unwrap_or(digest.sentence);
-            digest.verdict = Conclusion::Valid;
             (digest.findings, digest.unmet) = (Vec::new(), Vec::new());
+        }
+        if let Some(sentence) = excuse {
+            (digest.verdict, digest.sentence) = (Conclusion::Valid, sentence);
         }
         (digest.figures, digest.not_checked) = (None, Vec::new());
         let setup = self.setup.get_or_insert_with(|| {

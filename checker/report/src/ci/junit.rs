@@ -1,8 +1,8 @@
 //! JUnit XML, restricted to the subset that Jenkins, GitLab and GitHub Actions all read.
 //!
 //! A broker anomaly is a `failure`, with one test case per type, because GitLab shows only one
-//! failure per case. An inconclusive run is an `error`. There is no `system-out`, because CI
-//! servers scan it for directives to attach files.
+//! failure per case. An inconclusive run is an `error`, or `skipped` in a hunt. There is no
+//! `system-out`, because CI servers scan it for directives to attach files.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use checker_base::text::{capitalised, escape};
 use checker_verdict::Conclusion;
 
 use super::MARK;
-use crate::digest::Digest;
+use crate::digest::{Digest, Excused};
 
 /// The file's name.
 pub const FILE: &str = "junit.xml";
@@ -23,6 +23,7 @@ const STORIES: usize = 8_000_000;
 enum Blame {
     Failure,
     Error,
+    Skipped,
 }
 
 struct Problem<'a> {
@@ -88,10 +89,11 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
             }
         }
         body += &format!(
-            "  <testsuite name=\"{}\" {} skipped=\"0\">\n{}{cases}  </testsuite>\n",
+            "  <testsuite name=\"{}\" {} skipped=\"{}\">\n{}{cases}  </testsuite>\n",
             attribute(suite),
             sums.attributes(),
-            not_checked(runs)
+            runs.iter().filter(|run| run.tolerated).count(),
+            properties(runs)
         );
     }
     format!(
@@ -101,8 +103,8 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
     )
 }
 
-/// Lists what no run of the suite could check, as properties: a skipped case would count as a test.
-fn not_checked(runs: &[&Digest]) -> String {
+/// Lists what no run of the suite could check, and what was excused. A case would count as a test.
+fn properties(runs: &[&Digest]) -> String {
     let checked = || runs.iter().filter(|run| !run.not_checked.is_empty());
     let lines = checked().take(1).flat_map(|run| &run.not_checked);
     let common = lines.filter(|line| checked().all(|run| run.not_checked.contains(line)));
@@ -111,7 +113,13 @@ fn not_checked(runs: &[&Digest]) -> String {
         let (names, reason) = (attribute(names), attribute(reason));
         format!("      <property name=\"not checked: {names}\" value=\"{reason}\"/>\n")
     });
-    match properties.collect::<String>() {
+    let excused = Excused::of(runs.iter().copied()).lines();
+    let excused = excused.iter().map(|line| {
+        let (name, value) = line.split_once(": ").unwrap_or((line, ""));
+        let (name, value) = (attribute(name), attribute(value));
+        format!("      <property name=\"{name}\" value=\"{value}\"/>\n")
+    });
+    match properties.chain(excused).collect::<String>() {
         none if none.is_empty() => none,
         some => format!("    <properties>\n{some}    </properties>\n"),
     }
@@ -141,6 +149,7 @@ fn problems(run: &Digest) -> Vec<Problem<'_>> {
     });
     let blame = match run.verdict {
         Conclusion::Valid => None,
+        _ if run.tolerated => Some(Blame::Skipped),
         Conclusion::Invalid | Conclusion::Stalled => {
             run.findings.is_empty().then_some(Blame::Failure)
         }
@@ -161,6 +170,7 @@ fn element(run: &Digest, problem: &Problem<'_>, room: &mut usize) -> String {
     let tag = match problem.blame {
         Blame::Failure => "failure",
         Blame::Error => "error",
+        Blame::Skipped => return format!("<skipped message=\"{}\"/>", attribute(&problem.message)),
     };
     let story = escape(&problem.story);
     *room = room.saturating_sub(story.len());

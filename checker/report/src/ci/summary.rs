@@ -4,7 +4,7 @@ use checker_base::text::{count, millis};
 use checker_verdict::Conclusion;
 
 use super::markdown::{self, block, prose};
-use crate::digest::Digest;
+use crate::digest::{Digest, Excused};
 
 /// The file's name.
 pub const FILE: &str = "summary.md";
@@ -27,6 +27,7 @@ pub fn document(run: &Digest) -> String {
         format!("## {} {}: {what}", sign(run.verdict), run.verdict.word()),
         prose(&run.sentence),
     ];
+    parts.extend(Excused::of([run]).lines().iter().map(|it| prose(it)));
     if !run.incidents.is_empty() {
         parts.push(block("text", &run.incidents_text()));
     }

@@ -1,5 +1,6 @@
 //! `--fail-on`: selects the runs that fail a CI job.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use checker_base::suggest::nearest;
@@ -9,6 +10,7 @@ use checker_verdict::Conclusion;
 
 use harness_base::exit::{Exit, exit_of};
 
+const EXCUSED: &str = "excused";
 const BAD: [Conclusion; 5] = [
     Conclusion::Invalid,
     Conclusion::Infrastructure,
@@ -22,6 +24,7 @@ const BAD: [Conclusion; 5] = [
 pub struct FailOn {
     verdicts: Vec<Conclusion>,
     anomalies: Vec<String>,
+    excused: bool,
 }
 
 impl FailOn {
@@ -29,19 +32,31 @@ impl FailOn {
     #[must_use]
     pub fn matches(&self, run: &Digest) -> bool {
         let named = |name: &str| self.anomalies.iter().any(|one| one == name);
-        self.verdicts.contains(&run.verdict)
+        self.verdicts.contains(&run.verdict) && !run.tolerated
+            || self.rejects(&run.excused)
             || run.findings.iter().any(|found| {
                 named(&found.name)
                     || glossary::anomaly(&found.name).is_some_and(|of| named(of.name))
             })
     }
 
+    /// Whether these excused findings of a run fail the job.
+    #[must_use]
+    pub fn rejects(&self, excused: &BTreeMap<String, u64>) -> bool {
+        self.excused && !excused.is_empty()
+    }
+
     /// The exit code of the worst matching run.
     pub fn worst_exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
         let red = runs.into_iter().filter(|run| self.matches(run));
-        red.map(|run| run.verdict)
-            .min()
-            .map_or(Exit::Valid, exit_of)
+        let verdict = |run: &Digest| {
+            if self.rejects(&run.excused) {
+                Conclusion::Invalid
+            } else {
+                run.verdict
+            }
+        };
+        red.map(verdict).min().map_or(Exit::Valid, exit_of)
     }
 }
 
@@ -58,6 +73,7 @@ impl FromStr for FailOn {
                 |bad: &Conclusion| word == bad.word() || word.parse() == Ok(bad.exit_code());
             match (word, BAD.into_iter().find(meant)) {
                 (_, Some(verdict)) => list.verdicts.push(verdict),
+                (EXCUSED, None) => list.excused = true,
                 ("any", None) => list.verdicts.extend(BAD),
                 ("none", None) => {
                     return Err("`none` cannot be combined with other values".to_owned());
@@ -73,10 +89,10 @@ impl FromStr for FailOn {
 fn unknown(word: &str) -> String {
     let verdicts = BAD.map(Conclusion::word);
     let anomalies = glossary::ANOMALIES.iter().map(|term| term.name);
-    let remedy = match nearest(word, verdicts.into_iter().chain(anomalies)) {
+    let remedy = match nearest(word, verdicts.into_iter().chain([EXCUSED]).chain(anomalies)) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!(
-            "use {}, any, none, or a name from `harness list anomalies`",
+            "use {}, excused, any, none, or a name from `harness list anomalies`",
             verdicts.join(", ")
         ),
     };

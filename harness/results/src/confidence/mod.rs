@@ -47,8 +47,12 @@ impl Tally {
     pub fn of_runs<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
         let mut tally = Self::default();
         let mut seeds: BTreeMap<Option<u64>, bool> = BTreeMap::new();
+        let runs = Vec::from_iter(runs);
+        let has_failure = runs
+            .iter()
+            .any(|it| evidence(it, false) == Evidence::Failed);
         for run in runs {
-            let clean = match evidence(run) {
+            let clean = match evidence(run, has_failure) {
                 Evidence::Nothing(why) => {
                     *tally.left_out.entry(why).or_default() += 1;
                     continue;
@@ -126,14 +130,19 @@ impl Tally {
     }
 }
 
-fn evidence(run: &Run) -> Evidence {
+/// Short runs alone are no evidence that a broker is correct. But a failure counts however short it
+/// was, so beside one, leaving them out would overstate the failure rate.
+fn evidence(run: &Run, has_failure: bool) -> Evidence {
+    let is_accepted = run.digest.sentence.starts_with(stored::ACCEPTED);
     match run.digest.verdict {
         _ if !run.sample => Evidence::Nothing("kept only because they were not valid"),
         // A violation counts however the run ended.
         Conclusion::Invalid => Evidence::Failed,
         _ if run.digest.interrupted => Evidence::Nothing("interrupted"),
         _ if !run.digest.checked => Evidence::Nothing("without a verdict"),
-        Conclusion::Valid if run.slight => Evidence::Nothing("that did too little"),
+        Conclusion::Valid if run.slight && (is_accepted || !has_failure) => {
+            Evidence::Nothing("that did too little")
+        }
         Conclusion::Valid => Evidence::Clean,
         Conclusion::Stalled => Evidence::Failed,
         Conclusion::Vacuous => Evidence::Nothing("vacuous"),

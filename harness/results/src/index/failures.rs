@@ -22,10 +22,11 @@ pub struct Group<'a> {
 }
 
 /// The most severe anomaly, the unmet coverage requirements, an interrupt, or else the verdict's
-/// sentence with its numbers masked. `None` for a valid run.
+/// sentence with its numbers masked. `None` for a valid or tolerated run.
 pub fn symptom(run: &Digest) -> Option<String> {
     Some(match (run.verdict, run.findings.first()) {
         (Conclusion::Valid, _) => return None,
+        _ if run.tolerated => return None,
         (Conclusion::Invalid | Conclusion::Stalled, Some(worst)) => worst.name.clone(),
         (Conclusion::Vacuous, _) if !run.unmet.is_empty() => {
             format!("Not met: {}", run.unmet.join(", "))

@@ -232,3 +232,54 @@ fn nothing_and_what_cannot_be_read_are_not_green_and_files_of_others_stay() {
     fs::write(dir.path().join(PAGE), "mine").expect("writable");
     assert_eq!((main(&args), page().as_str()), (Exit::BadInput, "mine"));
 }
+
+#[test]
+fn short_valid_runs_count_beside_failures() {
+    let verdict = |seed| if seed < 12 { Invalid } else { Valid };
+    let mut runs = Vec::from_iter((0..20).map(|seed| run(1, seed, "all", verdict(seed))));
+    runs.iter_mut().for_each(|run| run.slight = true);
+    let tally = &overview(&runs).setups[0].tally;
+    assert_eq!((tally.failed, tally.clean), (12, 8));
+}
+
+#[test]
+fn every_output_has_the_true_verdicts_and_what_was_excused_or_accepted() {
+    let mut runs = [run(1, 1, "all", Valid), run(1, 2, "all", Vacuous)];
+    runs[0].digest.excused = [("lost-write".to_owned(), 20)].into();
+    runs[0].digest.accepted = vec!["ticket seven".to_owned()];
+    runs[1].digest.tolerated = true;
+    let (all, dir) = (overview(&runs), tempfile::tempdir().expect("a folder"));
+    super::write(dir.path(), &all).expect("written");
+    for (file, verdicts) in [
+        ("index.html", "1 vacuous, 1 valid"),
+        ("summary.md", "1 vacuous, 1 valid"),
+        ("junit.xml", "<skipped "),
+    ] {
+        let text = std::fs::read_to_string(dir.path().join(file)).expect("there");
+        for part in [verdicts, "20 lost-write", "ticket seven"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+    for (list, code) in [("any", 0), ("lost-write", 0), ("any,excused", 1)] {
+        let list: crate::ci::FailOn = list.parse().expect("a list");
+        assert_eq!(list.worst_exit(all.digests()).code(), code, "{list:?}");
+    }
+}
+
+#[test]
+fn an_inconclusive_run_of_an_earlier_hunt_gets_its_verdict_back() {
+    let mut old = run(1, 1, "all", Valid);
+    old.digest.sentence = "Vacuous: nothing wrong was found".to_owned();
+    let plan =
+        json!({"schema": 1, "first": 1, "seeds": 0, "shard": [1, 1], "flags": [], "command": ""});
+    let line = json!({"run": old.digest, "sample": true, "slight": true, "last": true});
+    let dir = tempfile::tempdir().expect("a folder");
+    std::fs::create_dir(dir.path().join("series")).expect("made");
+    std::fs::write(
+        dir.path().join("series/a.jsonl"),
+        format!("{plan}\n{line}\n"),
+    )
+    .expect("written");
+    let read = &crate::stored::find(dir.path(), 0).runs[0].digest;
+    assert_eq!((read.verdict, read.tolerated), (Vacuous, true));
+}

@@ -59,6 +59,9 @@ fn index(args: &IndexArgs) -> anyhow::Result<Exit> {
         to_stdout!("{object}");
     } else {
         to_stdout!("{}", all.sentence());
+        for line in all.excused().lines() {
+            to_stdout!("  {}", visible(&line));
+        }
         for group in all.failures.iter().take(20) {
             to_stdout!("  {}", visible(&group.heading()));
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker_base::text::{clip, count, plural};
 use checker_report::data::faults::people;
-use checker_report::digest::Digest;
+use checker_report::digest::{Digest, Excused};
 use checker_verdict::Conclusion;
 use serde_json::{Value as Json, json};
 
@@ -131,8 +131,13 @@ impl<'a> Overview<'a> {
         self.runs.iter().map(|run| &run.digest).chain(&self.missing)
     }
 
+    pub fn excused(&self) -> Excused {
+        Excused::of(self.digests())
+    }
+
     pub fn worst(&self) -> Conclusion {
         self.digests()
+            .filter(|run| !run.tolerated)
             .map(|run| run.verdict)
             .min()
             .unwrap_or(Conclusion::Unknown)
@@ -251,6 +256,7 @@ impl<'a> Overview<'a> {
             "sentence": self.sentence(),
             "runs": self.runs.len(),
             "verdicts": verdicts_of(&self.runs),
+            "excused": self.excused(),
             "fingerprint": self.fingerprint(),
             "setups": Vec::from_iter(setups),
             "failures": Vec::from_iter(failures),

@@ -18,6 +18,7 @@ const NIGHTS: usize = 14;
 
 pub fn document(all: &Overview<'_>) -> String {
     let mut parts = vec![format!("## {} {}", sign(all.worst()), all.sentence())];
+    parts.extend(all.excused().lines().iter().map(|it| prose(it)));
     let nights = all.nights();
     if nights.len() > 1 {
         let last = &nights[nights.len().saturating_sub(NIGHTS)..];

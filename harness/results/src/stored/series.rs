@@ -9,6 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use checker_report::digest::Digest;
+use checker_verdict::Conclusion::{Unknown, Vacuous, Valid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -116,7 +117,14 @@ pub(super) fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress>
     };
     let mut sort = Setup::new(Json::Null);
     for (line, number) in lines.zip(2..) {
-        let line: Line = serde_json::from_str(line).with_context(|| format!("line {number}"))?;
+        let mut line: Line =
+            serde_json::from_str(line).with_context(|| format!("line {number}"))?;
+        // Earlier hunts recorded their inconclusive runs as valid, with the true sentence.
+        for (word, verdict) in [("Vacuous:", Vacuous), ("Unknown:", Unknown)] {
+            if line.run.verdict == Valid && line.run.sentence.starts_with(word) {
+                (line.run.verdict, line.run.tolerated) = (verdict, true);
+            }
+        }
         sort = line.sort.map_or(sort, Setup::new);
         progress.done.extend(line.run.seed);
         progress.stopped = line.last;

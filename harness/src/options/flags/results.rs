@@ -45,7 +45,8 @@ harness_base::flags! {
     TUI: Flag<bool> = Flag::switch("tui").of_invocation();
 
     /// Which results exit with their code and so fail a CI job: verdicts (invalid,stalled) or their
-    /// codes, anomalies (lost-write), any, or none. Other results exit with 0.
+    /// codes, anomalies (lost-write), excused (harmful findings that the settings or the protocol
+    /// allow), any, or none. Other results exit with 0.
     FAIL_ON: Optional<FailOn> =
         Flag::text("fail-on", "LIST", str::parse).of_invocation().in_hunts(InHunts::CommandLine);
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use checker_base::text::plural;
+use checker_report::digest::Excused;
 use checker_verdict::Conclusion;
 use harness_base::flag::Speed;
 use harness_base::invocation::called;
@@ -33,6 +34,7 @@ pub(crate) struct Summary {
     pub accepted_runs: u64,
     /// The runs that each accepted finding occurred in, by its reason.
     pub accepted: BTreeMap<String, u64>,
+    pub excused: Excused,
     pub groups: Vec<Group>,
     /// The runs that reached each situation.
     pub situations: BTreeMap<&'static str, u64>,
@@ -107,6 +109,9 @@ impl fmt::Display for Summary {
                 runs.to_string()
             };
             writeln!(f, "{runs:>7}  {name}")?;
+        }
+        if let Some(sentence) = self.excused.sentence() {
+            writeln!(f, "{sentence}")?;
         }
         for (reason, runs) in &self.accepted {
             writeln!(f, "Accepted, in {}: {reason}", plural(*runs, "run", "runs"))?;
