@@ -3,13 +3,17 @@
 use std::path::Path;
 
 use checker_base::suggest::nearest;
+use checker_base::text::{in_words, visible};
 use checker_report::glossary;
+use checker_verdict::{Incident, Verdict};
 use harness_base::flag::Settings;
 use harness_base::source::{self, Text};
-use harness_search::Plan;
 use nemesis_core::FaultKind;
 use serde::Deserialize;
 use toml::Spanned;
+
+use super::executor::Ran;
+use crate::options::flags;
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -27,7 +31,9 @@ struct Entry {
     faults: Vec<Spanned<String>>,
     /// and all these settings: `transactions`, `acks=1`, or `pipeline` with any value.
     #[serde(default)]
-    settings: Vec<String>,
+    settings: Vec<Spanned<String>>,
+    /// Every incident of the anomaly must contain this text.
+    signature: Option<String>,
     reason: String,
 }
 
@@ -41,7 +47,8 @@ impl Accepted {
         let text = &source::read(path).map_err(|why| format!("{name} cannot be read: {why}"))?;
         let wrong = |at, what: String| Text { name, text }.error_at(at, what).to_string();
         let file = toml::from_str::<File>(text);
-        let file = file.map_err(|it| wrong(it.span().unwrap_or(0..0), it.message().to_owned()))?;
+        let mut file =
+            file.map_err(|it| wrong(it.span().unwrap_or(0..0), it.message().to_owned()))?;
         let unknown = |word: &Spanned<String>, list: &str, known: Vec<&str>| {
             let fix = match nearest(word.get_ref(), known) {
                 Some(near) => format!("did you mean `{near}`?"),
@@ -49,7 +56,12 @@ impl Accepted {
             };
             wrong(word.span(), format!("unknown name `{word}`; {fix}"))
         };
-        for entry in &file.accepted {
+        for entry in &mut file.accepted {
+            // It is printed inside a line, where it cannot pass for a command of a CI runner.
+            entry.reason = visible(&Vec::from_iter(entry.reason.lines()).join(" "));
+            for setting in &entry.settings {
+                validate(setting.get_ref()).map_err(|why| wrong(setting.span(), why))?;
+            }
             let anomalies = entry.anomalies.get_ref();
             if anomalies.is_empty() {
                 return Err(wrong(
@@ -73,19 +85,32 @@ impl Accepted {
         Ok(Self(file.accepted))
     }
 
-    /// The reason why this anomaly is accepted under this plan and the hunt's flags, if it is.
-    pub fn reason(&self, anomaly: &str, plan: &Plan, given: &Settings) -> Option<&str> {
+    /// The reason why this anomaly is accepted in this run under the hunt's flags, if it is.
+    pub fn reason(&self, anomaly: &str, ran: &Ran, given: &Settings) -> Option<&str> {
+        let plan = &ran.trial.plan;
         let kinds = plan.kinds();
-        let has_setting = |wanted: &String| {
-            let wanted = wanted.trim_start_matches("--");
-            let mut all = plan.settings.iter().chain(given.iter());
-            all.any(|it| it.flag.name == wanted || it.to_string() == format!("--{wanted}"))
+        let has_setting = |wanted: &Spanned<String>| {
+            let (name, value) = name_and_value(wanted.get_ref());
+            let all = plan.settings.iter().chain(given.iter());
+            let set = Vec::from_iter(all.filter(|it| it.flag.name == name));
+            match (value, ran.outcome.summary.settings.get(name)) {
+                (None, _) => !set.is_empty(),
+                (Some(value), _) if !set.is_empty() => set.iter().any(|it| it.text == value),
+                (Some(value), Some(in_force)) if in_words(in_force) == value => true,
+                (Some(_), _) => flags::named(name).is_some_and(|it| {
+                    ran.args.in_force(it).is_empty() && it.default_text() == value
+                }),
+            }
         };
         let holds = |entry: &&Entry| {
             (entry.anomalies.get_ref().iter()).any(|it| it.get_ref() == anomaly)
                 && (entry.faults.iter())
                     .all(|it| kinds.iter().any(|kind| kind.name() == it.get_ref()))
                 && entry.settings.iter().all(has_setting)
+                && entry
+                    .signature
+                    .iter()
+                    .all(|it| has_signature(&ran.outcome.verdict, anomaly, it))
         };
         self.0.iter().find(holds).map(|entry| entry.reason.as_str())
     }
@@ -93,6 +118,46 @@ impl Accepted {
     pub fn reasons(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|entry| entry.reason.as_str())
     }
+}
+
+/// Splits `acks=1` or `--transactions`.
+fn name_and_value(setting: &str) -> (&str, Option<&str>) {
+    let setting = setting.trim_start_matches("--");
+    setting
+        .split_once('=')
+        .map_or((setting, None), |(name, value)| (name, Some(value)))
+}
+
+fn validate(setting: &str) -> Result<(), String> {
+    let (name, value) = name_and_value(setting);
+    let Some(flag) = flags::named(name) else {
+        let near = nearest(name, flags::ALL.iter().map(|it| it.name));
+        let fix = near.map_or("see `harness --help`".to_owned(), |it| {
+            format!("did you mean `{it}`?")
+        });
+        return Err(format!("unknown setting `{name}`; {fix}"));
+    };
+    // A target file need not exist for the hunts of another target.
+    let parsed = value
+        .filter(|_| name != flags::TARGET.name)
+        .map(|it| flag.setting(it))
+        .transpose();
+    parsed
+        .map(drop)
+        .map_err(|why| format!("`{setting}`: {why}; see --{name} in `harness --help`"))
+}
+
+/// A verdict with the most incidents may have further ones, which could differ.
+fn has_signature(verdict: &Verdict, anomaly: &str, signature: &str) -> bool {
+    let mut incidents = verdict
+        .incidents
+        .iter()
+        .filter(|it| it.has(anomaly))
+        .peekable();
+    verdict.incidents.len() < Incident::MAX
+        && incidents.peek().is_some()
+        && incidents
+            .all(|it| it.headline.contains(signature) || it.lines().join("\n").contains(signature))
 }
 
 /// An entry that accepts these anomalies under these faults.

@@ -255,11 +255,11 @@ impl Hunt<'_> {
         new.retain(|name| !self.truths.contains(&name.as_str()));
         let reasons = new
             .iter()
-            .filter_map(|name| self.accepted.reason(name, &plan, &subject.given));
+            .filter_map(|name| self.accepted.reason(name, &ran, &subject.given));
         let mut reasons = Vec::from_iter(reasons.map(str::to_owned));
         reasons.sort();
         reasons.dedup();
-        new.retain(|name| self.accepted.reason(name, &plan, &subject.given).is_none());
+        new.retain(|name| self.accepted.reason(name, &ran, &subject.given).is_none());
         let excuse = (has_findings && new.is_empty()).then(|| {
             format!(
                 "{ACCEPTED} ({}): {}",

@@ -34,10 +34,24 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
         std::fs::write(dir.join("known.toml"), entry + "\nreason = \"known\"\n").expect("a file");
         format!("{hunt} --accepted known.toml --fail-fast --out known")
     };
-    let passed = ok(dir, &accept("[]"), 0);
+    let passed = ok(
+        dir,
+        &accept("[]\nsettings = [\"secure=false\"]\nsignature = \"high watermark\""),
+        0,
+    );
     assert_eq!(passed["accepted"], json!({"known": 2}));
     assert!(read(dir, "known/junit.xml").contains(r#"tests="2" failures="0" errors="0""#));
     ok(dir, &accept(r#"["kill"]"#), 1);
+    assert!(read(dir, "known/summary.md").contains("Accepted, in 2 runs"));
+    ok(dir, &accept("[]\nsignature = \"without an offset\""), 1);
+    for (setting, fix) in [("transaction", "`transactions`?"), ("acks=some", "--acks")] {
+        let (code, _, errors) = step(dir, &accept(&format!("[]\nsettings = [\"{setting}\"]")));
+        assert_eq!(code, 65);
+        assert!(
+            errors.contains("known.toml:4") && errors.contains(fix),
+            "{errors}"
+        );
+    }
     let (code, _, errors) = step(dir, &accept(r#"["kil"]"#));
     assert_eq!(code, 65);
     assert!(errors.contains("known.toml:3") && errors.contains("`kill`?"));

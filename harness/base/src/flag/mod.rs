@@ -327,6 +327,12 @@ impl<T, R> Deref for Flag<T, R> {
 }
 
 impl Definition {
+    /// Its default as on a command line, unless that depends on other flags.
+    #[must_use]
+    pub fn default_text(&self) -> Option<&'static str> {
+        self.default
+    }
+
     #[must_use]
     pub fn is_switch(&self) -> bool {
         self.syntax == Syntax::Switch
