@@ -8,6 +8,12 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use checker_base::suggest::nearest;
+use checker_base::text::{clip, clip_middle};
+
+/// The most characters that an error quotes of a line.
+const EXCERPT: usize = 160;
+/// The most characters of an error's message, which may quote a value.
+const MESSAGE_MAX: usize = 2_000;
 
 /// Reads a file in UTF-8, or in UTF-16 as Windows saves it.
 pub fn read(path: &Path) -> io::Result<String> {
@@ -54,11 +60,23 @@ impl fmt::Display for SourceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (file, line, column) = (&self.file, self.line, self.column);
         let gutter = line.to_string().len();
-        writeln!(f, "{file}:{line}:{column}: {}", self.what)?;
+        writeln!(
+            f,
+            "{file}:{line}:{column}: {}",
+            clip_middle(&self.what, MESSAGE_MAX)
+        )?;
         writeln!(f, "{:gutter$} |", "")?;
-        writeln!(f, "{line} | {}", self.shown)?;
-        let before = " ".repeat(column - 1);
-        write!(f, "{:gutter$} | {before}{}", "", "^".repeat(self.width))
+        let skipped = if column > EXCERPT {
+            column - EXCERPT / 4
+        } else {
+            0
+        };
+        let rest = String::from_iter(self.shown.chars().skip(skipped));
+        let cut = if skipped > 0 { "…" } else { "" };
+        writeln!(f, "{line} | {cut}{}", clip(&rest, EXCERPT))?;
+        let before = " ".repeat(column - 1 - skipped + cut.chars().count());
+        let width = self.width.min(EXCERPT - before.len());
+        write!(f, "{:gutter$} | {before}{}", "", "^".repeat(width))
     }
 }
 
@@ -168,6 +186,23 @@ impl Text<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_quotes_only_the_surroundings_of_its_place() {
+        let text = &format!("{0}X{0}", "é".repeat(50_000));
+        let error = Text { name: "f", text }
+            .error_at(100_000..text.len(), text.as_str())
+            .to_string();
+        let lines = Vec::from_iter(error.lines());
+        let column = |line: usize, mark| {
+            lines[line]
+                .chars()
+                .position(|it| it == mark)
+                .expect("shown")
+        };
+        assert_eq!(column(2, 'X'), column(3, '^'));
+        assert!(error.len() < 5_000, "{}", error.len());
+    }
 
     #[test]
     fn utf_16_is_read_and_another_encoding_is_named() {

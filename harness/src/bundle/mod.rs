@@ -80,6 +80,7 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
     );
     if shrunk.is_none() && !verdict.faults.is_empty() && names.contains(&"schedule.toml") {
         let harness = harness_base::invocation::called();
+        let shown = harness_base::program::quoted(&shown.to_string());
         to_stdout!("It has the whole schedule. For a small one, first: {harness} shrink {shown}");
     }
     to_stdout!("Secrets are masked. Host names and addresses in the logs are not.");
