@@ -143,6 +143,7 @@ async fn consume(
             return logs;
         }
     };
+    reader.await_slow_responses();
     let mut last_progress = Instant::now();
     while logs.values().any(Log::is_open)
         && Instant::now() < deadline.min(last_progress + SILENCE)

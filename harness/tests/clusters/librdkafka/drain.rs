@@ -8,11 +8,17 @@ use std::time::Duration;
 
 use harness_base::history;
 use harness_kafka::kafka::{Conn, list_offsets};
-use harness_workload::clients::expect_ready;
+use harness_workload::clients::{Library, expect_ready};
 use harness_workload::traffic::drain::{Drained, Ranges, Waits, drain};
 use harness_workload::traffic::pace::Pace;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
 use harness_workload::traffic::{Clients, consumers, probe, producers};
+use rdkafka::ClientConfig;
+use rdkafka::bindings::{
+    rd_kafka_handle_mock_cluster, rd_kafka_mock_broker_push_request_error_rtts,
+};
+use rdkafka::producer::{BaseProducer, Producer as _};
+use rdkafka::types::RDKafkaApiKey;
 use serde_json::Value as Json;
 use tokio::time::Instant;
 
@@ -199,4 +205,46 @@ fn all_records_are_read_whatever_offsets_brokers_report() {
     );
     let whole = serde_json::json!({"t-0": [0, 1], "t-1": [0, 1], "t-2": [0, 1]});
     assert_eq!(end["value"], whole);
+}
+
+/// The completion of our own consumer's drain, if every Fetch gets this error code after `millis`.
+fn own_drain(code: i32, millis: i32, waits: Waits) -> Json {
+    let mut config = ClientConfig::new();
+    let owner: BaseProducer = config
+        .set("test.mock.num.brokers", "1")
+        .create()
+        .expect("a client");
+    let cluster = owner.client().mock_cluster().expect("its cluster");
+    cluster.create_topic("t", 3, 1).expect("a topic");
+    for _ in 0..1_000 {
+        // SAFETY: `owner` keeps the cluster alive, and one pair of ints follows the count of 1.
+        unsafe {
+            let mock = rd_kafka_handle_mock_cluster(owner.client().native_ptr());
+            let fetch = RDKafkaApiKey::Fetch.into();
+            rd_kafka_mock_broker_push_request_error_rtts(mock, 1, fetch, 1, code, millis);
+        }
+    }
+    let dir = tempfile::tempdir().expect("temp dir");
+    let path = dir.path().join("history.jsonl");
+    let (recorder, thread) = history::start(&path).expect("recorder");
+    let mut clients = clients_of(cluster.bootstrap_servers(), recorder);
+    assert!(expect_ready(probe::write_everywhere(
+        &clients,
+        &mut Plan::new(&spec(), 0)
+    )));
+    clients.settings.library = Library::Own;
+    block_on(drain(&clients, &Ranges::from([(0, (0, 1))]), 1, waits));
+    thread.finish().expect("history");
+    events(&path)
+        .into_iter()
+        .rfind(|it| it["f"] == "drain")
+        .expect("a drain")
+}
+
+#[test]
+fn our_own_consumer_waits_for_a_slow_final_read_and_names_what_it_retried() {
+    let slow = own_drain(0, 2_500, waits(20_000));
+    assert_eq!(slow["value"]["t-0"], serde_json::json!([0, 1]), "{slow}");
+    let refused = own_drain(56, 0, waits(3_000))["error"].to_string();
+    assert!(refused.contains("STORAGE_ERROR"), "{refused}");
 }

@@ -126,6 +126,22 @@ pub enum Reader {
 }
 
 impl Reader {
+    /// Makes our own consumer wait for a slow Fetch response as long as librdkafka does. During
+    /// faults it gives up early to find a new leader, but a cold read would then never finish.
+    pub fn await_slow_responses(&mut self) {
+        if let Self::Own(reader) = self {
+            reader.await_slow_responses();
+        }
+    }
+
+    /// Why our own consumer gets nothing of a partition. Its polls do not report what it retries.
+    pub(crate) fn retried_problem(&self, partition: i32) -> Option<super::ReadProblem> {
+        match self {
+            Self::Own(reader) => reader.retried_problem(partition),
+            Self::Librdkafka(_) | Self::Apart(_) => None,
+        }
+    }
+
     /// Starts to consume each partition at its offset.
     pub fn start(
         settings: &ClientSettings,

@@ -253,6 +253,7 @@ async fn read(
     let Some(mut reader) = assign(clients, process, &from) else {
         return false;
     };
+    reader.await_slow_responses();
     let mut last_progress = Instant::now();
     loop {
         let wanted = positions.values().map(Position::wanted).max();
@@ -263,6 +264,9 @@ async fn read(
         };
         let throttled_until = clients.throttling.until(Api::Fetch, last_progress);
         if throttled_until.unwrap_or(last_progress).elapsed() > timeout || clients.abandoned() {
+            for (partition, position) in positions.iter_mut().filter(|it| it.1.problem.is_none()) {
+                position.problem = reader.retried_problem(*partition);
+            }
             return false;
         }
         if throttled_until.is_some() && last_progress.elapsed() > THROTTLED_AT_MOST {

@@ -29,6 +29,8 @@ use harness_kafka::kafka::{Conn, OffsetSpec, RequestError, offset_at};
 const FETCH_VERSION_MAX: i16 = 12;
 /// The timeout of a fetch, on top of its maximum wait.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1800);
+/// The same without faults to recover from: librdkafka's `socket.timeout.ms`.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// A consumer that seeks by time does so on every nth response that has several batches.
 const SEEK_EVERY: u32 = 4;
 const BACKOFF: Duration = Duration::from_millis(50);
@@ -52,6 +54,8 @@ struct Position {
     /// It is in a fetch that has no response yet.
     in_flight: bool,
     ended: bool,
+    /// When the last successful response arrived, and the last retriable error since then.
+    last_success: (Instant, Option<Code>),
 }
 
 struct Completed {
@@ -72,6 +76,7 @@ pub struct OwnReader {
     busy: BTreeSet<i32>,
     /// The end of the backoff after an error.
     not_before: Instant,
+    fetch_timeout: Duration,
 }
 
 impl OwnReader {
@@ -87,6 +92,7 @@ impl OwnReader {
             reported_end: None,
             in_flight: false,
             ended: false,
+            last_success: (Instant::now(), None),
         };
         Self {
             metadata: ClusterMetadata::new(&settings.bootstrap, topic),
@@ -97,7 +103,22 @@ impl OwnReader {
             flights: FuturesUnordered::new(),
             busy: BTreeSet::new(),
             not_before: Instant::now(),
+            fetch_timeout: REQUEST_TIMEOUT,
         }
+    }
+
+    pub(in crate::clients) fn await_slow_responses(&mut self) {
+        self.fetch_timeout = FINAL_READ_TIMEOUT;
+    }
+
+    pub(in crate::clients) fn retried_problem(&self, partition: i32) -> Option<ReadProblem> {
+        let (since, error) = self.positions.get(&partition)?.last_success;
+        let is_overdue = since.elapsed() > self.options.fetch_wait + REQUEST_TIMEOUT;
+        let code = error.or(is_overdue.then_some(Code::OperationTimedOut))?;
+        Some(ReadProblem {
+            ends: false,
+            ..ReadProblem::of(Some(partition), code)
+        })
     }
 
     /// Returns as soon as something was delivered, at the latest after `within`.
@@ -201,12 +222,12 @@ impl OwnReader {
                 continue;
             };
             self.busy.insert(broker);
-            let wait = self.options.fetch_wait;
+            let (wait, timeout) = (self.options.fetch_wait, self.fetch_timeout);
             let request = request(&self.topic, requested, wait);
             self.flights.push(Box::pin(async move {
                 let mut conn = checkout.conn().await;
                 let response = match &mut conn {
-                    Some(conn) => fetch(conn, &request, wait + REQUEST_TIMEOUT).await,
+                    Some(conn) => fetch(conn, &request, wait + timeout).await,
                     None => Err(RequestError::Unreachable {
                         address: broker.to_string(),
                         why: "no connection".to_owned(),
@@ -234,7 +255,7 @@ impl OwnReader {
                     let breaches = &self.options.breaches;
                     breaches.note("answers-mixed-up", error.to_string());
                 }
-                self.back_off();
+                self.retry(&partitions, Code::BrokerTransportFailure);
                 return;
             }
         };
@@ -257,6 +278,15 @@ impl OwnReader {
         }
     }
 
+    fn retry(&mut self, partitions: &[i32], error: Code) {
+        for partition in partitions {
+            if let Some(position) = self.positions.get_mut(partition) {
+                position.last_success.1 = Some(error);
+            }
+        }
+        self.back_off();
+    }
+
     fn back_off(&mut self) {
         self.metadata.mark_stale();
         self.not_before = Instant::now() + BACKOFF;
@@ -270,7 +300,7 @@ impl OwnReader {
                 Code::TopicAuthorizationFailed => {
                     self.end(partition, Code::TopicAuthorizationFailed, received);
                 }
-                _ => self.back_off(),
+                code => self.retry(&[partition], code),
             }
             return;
         }
@@ -283,6 +313,7 @@ impl OwnReader {
         let Some(position) = self.positions.get_mut(&partition) else {
             return;
         };
+        position.last_success = (Instant::now(), None);
         let before = position.next;
         let seeks = self.options.seeks_by_time;
         if !deliver(position, data, (run, seeks), received) {
