@@ -128,3 +128,34 @@ async fn a_broker_that_does_not_start_in_the_copy_is_reported_with_its_log() {
     let (flags, out) = power_loss(&project);
     assert_exit(&run(&flags, &out), 5, "no-such-bug");
 }
+
+#[needs(docker, compose)]
+#[tokio::test]
+async fn a_file_that_is_up_twice_needs_the_name_of_a_project() {
+    let (project, twin) = (ComposeProject::new("").await, ComposeProject::new("").await);
+    let (file, env) = (project.file(), project.dir.path().join(".env"));
+    project.compose("up --detach");
+    twin.compose(&format!(
+        "--env-file .env --file {} up --detach --no-deps one",
+        file.display()
+    ));
+    let settings = std::fs::read_to_string(&env).expect("there");
+    let name = settings
+        .lines()
+        .find_map(|it| it.strip_prefix("COMPOSE_PROJECT_NAME="))
+        .expect("a name");
+    let dry_run = |more: &str| {
+        let flags = format!("--compose {} --dry-run {more}", file.display());
+        run(&flags, &project.dir.path().join("results"))
+    };
+    let by_file = dry_run("");
+    std::fs::remove_file(&env).expect("removed");
+    let (unnamed, by_flag) = (dry_run(""), dry_run(&format!("--compose-project {name}")));
+    std::fs::write(&env, &settings).expect("restored for the cleanup");
+    assert_exit(&unnamed, 5, "several projects");
+    for named in [by_file, by_flag] {
+        assert_exit(&named, 0, &format!("{name}-one-1: broker 1"));
+        let printed = String::from_utf8([named.stdout, named.stderr].concat()).expect("text");
+        assert_eq!(printed.matches("-one-1:").count(), 1, "{printed}");
+    }
+}

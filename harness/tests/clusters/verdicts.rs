@@ -226,3 +226,17 @@ fn a_second_run_is_refused_and_a_killed_one_accuses_nobody() {
     assert_exit(&second, 64, "another run is using the broker");
     assert_runs(harness("check").arg(out.join("latest")), 2, "was killed");
 }
+
+#[test]
+fn the_disks_of_a_correct_broker_are_read_with_every_codec() {
+    for codec in ["gzip", "snappy", "lz4", "zstd"] {
+        let out = tempfile::tempdir().expect("temp dir");
+        let flags = format!(
+            "{SMALL} --runtime local --brokers 1 --nemesis none --members 0 --no-restart \
+             --topic-config compression.type={codec} --client-config compression.type={codec}"
+        );
+        assert_exit(&run(&flags, out.path()), 0, "nothing was lost");
+        let history = stored_text(out.path(), "history.jsonl");
+        assert!(history.contains(r#""records":[[0,"#), "{codec}");
+    }
+}
