@@ -11,7 +11,7 @@ const DUPLICATE: &str = "duplicate-request";
 struct Period {
     from: u32,
     to: u32,
-    /// How many requests it affected; at least 1.
+    /// The most transactions that the requests of one operation can reach through it.
     affected: u64,
 }
 
@@ -38,11 +38,20 @@ impl LateRequests {
         let period = |asked: &NemesisStep| {
             let steps = || history.nemesis.iter().filter(|step| step.id == asked.id);
             let ended = steps().find(|it| it.step == until || it.step == FaultStage::Skipped);
-            let hit = steps().filter_map(|it| it.value["measured"]["hit"].as_u64());
+            // The nemesis gives its total only at the end. A history without counts means one.
+            let total = steps().find_map(|it| it.value["measured"]["all-in-all"]["hit"].as_u64());
+            let is_counting = steps().any(|it| it.value["measured"]["hit"].is_u64());
+            let hit = match ended.map(|it| it.step) {
+                Some(FaultStage::Skipped) => 0,
+                Some(_) if !is_counting => 1,
+                _ => total.unwrap_or(u64::MAX),
+            };
+            // A copy follows at most `behind` other requests, and a transaction takes two.
+            let behind = asked.value["wire"]["behind"].as_u64();
             Period {
                 from: asked.at.seq,
                 to: ended.map_or(u32::MAX, |step| step.at.seq),
-                affected: hit.fold(1, u64::max),
+                affected: behind.map_or(hit, |it| hit.min(it.div_ceil(2).max(1))),
             }
         };
         let asked = history
@@ -52,7 +61,7 @@ impl LateRequests {
         Self(asked.filter(|it| is_wanted(it)).map(period).collect())
     }
 
-    /// How many requests were affected by the faults that the operation overlaps.
+    /// The sum of [`Period::affected`] over the faults that the operation overlaps.
     fn affected(&self, op: &Op) -> u64 {
         let periods = self.0.iter();
         let periods = periods.filter(|it| op.invoked.seq < it.to && op.completed.seq > it.from);

@@ -133,14 +133,22 @@ impl LogEnds {
         let mut all = Vec::from_iter(key.messages.iter().map(|message| {
             let (op, last) = (message.writer().map(|it| history.op(it)), key.last(message));
             Sent {
-                by: op.map_or(0, |op| op.invoked.seq),
+                by: op
+                    .filter(|_| !history.has_late_invocations())
+                    .map_or(0, |op| op.invoked.seq),
                 end: if last == NONE {
                     0
                 } else {
                     key.log.offsets.at(last).saturating_add(1)
                 },
                 unplaced: i64::from(last == NONE),
-                retried_until: op.filter(|_| may_repeat).map_or(0, |op| op.completed.seq),
+                retried_until: op.filter(|_| may_repeat).map_or(0, |op| {
+                    if message.acknowledged() {
+                        op.completed.seq
+                    } else {
+                        u32::MAX
+                    }
+                }),
             }
         }));
         all.sort_unstable_by_key(|it| it.by);
