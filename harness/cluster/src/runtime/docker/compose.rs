@@ -37,7 +37,7 @@ use nemesis_core::{
 };
 use serde_json::{Value as Json, json};
 
-use self::containers::{Container, FILES};
+use self::containers::{Container, FILES, PROJECT};
 use self::copy::Definition;
 use self::discovery::Member;
 use self::project::Project;
@@ -168,10 +168,14 @@ impl ComposeDriver {
         name: Option<&str>,
     ) -> Result<Vec<(String, Vec<u8>)>, String> {
         let name = selection::project_name(file, name)?;
-        let path = file.canonicalize().map_err(|error| error.to_string())?;
-        let (docker, mut logs) = (engine::connect().await?, Vec::new());
+        let (path, engine, running) = running(file, name.as_deref()).await?;
+        let name = running
+            .first()
+            .map(|it| it.label(PROJECT))
+            .or(name.as_deref());
+        let (docker, mut logs) = (engine.docker, Vec::new());
         let all = containers::list(&docker, &[FILES], true).await?;
-        for container in selection::select(all, &path, name.as_deref())? {
+        for container in selection::select(all, &path, name)? {
             if let Ok(log) = containers::log(&docker, &container.name, LOG_LINES).await {
                 logs.push((container.name, log));
             }
@@ -185,7 +189,11 @@ impl ComposeDriver {
         containers: Vec<Container>,
         connector: Option<&Connector>,
     ) -> Result<Self, String> {
-        let (members, doubts) = discovery::find(docker, &containers, connector).await?;
+        // Another file of the project may hold another cluster. A copy comes from no file.
+        let mut own = containers.clone();
+        own.retain(|it| containers::is_of(it, file));
+        let asked = if own.is_empty() { &containers } else { &own };
+        let (members, doubts) = discovery::find(docker, asked, &containers, connector).await?;
         let project = Project {
             containers,
             members,

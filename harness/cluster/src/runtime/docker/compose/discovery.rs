@@ -42,14 +42,15 @@ impl Member {
     }
 }
 
-/// Waits for the cluster, and returns its brokers. The notes name those whose container may be a
-/// proxy.
+/// Waits for the cluster of the `asked` containers, and returns its brokers. The notes name those
+/// whose container may be a proxy.
 pub async fn find(
     docker: &Docker,
+    asked: &[Container],
     containers: &[Container],
     connector: Option<&Connector>,
 ) -> Result<(Vec<Member>, Vec<String>), String> {
-    let mut members = members(&brokers(containers, connector).await?, containers)?;
+    let mut members = members(&brokers(asked, connector).await?, containers)?;
     let names = Vec::from_iter(containers.iter().map(|one| one.name.as_str()));
     let notes = look_behind_proxies(docker, &names, &mut members, connector).await?;
     Ok((members, notes))

@@ -76,7 +76,8 @@ impl Session {
             up.await?;
             let containers = copy::started(&launcher, original.members.len(), connector).await?;
             // This also shows that no broker of the copy advertises a port of the original.
-            let found = discovery::find(&launcher.docker, &containers, connector).await;
+            let found =
+                discovery::find(&launcher.docker, &containers, &containers, connector).await;
             let (members, _) = found.map_err(|why| match template.is_running {
                 true => format!("{why}. If a mounted file sets that port, stop the project first"),
                 false => why,
