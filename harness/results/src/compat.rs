@@ -23,7 +23,11 @@ pub struct Run {
 }
 
 impl From<stored::Run> for Run {
-    fn from(run: stored::Run) -> Self {
+    fn from(mut run: stored::Run) -> Self {
+        // The frozen digest cannot say that this verdict fails no job. Such a run has no finding.
+        if run.digest.tolerated {
+            run.digest.verdict = checker_verdict::Conclusion::Valid;
+        }
         Self {
             digest: run.digest.into(),
             sort: run.sort,

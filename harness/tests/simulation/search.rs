@@ -41,8 +41,8 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
     );
     assert_eq!(passed["accepted"], json!({"known": 2}));
     assert!(read(dir, "known/junit.xml").contains(r#"tests="2" failures="0" errors="0""#));
-    ok(dir, &accept(r#"["kill"]"#), 1);
     assert!(read(dir, "known/summary.md").contains("Accepted, in 2 runs"));
+    ok(dir, &accept(r#"["kill"]"#), 1);
     ok(dir, &accept("[]\nsignature = \"without an offset\""), 1);
     for (setting, fix) in [("transaction", "`transactions`?"), ("acks=some", "--acks")] {
         let (code, _, errors) = step(dir, &accept(&format!("[]\nsettings = [\"{setting}\"]")));

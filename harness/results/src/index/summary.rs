@@ -125,5 +125,9 @@ pub fn annotations(all: &Overview<'_>, red: &dyn Fn(&Digest) -> bool) -> Vec<Ann
         .missing
         .iter()
         .map(|gap| of("Results are missing".to_owned(), gap));
-    failures.chain(missing).collect()
+    let excused = all
+        .digests()
+        .find(|run| !run.excused.is_empty() && run.findings.is_empty() && red(run));
+    let excused = excused.map(|run| of("Excused findings".to_owned(), run));
+    failures.chain(excused).chain(missing).collect()
 }
