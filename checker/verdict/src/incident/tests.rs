@@ -162,7 +162,7 @@ fn kafka_17754_is_not_named_where_it_is_ruled_out() {
     for (profile, version, is_named) in [("safe", 1, true), ("safe", 2, false), ("txn", 1, false)] {
         let config = json!({"profile": profile, "transaction-version": version});
         let config = json!({"process": "sampler", "type": "ok", "f": "config", "value": config});
-        let wire = json!({"wire": "delay-request", "request": "end-txn"});
+        let wire = json!({"wire": "delay-request", "request": "end-txn", "percent": 40});
         let fault = json!({"fault": "delay-request", "id": 1, "step": "effective", "wire": wire});
         let fault =
             json!({"process": "nemesis", "type": "info", "f": "delay-request", "value": fault});
