@@ -30,6 +30,7 @@ impl RunOptions {
             "cut-clients" if self.get(&flags::BOOTSTRAP).is_some() => {
                 "with --bootstrap no link can be cut"
             }
+            "compose-project" if self.get(&flags::COMPOSE).is_none() => "it needs --compose",
             "prefix" if !external => "it names topics on an external cluster only",
             "topic" if !external => "a cluster that the harness starts has no topic yet",
             _ if self.is_decided_by_topic(flag) => "--topic uses an existing topic as it is",

@@ -148,6 +148,8 @@ async fn a_file_that_is_up_twice_needs_the_name_of_a_project() {
         let flags = format!("--compose {} --dry-run {more}", file.display());
         run(&flags, &project.dir.path().join("results"))
     };
+    let mut config = harness("config --compose compose.yaml");
+    crate::support::assert_runs(config.env("HARNESS_COMPOSE_PROJECT", name), 0, name);
     let by_file = dry_run("");
     std::fs::remove_file(&env).expect("removed");
     let (unnamed, by_flag) = (dry_run(""), dry_run(&format!("--compose-project {name}")));

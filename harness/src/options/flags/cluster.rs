@@ -164,9 +164,7 @@ harness_base::flags! {
 
     /// The project of --compose, as in `docker compose -p`. The default is COMPOSE_PROJECT_NAME,
     /// also from `.env`, or else the file's only running project.
-    COMPOSE_PROJECT: Optional<String> = Flag::parsed("compose-project", "NAME")
-        .customized(|arg| arg.requires(COMPOSE.name))
-        .of_cluster();
+    COMPOSE_PROJECT: Optional<String> = Flag::parsed("compose-project", "NAME").of_cluster();
 
     /// Test an external cluster whose brokers are started, stopped, killed and paused by the
     /// commands in this `driver.toml` (docs/drivers.md). Implies --runtime external.
