@@ -25,7 +25,16 @@ static FLAGS: [&dyn AnyFlag; 10] = [
 flags::clap_args!(
     ClusterFlags,
     FLAGS.into_iter(),
-    |_, arg| arg.help_heading("Check the faults of one cluster"),
+    |flag, arg| {
+        // The help of a run would say that the cluster is tested.
+        let arg = match flag.name {
+            "driver" => arg.help("The cluster of this driver.toml"),
+            "compose" => arg.help("The cluster of this Compose file"),
+            "bootstrap" => arg.help("The cluster at these addresses"),
+            _ => arg,
+        };
+        arg.help_heading("Check the faults of one cluster")
+    },
     |it| Ok(Self(it))
 );
 
