@@ -114,10 +114,9 @@ fn properties(runs: &[&Digest]) -> String {
         format!("      <property name=\"not checked: {names}\" value=\"{reason}\"/>\n")
     });
     let excused = Excused::of(runs.iter().copied()).lines();
-    let excused = excused.iter().map(|line| {
-        let (name, value) = line.split_once(": ").unwrap_or((line, ""));
-        let (name, value) = (attribute(name), attribute(value));
-        format!("      <property name=\"{name}\" value=\"{value}\"/>\n")
+    let excused = (!excused.is_empty()).then(|| {
+        let value = attribute(&excused.join("\n"));
+        format!("      <property name=\"excused\" value=\"{value}\"/>\n")
     });
     match properties.chain(excused).collect::<String>() {
         none if none.is_empty() => none,
