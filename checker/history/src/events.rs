@@ -64,6 +64,16 @@ pub struct Audit {
     pub records: Vec<AuditRecord>,
 }
 
+impl Audit {
+    /// Whether the rest of the log could not be read, which an entry without an epoch at its
+    /// `log-end` says. It then shows what a replica has, but not what it lacks.
+    #[must_use]
+    pub fn is_incomplete(&self) -> bool {
+        let last = self.records.last();
+        last.is_some_and(|it| it.epoch < 0 && Some(it.offset) == self.log_end)
+    }
+}
+
 /// One record of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuditRecord {

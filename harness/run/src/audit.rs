@@ -85,7 +85,7 @@ pub fn encode(
     let mut text = String::from("{");
     // The partition being read and its log end offset; `None` if it is left out.
     let mut current = None;
-    let (mut first_record, mut partition_start) = (true, 0);
+    let mut first_record = true;
     scan(&mut |found| match found {
         Found::Partition {
             tp,
@@ -97,7 +97,6 @@ pub fn encode(
             let Some(name) = topics.get(&tp.topic.0) else {
                 return;
             };
-            partition_start = text.len();
             let comma = if text.len() > 1 { "," } else { "" };
             // Writing to a string cannot fail.
             let _ = write!(
@@ -136,10 +135,12 @@ pub fn encode(
             };
         }
         Found::Damage { offset } => {
-            // The readable part would look like a log that has lost the rest.
+            // Without the last entry, it would look like a log that has lost the rest.
             if let Some((partition, _)) = current.take() {
                 tracing::warn!(broker, partition, %offset, "a replica cannot be read");
-                text.truncate(partition_start);
+                let comma = if first_record { "" } else { "," };
+                let _ = write!(text, "{comma}[{offset},null,null]");
+                close(&mut text, Some((partition, offset)));
             }
         }
     })?;
@@ -194,6 +195,8 @@ mod tests {
         let records = [0, 1, 2].map(|offset| json!([offset, 0, null]));
         let mut log = json!({"broker": 2, "log-start": 0, "log-end": 3, "high-watermark": 3});
         log["records"] = json!(records);
-        assert_eq!(audit, json!({"orders-1": log}));
+        assert_eq!(audit["orders-1"], log);
+        (log["records"], log["log-end"]) = (json!([[0, 0, null], [1, null, null]]), json!(1));
+        assert_eq!([&audit["orders-0"], &audit["orders-2"]], [&log; 2]);
     }
 }

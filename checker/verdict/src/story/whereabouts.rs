@@ -15,7 +15,7 @@ pub(super) fn audited(facts: &Facts, subject: &Subject) -> Vec<(u32, Piece)> {
     let audits = history
         .audits
         .iter()
-        .filter(|audit| audit.key == subject.key);
+        .filter(|audit| audit.key == subject.key && !audit.is_incomplete());
     let pieces = audits.map(|audit| {
         let op = history.op(audit.op);
         let held = held(facts, audit, subject);
@@ -90,7 +90,7 @@ pub(super) fn whereabouts(
         .history
         .audits
         .iter()
-        .filter(|audit| audit.key == subject.key);
+        .filter(|audit| audit.key == subject.key && !audit.is_incomplete());
     let (mut brokers, mut replaced) = (BTreeSet::new(), false);
     for audit in audits {
         match held(facts, audit, subject) {

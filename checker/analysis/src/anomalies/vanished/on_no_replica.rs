@@ -131,7 +131,8 @@ fn is_missing(
         there.any(|record| record.value == message.value)
     };
     let deleted = run.deletes && deleted || responses.was_requested(offset, u32::MAX);
-    if audits.is_empty() || deleted || audits.iter().any(holds) {
+    let may_hold = |it: &&Audit| holds(it) || it.is_incomplete() && it.log_end <= Some(offset);
+    if audits.is_empty() || deleted || audits.iter().any(may_hold) {
         return false;
     }
     let committed = |audit: &&Audit| audit.high_watermark.is_some_and(|hw| offset < hw);
