@@ -70,6 +70,11 @@ pub(crate) trait Effect: Send + Sync {
     /// Applies the fault. It must be idempotent.
     async fn apply(&self, context: &Context) -> Result<(), Failure>;
 
+    /// The exit code of the process that applying it has shut down.
+    fn exit_code(&self) -> Option<i32> {
+        None
+    }
+
     /// Verifies by measurement that the fault has taken effect.
     async fn verify_active(&self, context: &Context) -> Measured;
 

@@ -205,7 +205,10 @@ impl Running<'_> {
             Err(failure @ Failure::Cluster(_)) => error = Some(task.no_effect(failure)),
             // A broker that was still starting may not shut down gracefully, but it is down.
             Ok(()) | Err(Failure::Measured(_) | Failure::Unavailable(..)) => {
-                let measured = json!({"commands": "carried out"});
+                let mut measured = json!({"commands": "carried out"});
+                if let Some(code) = effect.exit_code() {
+                    measured["exit-code"] = json!(code);
+                }
                 task.report(StepKind::Effective, targets, &about, Some(&measured));
                 let end = self.end_of(at, counts, task.fault.for_ms);
                 task.halt.unless(end).await;

@@ -127,10 +127,16 @@ impl Effect for StopEffect {
         Ok(())
     }
 
+    fn exit_code(&self) -> Option<i32> {
+        self.code
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .flatten()
+    }
+
     async fn verify_active(&self, context: &Context) -> Measured {
-        let code = *self.code.lock().unwrap_or_else(PoisonError::into_inner);
         verify_stopped(context, self.node).await?;
-        Ok(json!({"process": "ended", "exit-code": code}))
+        Ok(json!({"process": "ended", "exit-code": self.exit_code()}))
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
