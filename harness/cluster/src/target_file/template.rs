@@ -63,9 +63,11 @@ impl Template {
             return Err(file.error_at(template.at, "a string cannot contain a NUL character"));
         }
         let jinja = environment(false);
-        let compiled = jinja.template_from_str(source);
-        let compiled = compiled.map_err(|error| template.error(file, &error))?;
-        template.variables = compiled.undeclared_variables(false).into_iter().collect();
+        let names = template.limited(file, &Value::UNDEFINED, || {
+            Ok(jinja.template_from_str(source)?.undeclared_variables(false))
+        })?;
+        let names = names.map_err(|error: Error| template.error(file, &error))?;
+        template.variables = names.into_iter().collect();
         let is_known = |name: &str| {
             VARIABLES.contains(&name) || jinja.globals().any(|(global, _)| global == name)
         };
@@ -99,11 +101,28 @@ impl Template {
         variables: &Value,
         is_script: bool,
     ) -> Result<String, SourceError> {
-        let rendered = environment(is_script).render_str(&self.source, variables);
-        rendered.map_err(|error| match error.kind() {
-            ErrorKind::UndefinedError => self.undefined(file, variables, &error),
-            _ => self.error(file, &error),
-        })
+        let jinja = environment(is_script);
+        self.limited(file, variables, || {
+            let rendered = jinja.render_str(&self.source, variables);
+            rendered.map_err(|error| match error.kind() {
+                ErrorKind::UndefinedError => self.undefined(file, variables, &error),
+                _ => self.error(file, &error),
+            })
+        })?
+    }
+
+    fn limited<T: Send>(
+        &self,
+        file: &Text<'_>,
+        variables: &Value,
+        work: impl Fn() -> T + Sync,
+    ) -> Result<T, SourceError> {
+        if !self.source.contains('{') {
+            return Ok(work());
+        }
+        let read = Vec::from_iter(self.variables.iter().map(|it| variables.get_attr(it).ok()));
+        let input = (&self.source, variables.is_undefined(), read);
+        super::limits::within(input, work).map_err(|why| file.error_at(self.at.clone(), why))
     }
 
     /// Names the member that is missing, such as `ports.clent`.
@@ -170,7 +189,7 @@ impl Template {
         });
         // Prefer a place inside a tag to the same word in plain text.
         let in_tag = |at: &usize| written[..*at].rfind('{') > written[..*at].rfind('}');
-        match found.clone().find(in_tag).or(found.next()) {
+        match found.clone().take(100).find(in_tag).or(found.next()) {
             Some(at) if !part.is_empty() => self.at.start + at..self.at.start + at + part.len(),
             _ => self.at.clone(),
         }

@@ -183,3 +183,27 @@ fn a_broker_without_storage_is_never_restarted() {
     }
     assert_eq!(file.why_not(FaultKind::Pause), None);
 }
+
+#[test]
+fn a_template_beyond_a_limit_is_refused_with_its_line() {
+    let loops =
+        |body: &str| "{% for a in range(99999) %}".repeat(2) + body + &"{% endfor %}".repeat(2);
+    for template in [
+        format!("{{{{ id{} }}}}", " ~ id".repeat(100_000)),
+        loops(""),
+        loops(&"x".repeat(1_000)),
+        "{% set a = ip %}".to_owned() + &"{% set a = a ~ a %}".repeat(40),
+        "{{ ip | indent(99999999999, true) }}".to_owned(),
+    ] {
+        let cluster = parse(&format!("{PORTS}command = ['run', '{template}']"));
+        let why = cluster
+            .and_then(|it| second(&it, &[]))
+            .map(drop)
+            .unwrap_err();
+        assert!(why.len() < 1_000, "{}", why.len());
+        assert!(
+            why.contains("my.toml:2") && why.contains("more than the limit of"),
+            "{why}"
+        );
+    }
+}
