@@ -228,10 +228,9 @@ impl BatchProducer {
         let acked_at = outcomes.iter().map(acknowledged).collect();
         let caveats = self.reports.take_caveats();
         let outcomes = outcomes.into_iter().zip(batch).map(|(report, message)| {
-            caveats.apply(
-                message.partition,
-                report.map_or(unreported, |(delivery, _)| delivery),
-            )
+            let delivery = report.map_or(unreported, |(delivery, _)| delivery);
+            self.reports
+                .with_cause(caveats.apply(message.partition, delivery))
         });
         let outcome = BatchOutcome {
             heard: acked_at,

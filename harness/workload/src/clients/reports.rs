@@ -173,6 +173,16 @@ impl Reports {
         self.pending().transactions.identity
     }
 
+    /// Replaces the error of a purged message by the broker's error that led to the purge.
+    pub fn with_cause(&self, mut delivery: DeliveryOutcome) -> DeliveryOutcome {
+        if let DeliveryOutcome::NotPersisted(code) | DeliveryOutcome::Unknown(code) = &mut delivery
+            && matches!(code, Code::PurgeQueue | Code::PurgeInflight | Code::State)
+        {
+            *code = self.pending().transactions.fenced_by.unwrap_or(*code);
+        }
+        delivery
+    }
+
     /// See [`TransactionLog::take_unanswered`].
     pub fn take_unanswered(&self, is_discarded: bool) -> Vec<String> {
         // A retry that is read from the log too late would count for the next transaction.

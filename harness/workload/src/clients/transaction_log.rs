@@ -3,6 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use rdkafka::types::RDKafkaErrorCode;
+
+use super::code_name;
+use super::transaction_outcome::FENCED;
+
 /// The APIs of requests to coordinators. A producer has one of each in flight at most.
 pub(super) const APIS: [&str; 5] = [
     "InitProducerId",
@@ -16,6 +21,8 @@ pub(super) const APIS: [&str; 5] = [
 pub(super) struct TransactionLog {
     /// The producer id and epoch that were granted last.
     pub identity: Option<(i64, i16)>,
+    /// The error with which a broker fenced the transaction. Its messages only report a purge.
+    pub fenced_by: Option<RDKafkaErrorCode>,
     /// The APIs whose latest request has no response so far.
     in_flight: BTreeSet<String>,
     /// The API of each request that was sent again without having had a response.
@@ -30,6 +37,11 @@ impl TransactionLog {
         };
         match facility {
             "GETPID" => self.identity = acquired(line).or(self.identity),
+            "TXNERR" => {
+                let is_named = |code: &_| line.contains(&format!("({}", code_name(*code)));
+                self.fenced_by = self.fenced_by.or(FENCED.into_iter().find(is_named));
+            }
+            "TXNSTATE" if line.ends_with("-> InTransaction") => self.fenced_by = None,
             "SEND" => {
                 let again = api(": Sent ", "Request (").and_then(|it| self.in_flight.replace(it));
                 self.unanswered.extend(again);

@@ -1,8 +1,21 @@
 //! How the steps of a transaction end, with either library.
 
+use rdkafka::types::RDKafkaErrorCode as Code;
 use serde_json::{Value as Json, json};
 
+use super::{code_name, code_text};
 use harness_base::history::Kind;
+
+pub(super) const FENCED: [Code; 3] = [
+    Code::InvalidProducerEpoch,
+    Code::InvalidProducerIdMapping,
+    Code::ProducerFenced,
+];
+const REBALANCED: [Code; 3] = [
+    Code::IllegalGeneration,
+    Code::UnknownMemberId,
+    Code::RebalanceInProgress,
+];
 
 /// Why a step of a transaction failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -20,12 +33,12 @@ impl TransactionError {
 
     /// Whether the group's coordinator refused the offsets because of a rebalance.
     pub(crate) fn is_of_rebalance(&self) -> bool {
-        let codes = [
-            "ILLEGAL_GENERATION",
-            "UNKNOWN_MEMBER_ID",
-            "REBALANCE_IN_PROGRESS",
-        ];
-        codes.contains(&self.code.as_str())
+        REBALANCED.map(code_name).contains(&self.code.as_str())
+    }
+
+    /// Whether the producer's id or epoch is no longer the current one.
+    pub(crate) fn is_fenced(&self) -> bool {
+        FENCED.map(code_name).contains(&self.code.as_str())
     }
 
     /// As the history's `error` field.
@@ -33,17 +46,17 @@ impl TransactionError {
         json!({"code": self.code, "message": self.message})
     }
 
-    /// librdkafka wraps a broker's error in one of its own, and keeps only its text.
+    /// librdkafka wraps a broker's error in one of its own, and keeps only its text for that code.
     pub(super) fn of_librdkafka(message: impl ToString) -> Self {
         let message = message.to_string();
-        let codes = [
-            ("fenced by a newer instance", "PRODUCER_FENCED"),
-            ("generation id is not valid", "ILLEGAL_GENERATION"),
-            ("Unknown member", "UNKNOWN_MEMBER_ID"),
-            ("rebalance in progress", "REBALANCE_IN_PROGRESS"),
-        ];
-        let code = codes.iter().find(|(text, _)| message.contains(text));
-        Self::new(code.map_or("_TRANSACTION", |(_, code)| code), message)
+        let code = FENCED
+            .into_iter()
+            .chain(REBALANCED)
+            .find(|it| message.contains(&code_text(*it)));
+        let code = code.or(message
+            .contains(&code_text(Code::Fenced))
+            .then_some(Code::ProducerFenced));
+        Self::new(code.map_or("_TRANSACTION", code_name), message)
     }
 }
 
@@ -64,6 +77,34 @@ impl Ended {
             kind,
             is_usable,
             error,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_code_of_a_broker_is_recovered_from_the_text_around_it() {
+        for (text, code) in [
+            (
+                "ProduceRequest failed: Broker: Producer attempted an operation with an old epoch",
+                "INVALID_PRODUCER_EPOCH",
+            ),
+            (
+                "EndTxn commit failed: Broker: Producer attempted to use a producer id which is \
+                 not currently assigned to its transactional id",
+                "INVALID_PRODUCER_ID_MAPPING",
+            ),
+            (
+                "Failed: Local: This instance has been fenced by a newer instance",
+                "PRODUCER_FENCED",
+            ),
+            ("Failed: Broker: Unknown member", "UNKNOWN_MEMBER_ID"),
+            ("Timed out waiting for operation to finish", "_TRANSACTION"),
+        ] {
+            assert_eq!(TransactionError::of_librdkafka(text).code, code);
         }
     }
 }

@@ -260,7 +260,11 @@ impl Transaction<'_> {
         if let Err(why) = aborted {
             // The workload is not to blame for that, unless the transaction had failed before.
             self.purpose = self.purpose.filter(|_| self.error.is_some());
-            (self.error, self.is_usable) = (Some(why.to_json()), false);
+            self.is_usable = false;
+            // The first error is the cause, unless only the abort reveals why the others failed.
+            if self.error.is_none() || why.is_fenced() {
+                self.error = Some(why.to_json());
+            }
         }
     }
 
