@@ -75,10 +75,15 @@ impl Folder {
 
     /// Points the symlink `latest` at this run.
     pub fn make_latest(&self) -> io::Result<()> {
+        let latest = self.parent.join("latest");
+        if latest.symlink_metadata().is_ok_and(|it| !it.is_symlink()) {
+            let why = "is not a link to a run; move it, or give another --out";
+            return Err(io::Error::other(format!("{} {why}", latest.display())));
+        }
         // Named after the run: shards in containers that share a volume have the same pid.
         let half = self.parent.join(format!(".latest-{}", self.name()));
         std::os::unix::fs::symlink(self.name(), &half)?;
-        std::fs::rename(&half, self.parent.join("latest"))
+        std::fs::rename(&half, latest)
     }
 
     /// A file's path for display: relative to the working directory, if it is below it.
@@ -111,5 +116,15 @@ mod tests {
             .expect("written");
         let text = std::fs::read_to_string(out.path().join("latest/run.json")).expect("read");
         assert!(text.contains("\"seed\": 7"));
+    }
+
+    #[test]
+    fn a_file_of_the_user_is_not_replaced_by_the_link() {
+        let out = tempfile::tempdir().expect("a folder");
+        let latest = out.path().join("latest");
+        std::fs::write(&latest, "mine").expect("written");
+        let folder = Folder::create(out.path(), 1).expect("created");
+        assert!(folder.make_latest().is_err());
+        assert_eq!(std::fs::read_to_string(latest).expect("kept"), "mine");
     }
 }

@@ -159,7 +159,8 @@ pub fn failure_in_new_folder(args: &RunOptions, seed: u64, why: &str) -> anyhow:
         let _ = std::fs::remove_dir_all(folder.path());
         let _ = match &previous {
             Ok(previous) => previous.make_latest(),
-            Err(_) => std::fs::remove_file(&latest),
+            Err(_) if latest.is_symlink() => std::fs::remove_file(&latest),
+            Err(_) => Ok(()),
         };
     })
 }

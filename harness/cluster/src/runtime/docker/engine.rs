@@ -20,6 +20,8 @@ pub const RUN: &str = "harness.run";
 pub const JOURNAL: &str = "harness.journal";
 /// The label with the host on which that path is valid.
 pub const HOST: &str = "harness.host";
+/// The owner's PID namespace. Containers on the host's network share its name, but not its files.
+pub(super) const NAMESPACE: &str = "harness.pid-namespace";
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
@@ -157,12 +159,18 @@ pub fn this_host() -> String {
     format!("{}/{}", read("random/boot_id"), read("hostname"))
 }
 
+pub(super) fn this_namespace() -> String {
+    let link = std::fs::read_link("/proc/self/ns/pid").unwrap_or_default();
+    link.display().to_string()
+}
+
 pub fn labels(run: &str, journal: &Path) -> HashMap<String, String> {
     let journal = std::path::absolute(journal).unwrap_or_else(|_| journal.to_owned());
     HashMap::from([
         (RUN.to_owned(), run.to_owned()),
         (JOURNAL.to_owned(), journal.display().to_string()),
         (HOST.to_owned(), this_host()),
+        (NAMESPACE.to_owned(), this_namespace()),
     ])
 }
 

@@ -82,6 +82,13 @@ fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
             "it was started on host {name:?}, whose journals cannot be seen from here"
         ));
     }
+    let is_elsewhere = labels
+        .get(engine::NAMESPACE)
+        .is_some_and(|it| *it != engine::this_namespace());
+    if is_elsewhere && !path.exists() && !kept_mark(path).exists() {
+        let why = "it was started in another container, whose journals cannot be seen from here";
+        return Some(why.to_owned());
+    }
     journal::alive(path)
         .then(|| "its harness is still running, or belongs to another user".to_owned())
 }
@@ -199,4 +206,18 @@ async fn remove_all(docker: &Docker, left: &Resources) -> Result<Vec<String>, Ru
         removed.push(format!("network {name}"));
     }
     Ok(removed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_journal_says_nothing_about_a_harness_in_another_container() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut labels = engine::labels("run", &folder.path().join("run.jsonl"));
+        assert_eq!(alive(&labels, &[]), None);
+        labels.insert(engine::NAMESPACE.to_owned(), "pid:[1]".to_owned());
+        assert!(alive(&labels, &[]).is_some());
+    }
 }
