@@ -27,6 +27,9 @@ pub const APPLICATION_FAILED: &str = "application-failed";
 /// The application did not begin to write, or did not end, in time.
 pub const APPLICATION_STALLED: &str = "application-stalled";
 
+/// If this many outputs all name the same input, the number was read from the wrong place.
+pub const SAME_INPUT_MAX: usize = 50;
+
 /// One record of the application's output topic.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]

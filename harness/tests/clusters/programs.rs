@@ -322,3 +322,43 @@ fn without_a_command_the_cluster_stays_up_until_it_is_interrupted() {
     assert_eq!(harness.wait().unwrap().code(), Some(0));
     assert_eq!(reachable(), 0);
 }
+
+#[test]
+fn an_acknowledgement_without_an_offset_counts_beside_an_error() {
+    let dir = tempdir().unwrap();
+    let script = r#"while [ "$1" != --value-prefix ]; do shift; done
+        say() { printf '{"name":"producer_send_%s","value":"%s","partition":0}\n' "$@"; }
+        say error "$2.0" success "$2.1"; sleep 1; say error "$2.2"; exec sleep 600"#;
+    let path = dir.path().join("producer.sh");
+    std::fs::write(&path, script).unwrap();
+    let mut command = harness(&format!(
+        "--runtime local --brokers 1 {QUICK} --producers 1"
+    ));
+    command.arg(format!("--verifiable-producer=sh {}", path.display()));
+    let output = command.arg("--out").arg(dir.path()).output().unwrap();
+    assert_exit(&output, 1, "1 acknowledged message of partition 0 was lost");
+}
+
+#[needs(confluent_kafka)]
+#[test]
+fn outputs_that_all_name_one_input_are_quoted_and_not_called_lost() {
+    let script = r#"
+import os, time, confluent_kafka
+producer = confluent_kafka.Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
+for number in range(100):
+    producer.produce(os.environ["OUTPUT_TOPIC"], '{"type":"int32","payload":%d}' % number)
+producer.flush()
+time.sleep(600)"#;
+    let (dir, flags) = (
+        tempdir().unwrap(),
+        format!("{QUICK} --brokers 1 --guarantee exactly-once"),
+    );
+    let output = run(&flags, dir.path(), &[&python(), "-c", script]);
+    assert_exit(
+        &output,
+        1,
+        r#"name input 32 by their first integer, as in {"type":"int32""#,
+    );
+    let verdict = stored(dir.path(), "verdict.json");
+    assert_eq!(verdict["anomalies"].as_object().unwrap().len(), 1);
+}

@@ -3,7 +3,7 @@
 //! An input's value is a number that is unique in the whole topic. Consecutive inputs of a
 //! partition with the same anomaly are one finding, which counts as many.
 
-use checker_history::application::{END_OF_OUTPUT, Output};
+use checker_history::application::{APPLICATION_FAILED, END_OF_OUTPUT, Output, SAME_INPUT_MAX};
 use checker_history::{History, KeyId, OpId, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Value as Json, json};
@@ -52,6 +52,12 @@ impl<'h> Pipeline<'h> {
             if seen.insert((it.partition, it.offset, it.number)) {
                 outputs.entry(it.number).or_default().push(it);
             }
+        }
+        // The test bed has said so, and nothing follows for any input.
+        let name_one =
+            outputs.len() == 1 && !outputs.contains_key(&None) && seen.len() >= SAME_INPUT_MAX;
+        if name_one && history.observed(APPLICATION_FAILED).next().is_some() {
+            return None;
         }
         let mut partitions = Vec::new();
         for key in facts.keys.iter().filter(|it| history.is_input(it.key)) {

@@ -211,6 +211,13 @@ impl LogReader {
         received
     }
 
+    /// The value of the next record, as text.
+    pub(crate) fn next_text(self, within: Duration) -> Option<String> {
+        let messages = NativeMessages::take(self.queue, within);
+        let record = messages.iter().find(|it| it.error().is_none())?;
+        Some(String::from_utf8_lossy(record.value()?).into_owned())
+    }
+
     /// The longest time for which a broker throttled it since the last call.
     pub(super) fn take_throttle_time(&self) -> Option<Duration> {
         self.consumer.context().take()

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use checker_base::text::plural;
+use checker_base::text::{clip, plural};
 use checker_history::application::{
-    APPLICATION_FAILED, APPLICATION_STALLED, END_OF_OUTPUT, OUTPUT,
+    APPLICATION_FAILED, APPLICATION_STALLED, END_OF_OUTPUT, OUTPUT, SAME_INPUT_MAX,
 };
 use harness_base::history::{Kind, Polled};
 use harness_base::payload::NUMBERED;
@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::process::Application;
-use crate::clients::{Outgoing, Reader, run_concurrently};
+use crate::clients::{LogReader, Outgoing, Reader, run_concurrently};
 use crate::traffic::consumers::{self, POLL};
 use crate::traffic::drain::{Waits, drain};
 use crate::traffic::{Clients, producers};
@@ -54,6 +54,14 @@ struct Shared(Arc<Mutex<Progress>>);
 impl Shared {
     fn get(&self) -> MutexGuard<'_, Progress> {
         harness_base::threads::lock(&self.0)
+    }
+
+    /// If many outputs all name one input: the partition and offset of the first, and the input.
+    fn sole_input(&self) -> Option<((i32, i64), i64)> {
+        let read = &self.get().read;
+        let &(partition, offset, number) = read.first()?;
+        let is_sole = read.len() >= SAME_INPUT_MAX && read.iter().all(|it| it.2 == number);
+        is_sole.then_some(((partition, offset), number?))
     }
 }
 
@@ -261,7 +269,18 @@ async fn follow(output: Clients, progress: Shared, application: Arc<Application>
         progress: progress.clone(),
     };
     while !output.stopping() {
-        follower.read(|_| output.stopping()).await;
+        follower
+            .read(|_| output.stopping() || progress.sole_input().is_some())
+            .await;
+        if let Some((at, number)) = progress.sole_input() {
+            let reader = LogReader::start(&output.settings, &output.topic, NUMBERED, &[at]);
+            let text = reader.ok().and_then(|it| it.next_text(RESPONSE_WITHIN));
+            let example = text
+                .map(|it| format!(", as in {}", clip(&it, 200)))
+                .unwrap_or_default();
+            let what = format!("all outputs name input {number} by their first integer{example}");
+            return application.give_up(APPLICATION_FAILED, &what, "put the input's number first");
+        }
         if follower.is_flooded() {
             let what = format!("the application wrote over {OUTPUTS_PER_INPUT} outputs per input");
             return application.give_up(APPLICATION_FAILED, &what, "does it read its own output?");

@@ -133,7 +133,7 @@ impl Producer {
         launcher.start(clients, &arguments, ("--producer.config", &own))
     }
 
-    fn complete(&self, clients: &Clients, process: Process, sends: Sends) -> Kind {
+    fn complete(&self, clients: &Clients, mut process: Process, sends: Sends) -> Kind {
         let (mut all, stats) = (sends.acknowledged, &clients.stats);
         let (acknowledged, unknown) = (all.len() as u64, sends.indeterminate.len() as u64);
         for sent in &all {
@@ -148,6 +148,15 @@ impl Producer {
         stats.unknown.fetch_add(unknown, Ordering::Relaxed);
         if acknowledged > 0 && !self.begun.swap(true, Ordering::Relaxed) {
             stats.begun.fetch_add(1, Ordering::Relaxed);
+        }
+        // In an indeterminate operation, only its offset shows that a message was acknowledged.
+        if unknown > 0 && all.iter().any(|it| it.offset.is_none()) {
+            all.sort_by_key(|sent| sent.value);
+            let acknowledged = Value::Sent(clients.topic.clone(), std::mem::take(&mut all));
+            clients.record(process, Kind::Ok, "send", acknowledged);
+            // They were sent in between, so they must not seem to follow.
+            process = clients.new_process();
+            clients.record(process, Kind::Invoke, "send", Value::Json(json!([])));
         }
         for value in sends.indeterminate {
             let offset = None;
