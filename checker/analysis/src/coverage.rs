@@ -49,6 +49,7 @@ impl Need {
             Need::LeaderEpochs => samples.any(|sample| sample.epoch.is_some()),
             Need::AcksAll => facts.acks == Acks::All,
             Need::LogStart => samples.any(|sample| sample.log_start.is_some()),
+            Need::Deletions => history.deletions().any(|it| it.op.outcome == Outcome::Ok),
             Need::KnownRetention => limits_deletion(facts),
             Need::LastStableOffset => samples.any(|sample| sample.last_stable.is_some()),
             Need::ReadCommitted => !history.reads_uncommitted(),

@@ -27,11 +27,15 @@ pub struct About {
     /// For missing messages: an ok poll had returned it before.
     pub was_read: bool,
     /// The type's usual excuse is known not to apply: a consumer's position moved without a
-    /// rebalance, a cycle has no ww edge, a lost message left a hole, or no EndTxn request can have
-    /// been late.
+    /// rebalance, a cycle has no ww edge, a lost message left a hole or had been committed, no
+    /// EndTxn request can have been late, or a broker neither crashed nor was replaced.
     pub inexcusable: bool,
     /// A transaction sent it.
     pub transactional: bool,
+    /// The event at which the missing message's send began; 0 if there is none.
+    pub sent: u32,
+    /// The event by which it was missing; `u32::MAX` if that is not known.
+    pub missed: u32,
     /// The event by which the missing message was stored; `u32::MAX` if there is none.
     pub stored: u32,
     /// The producer's epoch was bumped while the message was in flight, so no broker could
@@ -53,6 +57,10 @@ impl About {
     #[must_use]
     pub fn stored(self, stored: u32) -> About {
         About { stored, ..self }
+    }
+
+    pub(crate) fn missed(self, missed: u32) -> About {
+        About { missed, ..self }
     }
 
     /// Sets whether the usual excuse is known not to apply.
@@ -81,6 +89,8 @@ impl From<KeyId> for About {
             was_read: false,
             inexcusable: false,
             transactional: false,
+            sent: 0,
+            missed: u32::MAX,
             stored: u32::MAX,
             renewed: false,
         }

@@ -81,6 +81,7 @@ macro_rules! every_anomaly {
             wrongly_fenced: WronglyFenced;
             hanging_transaction: HangingTransaction;
             resurrected_key: ResurrectedKey;
+            log_start_regression: LogStartRegression;
             reader_stuck: ReaderStuck;
             missing_output: MissingOutput;
             duplicate_output: DuplicateOutput;

@@ -14,6 +14,7 @@ use checker_history::{Acks, History};
 
 use crate::Judge;
 use crate::definition::Tag;
+use crate::evidence::restarts::crashes;
 use crate::facts::{Dialect, Facts};
 use crate::findings::About;
 use crate::kind::Kind;
@@ -159,6 +160,7 @@ impl Profile {
                 "permitted by the protocol only before KIP-890, where an earlier transaction's \
                  EndTxn request may have arrived late"
             }
+            _ if self.id == ProfileId::OneCopy => "allowed only if a crash may have lost the copy",
             other => other.says(),
         };
         format!("{why} ({source}); {excuse}")
@@ -212,6 +214,9 @@ pub struct AppliedProfile {
     always_forbidden: Vec<Kind>,
     /// By key. A missing key has not been sampled yet.
     leader_changed: Vec<Changed>,
+    /// The events between which the only copy of a record may have been lost.
+    copy_lost: Vec<(u32, u32)>,
+    has_one_replica: bool,
     compacts: bool,
 }
 
@@ -281,6 +286,12 @@ impl AppliedProfile {
             before_kip_890: before_kip_890(history),
             always_forbidden,
             leader_changed: leader_changes(history),
+            copy_lost: if elects_uncleanly(history) {
+                vec![(0, u32::MAX)]
+            } else {
+                crashes(history)
+            },
+            has_one_replica: history.replication_factor() == Some(1),
             compacts: history.compacts() && !history.has_record_keys(),
         })
     }
@@ -289,6 +300,7 @@ impl AppliedProfile {
     #[must_use]
     pub fn while_it_runs(mut self) -> AppliedProfile {
         self.leader_changed.clear();
+        self.copy_lost = vec![(0, u32::MAX)];
         self
     }
 
@@ -336,14 +348,27 @@ impl Judge for AppliedProfile {
             Changed::Before(first_seen) => about.is_some_and(|about| about.stored < *first_seen),
         });
         let read = about.is_some_and(|about| about.was_read);
-        match self.profile.clause(kind).allowed {
+        // Neither a graceful shutdown nor a clean election loses the only copy.
+        let (sent, missed) = about.map_or((0, u32::MAX), |it| (it.sent, it.missed));
+        let crashed = self
+            .copy_lost
+            .iter()
+            .any(|&(from, to)| from <= missed && sent <= to);
+        let profile = match self.profile.id {
+            ProfileId::OneCopy if !crashed => &PROFILES[ProfileId::Safe as usize],
+            _ => self.profile,
+        };
+        let changed = changed && (crashed || !self.has_one_replica);
+        match profile.clause(kind).allowed {
             Allowed::Never => false,
             Allowed::Always => true,
             Allowed::Subscribed => self.subscribed,
             Allowed::Rebalanced => self.may_have_moved(about),
             Allowed::LeaderChangedOrRebalanced => changed || self.may_have_moved(about),
             Allowed::WriteDependencies => self.ww_deps,
-            Allowed::NotIsolated => !about.is_some_and(|about| about.inexcusable),
+            Allowed::NotIsolated | Allowed::CrashedOrReplaced => {
+                !about.is_some_and(|about| about.inexcusable)
+            }
             Allowed::NotIdempotent => !self.idempotent || about.is_some_and(|about| about.renewed),
             Allowed::ReadUncommitted => {
                 self.reads_uncommitted && about.is_none_or(|about| about.transactional)
@@ -370,6 +395,19 @@ pub fn before_kip_890(history: &History) -> bool {
     version
         .and_then(serde_json::Value::as_u64)
         .is_some_and(|version| version < 2)
+}
+
+/// Whether the settings let a replica outside the ISR become the leader.
+#[must_use]
+pub fn elects_uncleanly(history: &History) -> bool {
+    let of = |field: &str| {
+        history
+            .config
+            .get(field)?
+            .get("unclean.leader.election.enable")
+    };
+    let setting = of("topic-config").or_else(|| of("broker-config"));
+    setting.is_some_and(|it| *it == true || it == "true")
 }
 
 /// Whether consumers used subscribe, judging by the options, the settings, or their operations.

@@ -20,8 +20,8 @@ pub enum Allowed {
     NotIdempotent,
     /// A transaction sent the message, and consumers used read_uncommitted.
     ReadUncommitted,
-    /// The message was never delivered and left no hole, and its partition changed its leader (or
-    /// was not sampled).
+    /// The message was never delivered, is not known to have been committed, and left no hole, and
+    /// its partition changed its leader (or was not sampled).
     LeaderChangedUnread,
     /// The partition changed its leader (or was not sampled).
     LeaderChanged,
@@ -36,6 +36,8 @@ pub enum Allowed {
     /// the run's `transaction-version` is 0 or 1, and an earlier EndTxn request of that producer
     /// epoch may have arrived late.
     BeforeKip890,
+    /// The broker may have crashed since it had that state, or is not known to have had it.
+    CrashedOrReplaced,
 }
 
 impl Allowed {
@@ -54,12 +56,13 @@ impl Allowed {
             Allowed::NotIdempotent => "allowed without idempotence",
             Allowed::ReadUncommitted => "allowed under read_uncommitted",
             Allowed::LeaderChangedUnread => {
-                "allowed if the leader changed and no consumer polled it"
+                "allowed if the leader changed before it was committed or polled"
             }
             Allowed::LeaderChanged => "allowed if the leader changed",
             Allowed::LeaderChangedOrRebalanced => {
                 "allowed if the leader changed, or where a rebalance may explain it"
             }
+            Allowed::CrashedOrReplaced => "allowed after a crash, or on another leader",
             Allowed::Unread => "allowed if no consumer polled it",
             Allowed::UnlessStrictReads => "allowed without --strict-reads",
             Allowed::BeforeKip890 => "forbidden, but permitted by the protocol before KIP-890",

@@ -245,7 +245,7 @@ impl Builder {
         let before = self.history.runs.len();
         keep(&mut self.history, slice, |key| self.selection.keeps(key));
         let kept = self.history.runs.len() - before;
-        keeps_operation(function, slice.runs.len(), kept)
+        keeps_operation(&self.history, function, slice.runs.len(), kept)
     }
 
     fn detail_of(&self, id: u32) -> Option<Box<Detail>> {

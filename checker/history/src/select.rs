@@ -164,7 +164,7 @@ fn drop_keys(history: &mut History, kept: &[bool]) {
                 runs += 1;
             }
         }
-        if !keeps_operation(op.function, len as usize, runs - first) {
+        if !keeps_operation(history, op.function, len as usize, runs - first) {
             continue;
         }
         op.runs = (first as u32, (runs - first) as u32);
@@ -202,7 +202,19 @@ pub fn strip(detail: &mut Detail, keeps: impl Fn(KeyId) -> bool) {
     }
 }
 
-/// Whether an operation is kept, given that `kept` of its `runs` runs were.
-pub fn keeps_operation(function: Function, runs: usize, kept: usize) -> bool {
-    runs == 0 || kept > 0 || !function.is_data()
+/// Whether an operation is kept, given that `kept` of its `runs` runs were. In transaction version
+/// 1, the late requests of any transaction can end a later one, so every part needs them all.
+pub(crate) fn keeps_operation(
+    history: &History,
+    function: Function,
+    runs: usize,
+    kept: usize,
+) -> bool {
+    let version = || history.config.get("transaction-version")?.as_u64();
+    let is_transaction =
+        function == Function::Txn || function == Function::Send && history.in_transactions;
+    runs == 0
+        || kept > 0
+        || !function.is_data()
+        || is_transaction && matches!(version(), Some(0 | 1))
 }

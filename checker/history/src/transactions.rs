@@ -14,6 +14,12 @@ pub const UNANSWERED_COUNTS: &str = "unanswered-counts";
 pub const BY_TIME: &str = "by-time";
 /// The setting that holds the producers' `transaction.timeout.ms`.
 pub const TIMEOUT_MS: &str = "transaction-timeout-ms";
+/// The errors that say that a producer's id or epoch is no longer the current one.
+pub const FENCED: [&str; 3] = [
+    "PRODUCER_FENCED",
+    "INVALID_PRODUCER_EPOCH",
+    "INVALID_PRODUCER_ID_MAPPING",
+];
 
 impl History {
     /// The APIs of an operation's requests that got no response, and so may reach a broker at any

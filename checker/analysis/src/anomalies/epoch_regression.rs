@@ -1,15 +1,13 @@
 //! `epoch-regression`: one broker's leader epoch for a partition went back.
 //!
 //! Checked per broker, within one incarnation. Responses are not compared across a fault that may
-//! restart that broker (any broker, unless the fault kills brokers by id). Responses during a
+//! restart that broker (any broker, unless the fault names its brokers). Responses during a
 //! `restart` phase are ignored too, because the phase begins before the first broker stops.
 
-use checker_history::{FaultStage, History, NemesisStep};
-use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
-use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::evidence::restarts::Restarts;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
@@ -67,7 +65,7 @@ fn find(context: &Context, findings: &mut Findings) {
             let earlier = own.take(OWN_REACH).find(|earlier| {
                 earlier.sample.epoch > response.sample.epoch
                     && response.sample.epoch.is_some()
-                    && !restarts.any_between(earlier, response)
+                    && !restarts.any_of(response.sample.asked, earlier.invoked, response.completed)
             });
             if let Some(earlier) = earlier {
                 findings.add(Kind::EpochRegression, key, || {
@@ -88,98 +86,6 @@ fn find(context: &Context, findings: &mut Findings) {
 /// regression shows between neighbours.
 const REACH: usize = 4096;
 const OWN_REACH: usize = 64;
-
-/// Whether a fault leaves every broker process running.
-fn leaves_brokers_up(fault: &str) -> bool {
-    const SLOW: [&str; 12] = [
-        "delay-watermark",
-        "one-way",
-        "latency",
-        "reorder",
-        "loss",
-        "bandwidth",
-        "trickle",
-        "reset",
-        "half-open",
-        "cpu",
-        "memory",
-        "slow-disk",
-    ];
-    let words = [
-        "partition",
-        "pause",
-        "clock",
-        "client",
-        "response",
-        "request",
-    ];
-    SLOW.contains(&fault) || words.iter().any(|word| fault.contains(word))
-}
-
-/// The times at which a broker may have restarted.
-struct Restarts {
-    /// Fault steps, in ascending order.
-    moments: Vec<(u32, Targets)>,
-    /// Restart phases, and faults until they are known to have taken effect. Several brokers may
-    /// restart in such an interval.
-    intervals: Vec<(u32, u32, Targets)>,
-}
-
-/// The brokers that a fault targets; all of them if unspecified.
-#[derive(Clone)]
-struct Targets(Option<Vec<i64>>);
-
-impl Targets {
-    fn of(step: &NemesisStep) -> Targets {
-        // Other faults may hit more than their targets: a leader chase moves on to the next
-        // leaders.
-        let precise = ["kill", "pause"].contains(&step.fault.as_str());
-        let targets = step.targets.as_array();
-        let targets = targets.filter(|all| precise && !all.is_empty());
-        Targets(targets.and_then(|all| all.iter().map(Json::as_i64).collect()))
-    }
-
-    fn may_be(&self, broker: Option<i64>) -> bool {
-        let targeted = self.0.as_ref().zip(broker);
-        targeted.is_none_or(|(all, broker)| all.contains(&broker))
-    }
-}
-
-impl Restarts {
-    fn of(history: &History) -> Self {
-        let steps = history.nemesis.iter();
-        let steps = steps.filter(|step| !leaves_brokers_up(&step.fault));
-        let moments = steps.clone().map(|step| (step.at.seq, Targets::of(step)));
-        let mut moments: Vec<_> = moments.collect();
-        moments.sort_by_key(|&(at, _)| at);
-        let mut begun = FxHashMap::default();
-        let mut intervals: Vec<_> = history
-            .restarts()
-            .map(|(from, to)| (from, to.unwrap_or(u32::MAX), Targets(None)))
-            .collect();
-        for step in steps {
-            let fault = (&step.fault, &step.id);
-            if step.step == FaultStage::Asked {
-                begun.insert(fault, step.at.seq);
-            } else if let Some(asked) = begun.remove(&fault) {
-                intervals.push((asked, step.at.seq, Targets::of(step)));
-            }
-        }
-        Self { moments, intervals }
-    }
-
-    fn any_between(&self, earlier: &ListOffsetsResponse, later: &ListOffsetsResponse) -> bool {
-        let (from, to) = (earlier.invoked, later.completed);
-        let broker = later.sample.asked;
-        let next = self.moments.partition_point(|&(moment, _)| moment < from);
-        let between = self.moments[next..].iter();
-        let mut between = between.take_while(|&&(moment, _)| moment <= to);
-        let mut intervals = self.intervals.iter();
-        between.any(|(_, targets)| targets.may_be(broker))
-            || intervals
-                .any(|(begin, end, targets)| *begin <= to && *end >= from && targets.may_be(broker))
-    }
-}
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     regression_holds(raw, finding, [|sample| sample.epoch; 2])

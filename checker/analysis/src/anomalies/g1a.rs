@@ -63,8 +63,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Jepsen, Tag::Grave],
     needs: &[Need::Deliveries, Need::FailedSends],
     counted: Counted::Each(
-        "message was polled although its send had failed",
-        "messages were polled although their sends had failed",
+        "message of an aborted or failed write was polled",
+        "messages of aborted or failed writes were polled",
     ),
     picture: Picture::WrongMessage,
     ..InLogs::found_by(Search::Alone(find), recheck)
@@ -91,7 +91,11 @@ fn find(context: &Context, findings: &mut Findings) {
                 {
                     let about = blaming(facts, About::from(run.key), message.writer().as_slice());
                     findings.add(Kind::G1a, about, || {
-                        Details::new(facts.history)
+                        let mut details = Details::new(facts.history);
+                        if about.transactional && facts.dialect == Dialect::Own {
+                            details = details.json("aborted", true);
+                        }
+                        details
                             .key(run.key)
                             .value(message.value)
                             .op("writer", message.writer())
@@ -184,6 +188,13 @@ fn describe(witness: &Json) -> String {
             is("element"),
             is("writer"),
             micro_op(witness)
+        );
+    }
+    if has(witness, "aborted") {
+        let (reader, writer) = (is("reader"), is("writer"));
+        return format!(
+            "Operation {reader} read {}, of the aborted transaction {writer}.",
+            message(witness)
         );
     }
     format!(

@@ -168,8 +168,8 @@ fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let time = |name: &str| duration(witness[name].as_i64().unwrap_or(0));
     format!(
-        "the last stable offset of {} stayed at {} for {}, below the high watermark {}, although \
-         transactions time out after {} ({}).",
+        "the last stable offset of {} was still {}, {} after the high watermark had been {}, \
+         although transactions time out after {} ({}).",
         is("key"),
         is("lso"),
         time("waited"),

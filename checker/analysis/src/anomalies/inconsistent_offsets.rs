@@ -20,8 +20,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "inconsistent-offsets",
     title: "Two messages at one offset",
     meaning: "Different messages were seen at the same offset of the same partition.",
-    cause: "Two leaders wrote the same offsets, a replica kept messages that it should have \
-            truncated, or a consumer read above the high watermark.",
+    cause: "The log was truncated and written again, or a response had the wrong offset.",
     sketch: "offset 7: A  ·  offset 7: B",
     rank: 40,
     describe: Some(describe),
@@ -83,9 +82,13 @@ fn find(context: &Context, findings: &mut Findings) {
                 |message: &&Message| message.read() && key.first(message) == key.last(message);
             let delivered = messages.clone().filter(here).count();
             let stored = messages.filter_map(|message| Some(facts.history.op(message.writer()?)));
+            let sent = stored.clone().map(|writer| writer.invoked.seq).min();
+            let sent = sent
+                .filter(|_| !facts.history.has_late_invocations())
+                .unwrap_or(0);
             let stored = stored.map(|writer| writer.completed.seq).min();
             let about = About::message(key.key, delivered > 1).stored(stored.unwrap_or(u32::MAX));
-            findings.add(Kind::InconsistentOffsets, about, || {
+            findings.add(Kind::InconsistentOffsets, About { sent, ..about }, || {
                 Details::new(facts.history)
                     .key(key.key)
                     .json("offset", key.log.offsets.at(index))

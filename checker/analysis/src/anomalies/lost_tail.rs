@@ -37,7 +37,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     title: "Lost tails",
     meaning: "The log ends before a message that was acknowledged or polled, so its tail was \
               truncated.",
-    cause: "A replica that lacked the end of the log was elected leader.",
+    cause: "The end of the log was dropped in a restart or a failover.",
     sketch: "ack … 7 8 9  ·  log ends at 7",
     rank: 30,
     describe: Some(describe),

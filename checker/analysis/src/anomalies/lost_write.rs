@@ -34,8 +34,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     title: "Lost writes",
     meaning: "A message was acknowledged and consumers read past its offset, but no consumer ever \
               polled it.",
-    cause: "The leader acknowledged it before the ISR had it, or a replica without it was elected \
-            leader.",
+    cause: "It was acknowledged before it was safely stored, or it is stored and not served.",
     sketch: "ack 7  ·  read 5 6 _ 8 9",
     rank: 10,
     describe: Some(describe),
@@ -113,7 +112,8 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         lost.sort_by_key(|(_, message)| key.last(message));
         for (number, message) in lost {
             losses.add(key.key, number);
-            findings.add(Kind::LostWrite, about(facts, key.key, message), || {
+            let about = about(facts, key.key, message).missed(passed.seq);
+            findings.add(Kind::LostWrite, about, || {
                 let details = Details::new(facts.history);
                 (compaction.explain(facts, (key.key, number), details))
                     .key(key.key)

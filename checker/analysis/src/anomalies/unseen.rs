@@ -152,7 +152,12 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
     }
     let time = last.map_or(-1, |(_, op)| op.completed.time);
     let total = unseen.values().map(|values| values.len() as u64).sum();
-    let mut keys = unseen.keys().map(|&key| About::from(key));
+    let mut keys = unseen.iter().map(|(&key, values)| {
+        let of_key = facts.key(key);
+        let mut numbers = values.iter().filter_map(|it| of_key.find(*it));
+        let was_committed = |it| facts.was_committed_later(key, &of_key.messages[it as usize]);
+        About::from(key).inexcusable(numbers.any(was_committed))
+    });
     let most_severe = keys.find(|&about| !findings.allows(Kind::Unseen, about));
     let (counts, messages) = detail(facts, unseen, limit);
     findings.add_several(Kind::Unseen, total, most_severe, || {

@@ -41,7 +41,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     title: "Vanished messages",
     meaning: "A message was acknowledged or polled, but a later final read of its offset did not \
               return it.",
-    cause: "It was only in memory, or only on replicas that lost it in a restart or failover.",
+    cause: "It did not survive a restart or a failover, was deleted too early, or is not served.",
     sketch: "read 5 6 7 8  ·  after restart 5 6 _ 8",
     rank: 20,
     describe: Some(describe),
@@ -102,7 +102,7 @@ fn find(
             let again = of_key[missed + 1..]
                 .iter()
                 .any(|full_read| full_read.returned(number));
-            let about = about(facts, key.key, message);
+            let about = about(facts, key.key, message).missed(of_key[missed].completed);
             findings.add(Kind::Vanished, about, || {
                 detail(facts, &of_key[missed], (number, message), offset, again)
             });

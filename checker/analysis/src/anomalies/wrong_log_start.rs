@@ -255,10 +255,14 @@ mod tests {
     fn a_request_excuses_exactly_the_records_below_its_offset() {
         for types in [&["invoke", "ok"][..], &["invoke", "info"], &["invoke"]] {
             let deletion = deletion(types, "x", 1);
-            // It need not take effect, or last.
+            // It need not take effect, unless it was acknowledged.
             for start in [0, 1] {
                 let findings = after_deletion(&deletion, start, 0);
-                assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+                let is_back = start == 0 && types.contains(&"ok");
+                assert_eq!(
+                    names(&findings),
+                    is_back.then_some("log-start-regression").as_slice()
+                );
             }
             let lost = after_deletion(&deletion, 2, 0);
             assert_eq!(names(&lost), ["vanished"]);

@@ -13,6 +13,7 @@
 //! Only clients that record `unanswered` are checked.
 
 use checker_base::text::duration;
+use checker_history::transactions::FENCED;
 use checker_history::{History, Op, OpId, Outcome};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
@@ -66,13 +67,6 @@ const IN_LOGS: InLogs = InLogs {
     ),
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
-
-/// The errors that say that a producer's id or epoch is no longer the current one.
-const FENCED: [&str; 3] = [
-    "PRODUCER_FENCED",
-    "INVALID_PRODUCER_EPOCH",
-    "INVALID_PRODUCER_ID_MAPPING",
-];
 
 fn error_code<'h>(history: &'h History, op: &Op) -> Option<&'h str> {
     history.detail(op)?.error.as_ref()?.get("code")?.as_str()

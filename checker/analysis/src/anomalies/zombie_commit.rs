@@ -149,7 +149,7 @@ fn describe(witness: &Json) -> String {
     let key = is("key");
     format!(
         "member {} of group {} committed offset {} of {key} in generation {}, after another \
-         member had committed it in generation {} ({}).",
+         member had taken the partition over in generation {} ({}).",
         is("member"),
         is("group"),
         is("offset"),

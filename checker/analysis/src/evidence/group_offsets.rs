@@ -9,6 +9,7 @@
 //! The position at which a subscribed consumer resumes, after joining its group or being assigned a
 //! key, is evidence too: it is the committed offset, or the first record after it.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use checker_history::{
@@ -166,8 +167,8 @@ impl<'h> GroupOffsets<'h> {
                 all.add((group, key), entry);
             });
         }
-        for entries in all.by_group.values_mut() {
-            end_fenced_attempts(history, entries);
+        for ((_, key), entries) in &mut all.by_group {
+            end_fenced_attempts(history, *key, entries);
         }
         all.delivered
             .values_mut()
@@ -352,12 +353,13 @@ impl<'h> GroupOffsets<'h> {
     /// Whether a consumer that was assigned a key cannot legally have resumed at `first`. Its group
     /// is known to have committed before the rebalance began, and every offset that may have been
     /// committed before the consumer resumed leads elsewhere. `between` holds those two moments.
+    /// An offset below the log start may lead anywhere.
     pub fn lead_elsewhere(
         &self,
         facts: &Facts,
         (process, key): (ProcessId, KeyId),
         between: (u32, u32),
-        first: i64,
+        (log_start, first): (i64, i64),
     ) -> bool {
         let group = self.groups.get(process.at()).copied().flatten();
         let Some(group) = group else {
@@ -374,6 +376,15 @@ impl<'h> GroupOffsets<'h> {
             || self.unknown_between(0, between.1)
             || self.unknown_polls(group) < between.1
         {
+            return false;
+        }
+        let settled = recorded
+            .clone()
+            .filter(|it| known(it))
+            .map(|it| it.invoked)
+            .max();
+        let mut current = recorded.clone().filter(|it| Some(it.completed) > settled);
+        if log_start > 0 && current.any(|it| it.offset < log_start || !self.manual_commit) {
             return false;
         }
         // A consumer resumes at the first record at or after the committed offset.
@@ -401,7 +412,31 @@ impl<'h> GroupOffsets<'h> {
 /// An OffsetCommit that is still in transit can take effect only until its generation is fenced,
 /// which a successful commit of a later generation proves. In the consumer protocol (KIP-848), an
 /// old member epoch may stay valid while the member keeps the partition.
-fn end_fenced_attempts(history: &History, entries: &mut [Entry]) {
+fn end_fenced_attempts(history: &History, key: KeyId, entries: &mut [Entry]) {
+    // By process: each rebalance of the key, and the first poll that shows that it was assigned.
+    let moves = LazyCell::new(|| {
+        let mut moves: FxHashMap<ProcessId, Vec<(OpId, Option<OpId>)>> = FxHashMap::default();
+        for (id, op) in history.iter() {
+            let mut polled = history.runs_of(op, RunKind::Poll);
+            if history
+                .detail(op)
+                .is_some_and(|it| it.rebalanced.contains(&key))
+            {
+                moves.entry(op.process).or_default().push((id, None));
+            } else if polled.any(|run| run.key == key && run.len > 0)
+                && let Some((_, shown)) = moves.get_mut(&op.process).and_then(|it| it.last_mut())
+            {
+                shown.get_or_insert(id);
+            }
+        }
+        moves
+    });
+    let owner_since = |commit: OpId| {
+        let op = Some(history.op(commit)).filter(|it| it.function == Function::CommitOffsets)?;
+        let all = moves.get(&op.process)?;
+        let &(since, shown) = all[..all.partition_point(|it| it.0 <= commit)].last()?;
+        (shown? < commit).then(|| history.op(since))
+    };
     let is_classic = (history.config.get("group-protocol")).is_none_or(|it| it == "classic");
     let sender = |entry: &Entry| {
         let op = Some(history.op(entry.op)).filter(|it| it.function == Function::CommitOffsets)?;
@@ -410,14 +445,24 @@ fn end_fenced_attempts(history: &History, entries: &mut [Entry]) {
     };
     for at in 0..entries.len() {
         let late = entries[at];
-        let Some((generation, member)) = sender(&late).filter(|_| late.completed == u32::MAX)
-        else {
+        if late.completed != u32::MAX {
             continue;
+        }
+        let mut later = entries[at..]
+            .iter()
+            .filter(|it| it.proven && it.invoked > late.invoked);
+        let fence = match sender(&late) {
+            Some((generation, member)) => {
+                let fences = |(other, by)| other > generation && (is_classic || by != member);
+                later.find(|it| sender(it).is_some_and(fences))
+            }
+            // Without generations, a move of the partition to another member proves a rebalance.
+            None => owner_since(late.op).and_then(|_| {
+                let old = history.op(late.op);
+                let takes_over = |since: &Op| since.process != old.process && old.precedes(since);
+                later.find(|it| owner_since(it.op).is_some_and(takes_over))
+            }),
         };
-        let fence = entries[at..].iter().find(|later| {
-            let fences = |(other, by)| other > generation && (is_classic || by != member);
-            later.proven && later.invoked > late.invoked && sender(later).is_some_and(fences)
-        });
         entries[at].completed = fence.map_or(u32::MAX, |it| it.invoked);
     }
 }

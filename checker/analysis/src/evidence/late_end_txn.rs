@@ -97,8 +97,6 @@ impl LateEndTxn {
         let (mut late, mut by_producer) = (Self::default(), FxHashMap::default());
         for (id, op) in history.iter().filter(|(_, op)| op.transactional) {
             let left: &mut Requests = by_producer.entry(producer(history, op)).or_default();
-            // A part of a history lacks the transactions of other keys, and their requests.
-            *left = left.plus(End::Either, 2 * u64::from(history.partial));
             if left.0 != [0; 3] {
                 late.in_transit.insert(id, *left);
             }

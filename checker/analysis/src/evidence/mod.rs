@@ -1,6 +1,7 @@
 //! Evidence that several analyses need besides the facts, collected once. Nothing here reports a
 //! finding.
 
+pub mod committed;
 pub mod full_reads;
 pub mod group_offsets;
 pub mod jumps;
@@ -14,6 +15,7 @@ pub mod presence;
 pub mod reach;
 pub mod rebalances;
 pub mod reported_watermarks;
+pub mod restarts;
 pub mod retention;
 pub mod terms;
 pub mod timeouts;

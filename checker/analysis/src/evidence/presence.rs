@@ -44,7 +44,12 @@ pub(crate) fn about(facts: &Facts, key: KeyId, message: &Message) -> About {
     let writer = message.writer().map(|writer| facts.history.op(writer));
     let about = About::message(key, message.read_ok())
         .stored(writer.map_or(u32::MAX, |writer| writer.completed.seq))
-        .inexcusable(is_hole);
+        .inexcusable(is_hole || facts.was_committed_later(key, message));
+    let sent = writer.filter(|_| !facts.history.has_late_invocations());
+    let about = About {
+        sent: sent.map_or(0, |it| it.invoked.seq),
+        ..about
+    };
     blaming(facts, about, message.writer().as_slice())
 }
 

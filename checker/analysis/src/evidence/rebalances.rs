@@ -84,14 +84,14 @@ impl<'h> Rebalances<'h> {
         }
         let polled = to.completed.seq;
         // The committed offset may have been deleted; consumers then follow `auto.offset.reset`.
-        let gone = watermarks.of(step.key).deleted_below(polled) > Some(0);
-        let gone = gone || facts.history.compacts();
-        self.contiguous(facts, step) || !gone && self.led_elsewhere(facts, step)
+        let start = watermarks.of(step.key).deleted_below(polled).unwrap_or(0);
+        self.contiguous(facts, step)
+            || !facts.history.compacts() && self.led_elsewhere(facts, step, start)
     }
 
     /// Whether a rebalance occurred between two polls or during the later one, the group had
     /// committed before it, and no possibly committed offset leads to where the later poll starts.
-    fn led_elsewhere(&self, facts: &Facts<'h>, step: &Jump) -> bool {
+    fn led_elsewhere(&self, facts: &Facts<'h>, step: &Jump, log_start: i64) -> bool {
         let (from, to) = (facts.history.op(step.from_op), facts.history.op(step.to_op));
         let between = from.completed.seq + 1..=to.completed.seq;
         let mut disturbed = self.disturbed.get(&from.process).into_iter().flatten();
@@ -107,7 +107,7 @@ impl<'h> Rebalances<'h> {
         }
         let offsets = self.offsets.get_or_init(|| GroupOffsets::collect(facts));
         let moment = (self.began[moved], to.completed.seq);
-        offsets.lead_elsewhere(facts, (from.process, step.key), moment, first)
+        offsets.lead_elsewhere(facts, (from.process, step.key), moment, (log_start, first))
     }
 
     /// Whether nothing can have moved the consumer between two polls: its rebalances are recorded,

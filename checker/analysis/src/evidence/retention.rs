@@ -45,8 +45,7 @@ impl Retention {
         let topic = history.config.get("topic-config")?;
         let broker = history.config.get("broker-config").unwrap_or(&Json::Null);
         let excused = history.compacts() && !history.has_record_keys()
-            || history.unknown_functions.contains_key("delete-records")
-            || history.nemesis.iter().any(|step| step.fault == "clock");
+            || history.unknown_functions.contains_key("delete-records");
         if excused {
             return None;
         }
@@ -72,7 +71,7 @@ impl Retention {
         // Other applications' records in an existing topic may be of any size.
         let sent = history.config.get("topic").map_or(sent, |_| Some(i64::MAX));
         let accepted = limit(&[("max.message.bytes", 1), ("message.max.bytes", 1)]).flatten();
-        Some(Self {
+        let limits = Self {
             time: limit(&[
                 ("retention.ms", 1_000_000),
                 ("retention.minutes", 60_000_000_000),
@@ -81,7 +80,9 @@ impl Retention {
             bytes: limit(&[("retention.bytes", 1)])?,
             payload: sent.or(accepted).unwrap_or(MAX_MESSAGE_BYTES),
             clock_rate: rates.fold(1.0, f64::max),
-        })
+        };
+        // A broker measures age by its time of day, but no size.
+        (limits.time.is_none() || super::timeouts::has_steady_clocks(history)).then_some(limits)
     }
 
     /// Whether `retention.bytes` may delete any record at any time, because the history does not

@@ -29,6 +29,7 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
+use crate::evidence::committed::Committed;
 use crate::evidence::late_end_txn::{End, LateEndTxn};
 use log::LogBuilder;
 use numbering::Span;
@@ -203,6 +204,7 @@ pub struct Facts<'h> {
     /// By key, see [`Facts::in_transactions`].
     transactional: OnceLock<Vec<bool>>,
     late_end_txn: OnceLock<LateEndTxn>,
+    replicated: OnceLock<Committed>,
     /// By key, see [`Facts::last_read`].
     last_read: OnceLock<Vec<Option<u32>>>,
     compaction: OnceLock<Compaction>,
@@ -239,6 +241,7 @@ impl<'h> Facts<'h> {
             committed: Vec::new(),
             transactional: OnceLock::new(),
             late_end_txn: OnceLock::new(),
+            replicated: OnceLock::new(),
             last_read: OnceLock::new(),
             compaction: OnceLock::new(),
         };
@@ -274,6 +277,24 @@ impl<'h> Facts<'h> {
     pub(crate) fn late_end_txn(&self) -> Option<&LateEndTxn> {
         let derive = || LateEndTxn::of(self.history);
         (self.excuses_aborts).then(|| self.late_end_txn.get_or_init(derive))
+    }
+
+    /// Whether a message was acknowledged with acks=1, and is known to have been committed since.
+    pub(crate) fn was_committed_later(&self, key: KeyId, message: &Message) -> bool {
+        let (facts, history) = (self.key(key), self.history);
+        let writer = message
+            .writer()
+            .filter(|_| self.acks == Acks::Leader && message.sends == 1);
+        let Some(writer) = writer.filter(|_| facts.last(message) != NONE) else {
+            return false;
+        };
+        let sent = if history.has_late_invocations() {
+            0
+        } else {
+            history.op(writer).invoked.seq
+        };
+        let committed = self.replicated.get_or_init(|| Committed::of(history));
+        committed.holds(key, sent, facts.log.offsets.at(facts.last(message)))
     }
 
     /// Whether a late EndTxn may have ended this transaction against its client's decision.

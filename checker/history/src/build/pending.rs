@@ -184,7 +184,7 @@ pub(super) fn push_open(
     let runs = history.runs.len() as u32;
     keep(history, &pending.slice(), keeps);
     let kept = history.runs.len() - runs as usize;
-    if !keeps_operation(function, pending.runs.len(), kept) {
+    if !keeps_operation(history, function, pending.runs.len(), kept) {
         return;
     }
     history.ops.push(Op {

@@ -437,7 +437,7 @@ fn an_aborted_message_counts_once_however_often_it_is_read() {
     assert_sentence(
         &trial("one-aborted-message-counted-twice.jsonl"),
         1,
-        "1 message was polled",
+        "1 message of an aborted or failed write was polled",
     );
 }
 

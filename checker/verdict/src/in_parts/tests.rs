@@ -134,3 +134,24 @@ fn the_sentence_leads_with_the_more_severe_finding() {
     }
     assert_eq!(found(&verdict, Model::Kafka)[0], "1 deleted key came back");
 }
+
+#[test]
+fn a_part_knows_the_late_requests_of_transactions_on_other_keys() {
+    for (unanswered, is_excused) in [(r#""EndTxn""#, true), ("", false)] {
+        let config = r#""value":{"profile":"txn","transaction-version":1}"#;
+        let abort = r#""process":0,"type":"fail","f":"txn","value":[["send","y",1]]"#;
+        let whole = checker_history::script::script(&format!(
+            r#"{{"process":"sampler","type":"ok","f":"config",{config}}}
+               {{{abort},"unanswered":[{unanswered}]}}
+               0 ok txn x=1@0
+               0 ok txn x=2@2
+               1 ok poll x:2@2"#
+        ));
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        whole.write_to(&mut file).expect("a disk");
+        let only_x = Selection::new(usize::MAX, Some(["x".to_owned()].into_iter().collect()));
+        let (part, _) = checker_history::read::read_part(file.path(), only_x).expect("readable");
+        let verdict = crate::check(&part, &Options::default()).expect("a verdict");
+        assert_eq!(verdict.has(Kind::LostWrite), !is_excused);
+    }
+}

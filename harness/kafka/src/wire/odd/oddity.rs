@@ -71,7 +71,8 @@ impl Oddity {
     #[must_use]
     pub fn truths(self) -> &'static [&'static str] {
         match self {
-            Self::LaggingEnds => &["stale-watermark"],
+            // A consumer may have a record before its producer has the acknowledgement.
+            Self::LaggingEnds => &["stale-watermark", "visible-above-watermark"],
             Self::MovingStart => &["wrong-log-start"],
             // The second copy does not match the request that is in flight by then.
             Self::Twice => &["answers-mixed-up"],

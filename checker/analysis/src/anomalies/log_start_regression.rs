@@ -1,0 +1,141 @@
+//! `log-start-regression`: a leader reports a log start offset below an acknowledged DeleteRecords.
+//!
+//! Kafka responds once the live replicas have the new log start offset, and checkpoints it only
+//! from time to time and at a graceful shutdown (KIP-107). So a broker may forget it in a crash,
+//! and one that was down may be elected without it. There is no excuse for a broker that has the
+//! only replica, or was the last to report a higher one, and has not crashed since the request.
+//! Consecutive responses with the same log start offset are one finding.
+
+use checker_history::deletion::Deletion;
+use checker_history::{KeyId, Outcome};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::restarts::Restarts;
+use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::samples;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, rule};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "log-start-regression",
+    title: "Deleted records came back",
+    meaning: "ListOffsets returned a log start offset below that of an acknowledged DeleteRecords \
+              request.",
+    cause: "The log start offset is kept only in memory, or is derived from the first segment.",
+    sketch: "delete below 9  ·  log start offset 4",
+    rank: 105,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::CrashedOrReplaced,
+        "deleted records stay deleted, unless the broker crashes or another one takes over",
+        "KIP-107 (DeleteRecords)",
+    ),
+    guarantee: Some(Guarantee::Watermarks),
+    tags: &[Tag::Grave],
+    needs: &[Need::Deletions, Need::LogStart],
+    counted: Counted::Each(
+        "time deleted records came back",
+        "times deleted records came back",
+    ),
+    ..InLogs::found_by(Search::Alone(find), recheck)
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    // By key, each deletion that went further than all before it.
+    let mut deletions: FxHashMap<KeyId, Vec<Deletion>> = FxHashMap::default();
+    for deletion in history
+        .deletions()
+        .filter(|it| it.op.outcome == Outcome::Ok)
+    {
+        let of_key = deletions.entry(deletion.key).or_default();
+        if of_key.last().is_none_or(|it| it.before < deletion.before) {
+            of_key.push(deletion);
+        }
+    }
+    let crashes = Restarts::of(history).unclean();
+    for (key, responses) in context.watermarks.iter() {
+        let Some(deletions) = deletions.get(&key) else {
+            continue;
+        };
+        let (mut previous, mut reported) = (None::<&ListOffsetsResponse>, None);
+        for response in responses.answers.iter().filter(|it| !it.is_of_follower()) {
+            let is_current = previous.is_none_or(|it| it.term <= response.term);
+            let Some(start) = response.sample.log_start.filter(|_| is_current) else {
+                continue;
+            };
+            let (earlier, broker) = (previous.replace(response), response.sample.asked);
+            let done = deletions.partition_point(|it| it.op.completed.seq < response.invoked);
+            let Some(deletion) = deletions[..done].last().filter(|it| it.before > start) else {
+                continue;
+            };
+            let had_it = earlier.is_some_and(|it| {
+                broker.is_some()
+                    && it.sample.asked == broker
+                    && it.completed < response.invoked
+                    && it.sample.log_start == Some(deletion.before)
+            });
+            let is_inexcusable = (had_it || history.replication_factor() == Some(1))
+                && !crashes.any_of(broker, deletion.op.invoked.seq, response.completed);
+            if reported.is_some_and(|(at, worst)| at == start && worst >= is_inexcusable) {
+                continue;
+            }
+            reported = Some((start, is_inexcusable));
+            let about = About::from(key).inexcusable(is_inexcusable);
+            findings.add(Kind::LogStartRegression, about, || {
+                Details::new(history)
+                    .key(key)
+                    .json("from", deletion.before)
+                    .json("to", start)
+                    .json("asked", broker)
+                    .json(
+                        "ops",
+                        vec![deletion.op.index, history.op(response.sample.op).index],
+                    )
+                    .finish()
+            });
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let [request, response] = raw.ops(finding, "ops")[..] else {
+        return Err("it names two operations");
+    };
+    let (from, to) = (integer(finding, "from"), integer(finding, "to"));
+    let mut deletions = raw
+        .history
+        .deletions()
+        .filter(|it| it.op.index == request.index);
+    claim(
+        deletions.any(|it| (Some(it.key), Some(it.before)) == (finding.key, from)),
+        "the first deleted up to that offset",
+    )?;
+    claim(
+        request.outcome == Outcome::Ok && request.precedes(response),
+        "it was acknowledged before the second",
+    )?;
+    claim(
+        to < from && samples(raw, response, finding).any(|it| it.log_start == to),
+        "the second returned a lower log start offset",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let [key, from, to, broker] = ["key", "from", "to", "asked"].map(|it| field(witness, it));
+    format!(
+        "the records of {key} below offset {from} were deleted, and afterwards broker {broker} \
+         returned log start offset {to} ({}).",
+        operations_of(witness)
+    )
+}
