@@ -18,26 +18,37 @@ pub enum Blame {
     Application,
     /// They saw the brokers break a promise on which the application relies.
     Broker,
+    /// A late EndTxn request may have ended one of the application's transactions (KAFKA-17754).
+    Open,
 }
 
 impl Blame {
-    /// A cluster that does not recover explains an exit or a stall, but no wrong output.
-    pub(crate) fn of(kind: Kind, findings: &Findings) -> Self {
+    /// A cluster that does not recover explains an exit or a stall, but no wrong output. The
+    /// finding showed at the event `shown`.
+    pub(crate) fn of(kind: Kind, shown: u32, facts: &Facts, findings: &Findings) -> Self {
         let of_progress = matches!(kind, Kind::ApplicationFailed | Kind::ApplicationStalled);
         let explains = |it: Kind| !it.is_of_application() && (of_progress || !it.is(Tag::Liveness));
-        let is_explained = findings.forbidden().any(|(it, _)| explains(it))
-            || findings.allowed().any(|(it, _)| it.is(Tag::Loss));
-        match is_explained {
-            true => Self::Broker,
-            false => Self::Application,
+        // The history does not say which transaction version the application uses.
+        let mut steps = facts.history.nemesis.iter().filter(|it| it.at.seq < shown);
+        let may_be_late = kind != Kind::UnexpectedOutput && steps.any(delays_end_txn);
+        match () {
+            () if findings.forbidden().any(|(it, _)| explains(it)) => Self::Broker,
+            () if may_be_late => Self::Open,
+            () if findings.allowed().any(|(it, _)| it.is(Tag::Loss)) => Self::Broker,
+            () => Self::Application,
         }
     }
 
     pub(crate) fn sentence(self) -> &'static str {
         match self {
             Self::Application => {
-                "The application is to blame: the harness's own clients saw no failure of the \
-                 brokers that explains this."
+                "The application is to blame, unless the brokers failed only its requests: the \
+                 harness's own clients saw no failure that explains this."
+            }
+            Self::Open => {
+                "The blame is open: EndTxn requests were delayed or duplicated, and in \
+                 transaction version 1 a late one can end a correct application's next \
+                 transaction (KAFKA-17754)."
             }
             Self::Broker => {
                 "The broker is to blame: it failed the harness's own clients in this run, so \
@@ -45,6 +56,12 @@ impl Blame {
             }
         }
     }
+}
+
+/// Whether a step belongs to a fault that can make an EndTxn request arrive late.
+pub(crate) fn delays_end_txn(step: &checker_history::NemesisStep) -> bool {
+    ["delay-request", "duplicate-request"].contains(&step.fault.as_str())
+        && step.value["wire"]["request"] == "end-txn"
 }
 
 /// The acknowledged inputs of a pipeline.
@@ -86,6 +103,7 @@ pub(super) fn amend(
     verdict: Conclusion,
     facts: &Facts,
     findings: &Findings,
+    of_incident: Option<Blame>,
 ) -> String {
     let history = facts.history;
     let mut failures = findings
@@ -93,7 +111,10 @@ pub(super) fn amend(
         .filter(|(it, _)| it.is_of_application());
     match failures.next() {
         Some(_) if verdict == Conclusion::Infrastructure => return sentence,
-        Some((kind, _)) => return format!("{sentence} {}", Blame::of(kind, findings).sentence()),
+        Some((kind, _)) => {
+            let blame = of_incident.unwrap_or_else(|| Blame::of(kind, u32::MAX, facts, findings));
+            return format!("{sentence} {}", blame.sentence());
+        }
         None => {}
     }
     let finished = history.observed(APPLICATION_FINISHED).next();
@@ -192,6 +213,24 @@ mod tests {
         assert_eq!(verdict.verdict, Conclusion::Infrastructure);
         for claim in ["blame", "processed each"] {
             assert!(!verdict.sentence.contains(claim), "{}", verdict.sentence);
+        }
+    }
+
+    #[test]
+    fn the_blame_is_open_after_a_delayed_end_txn_request() {
+        for (fault, expected) in [
+            ("delay-request", Blame::Open),
+            ("drop-response", Blame::Application),
+        ] {
+            let wire = serde_json::json!({"request": "end-txn"});
+            let mut step = serde_json::json!({"process": "nemesis", "type": "info", "f": fault});
+            step["value"] = serde_json::json!({"fault": fault, "step": "effective", "wire": wire});
+            let verdict = judged(GAP, &format!("{POLLED}\n{step}"));
+            assert_eq!(blame(&verdict), Some(expected));
+            assert_eq!(
+                verdict.sentence.contains("KAFKA-17754"),
+                expected == Blame::Open
+            );
         }
     }
 }

@@ -166,18 +166,26 @@ pub fn conclude(
         findings,
         evidence,
         faults: &faults,
-        stories: &stories,
     };
     let incidents = match verdict {
         Conclusion::Invalid | Conclusion::Stalled => incident::incidents(&sources),
         _ => Vec::new(),
     };
-    let sentence = || application::amend(sentence::sentence(&summary), verdict, facts, findings);
+    let sentence = || {
+        application::amend(
+            sentence::sentence(&summary),
+            verdict,
+            facts,
+            findings,
+            incidents.iter().find_map(|it| it.blame),
+        )
+    };
+    let sentence = excerpt(history, &summary).unwrap_or_else(sentence);
     Verdict {
         schema: 1,
         incidents,
         verdict,
-        sentence: excerpt(history, &summary).unwrap_or_else(sentence),
+        sentence,
         anomalies: list(findings.forbidden(), usize::MAX),
         allowed: list(findings.allowed(), listed),
         excused: harmful(applied, findings),
@@ -351,6 +359,7 @@ fn count(facts: &Facts, evidence: &Evidence) -> Counts {
             .iter()
             .map(|(_, key)| key.epochs_begun(restart))
             .sum(),
+        transactions: crate::Transactions::of(history),
         ..client_counts(history)
     }
 }

@@ -23,6 +23,7 @@ pub mod settings;
 pub mod story;
 mod testbed;
 mod topic_changes;
+mod transactions;
 mod unfinished;
 mod vacuity;
 
@@ -38,6 +39,7 @@ pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
 pub use faults::{Fault, fault_count, fault_label, fault_name, timeline};
 pub use incident::{Incident, Step};
+pub use transactions::Transactions;
 
 /// The overall result of a run. If several apply, the first in this order is reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -118,6 +120,9 @@ pub struct Counts {
     /// Observed leader epoch increases, over all keys, before the final restart of all brokers.
     #[serde(default)]
     pub leader_changes: u64,
+    /// How the transactions ended, if there were any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transactions: Option<Transactions>,
 }
 
 /// A requirement that a run must meet for its verdict to prove anything.

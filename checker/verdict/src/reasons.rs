@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, KeyFacts, Message, NONE};
 use checker_analysis::{Evidence, Findings, Kind, retention};
-use checker_base::text::{clip, duration, in_words};
+use checker_base::text::{clip, duration, in_words, moment};
 use checker_history::observation::{RECOVERED, THROTTLED, THROTTLED_CODE};
 use checker_history::{Function, History, Op, Outcome};
 use serde_json::Value as Json;
@@ -155,7 +155,7 @@ fn open_transaction(facts: &Facts, evidence: &Evidence) -> Option<String> {
         let since = time(same.last()?.sample.op);
         let stayed = match time(last.op) - since {
             lasted if lasted > 0 && since >= 0 => {
-                format!("stayed at {stable} for {}", duration(lasted))
+                format!("stayed at {stable} from {} on", moment(since))
             }
             _ => format!("is {stable}"),
         };

@@ -34,6 +34,14 @@ pub(super) fn sentence(summary: &Summary) -> String {
             summary.because.join("; ")
         );
     }
+    if summary.verdict == Conclusion::Valid {
+        text.extend(
+            summary
+                .counts
+                .transactions
+                .map(crate::Transactions::sentence),
+        );
+    }
     if !summary.late_end_txn.is_empty() && summary.verdict == Conclusion::Valid {
         text += &format!(
             " The run met a known flaw of transaction version 1, in which a late EndTxn request \
@@ -244,7 +252,7 @@ fn allowed(summary: &Summary) -> Vec<String> {
     parts
 }
 
-fn joined(parts: &[String]) -> String {
+pub(crate) fn joined(parts: &[String]) -> String {
     match parts {
         [] => "nothing".to_owned(),
         [one] => one.clone(),

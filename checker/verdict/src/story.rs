@@ -12,7 +12,7 @@ use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, Message, NONE};
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::clip;
-use checker_history::{KeyId, Op, Outcome, RunKind, Value};
+use checker_history::{KeyId, Op, OpId, Outcome, RunKind, Value};
 
 use crate::faults::{Fault, faults};
 use crate::{Evidence as Piece, Story, Whereabouts};
@@ -106,6 +106,14 @@ pub fn trace(
         pieces_max: TRACE_PIECES_MAX,
     };
     builder.story(&subject, fetches.pieces(facts.history, 0))
+}
+
+/// For each of these distinct messages, the polls that returned it and those that read past it.
+pub(crate) fn polls_of(facts: &Facts, messages: &[(KeyId, u32)]) -> Vec<(Vec<OpId>, Vec<OpId>)> {
+    let subjects = Vec::from_iter(messages.iter().map(|it| subject(facts, None, it.0, it.1)));
+    Fetches::of(facts, &subjects, TRACE_PIECES_MAX)
+        .into_polls()
+        .collect()
 }
 
 fn subject(facts: &Facts, kind: Option<Kind>, key: KeyId, number: u32) -> Subject {
@@ -290,7 +298,7 @@ impl StoryBuilder<'_, '_> {
                          read_committed consumers (high watermark {watermark})"
                     ),
                     (None, None, true) => {
-                        format!("returned high watermark {watermark}{epoch}, which includes it")
+                        format!("returned high watermark {watermark}{epoch}, above its offset")
                     }
                     (None, None, false) => {
                         format!("returned high watermark {watermark}{epoch}, which excludes it")
@@ -343,7 +351,15 @@ impl StoryBuilder<'_, '_> {
 
     fn faults_met(&self, message: &Message) -> Vec<(u32, Piece)> {
         let mut pieces = Vec::new();
-        for fault in self.faults_of(message) {
+        // What takes a message away often comes right after its acknowledgement.
+        let sent = message
+            .writer()
+            .map(|id| self.facts.history.op(id).completed.seq);
+        let next = self
+            .faults
+            .iter()
+            .find(|it| !it.skipped && it.asked > sent.unwrap_or(u32::MAX));
+        for fault in self.faults_of(message).chain(next) {
             let mut add = |seq: Option<u32>, time: Option<i64>, says: &str| {
                 if let (Some(seq), Some(time)) = (seq, time) {
                     let piece = Piece {
@@ -358,7 +374,8 @@ impl StoryBuilder<'_, '_> {
                 }
             };
             add(fault.effective, fault.window.effective, "took effect");
-            add(fault.verified, fault.window.verified, "was healed");
+            let time = fault.window.healed.or(fault.window.verified);
+            add(fault.healed.or(fault.verified), time, "was healed");
         }
         pieces
     }
@@ -380,9 +397,13 @@ impl StoryBuilder<'_, '_> {
         let at = subject
             .offset
             .map_or(String::new(), |offset| format!(" at offset {offset}"));
+        let is_committed = |op| history.op(op).transactional && self.facts.must_have_committed(op);
         let how = match (message.acknowledged(), message.read()) {
             (true, _) => "acknowledged",
             (false, true) => "delivered",
+            (false, false) if message.writer().is_some_and(is_committed) => {
+                "written by a partly visible transaction"
+            }
             (false, false) => "sent but never acknowledged",
         };
         let mut text = format!("Message {value} of {key} was {how}{at}");

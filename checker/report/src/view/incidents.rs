@@ -14,7 +14,8 @@ pub(super) struct IncidentView {
     pub headline: String,
     /// The time of each step, and its sentence.
     pub steps: Vec<(String, String)>,
-    pub likely_cause: String,
+    /// Labelled sentences.
+    pub cause: Vec<(&'static str, String)>,
     /// SVG; empty if the history has no times.
     pub picture: String,
     /// The id and the title of each card that has some of its evidence.
@@ -33,7 +34,7 @@ pub(super) fn incidents(facts: &Facts<'_>, attention: &Attention) -> Vec<Inciden
         IncidentView {
             headline: capitalised(&clip(&incident.headline, 300)),
             steps: steps.collect(),
-            likely_cause: clip(&incident.likely_cause, 600),
+            cause: Vec::from_iter(incident.cause().iter().map(|it| (it.0, clip(&it.1, 600)))),
             picture: picture.unwrap_or_default(),
             evidence: Vec::from_iter(cards.map(|it| (it.id.clone(), it.title.clone()))),
         }

@@ -5,7 +5,7 @@ use checker_analysis::Kind;
 use checker_analysis::anomalies::sentence;
 
 use super::Sources;
-use super::draft::{Draft, plural};
+use super::draft::{Draft, What, plural};
 use super::faults::Scope;
 use super::groups::{Group, Member};
 use crate::Blame;
@@ -15,7 +15,7 @@ use crate::phrase::phrase;
 const STEPS_MAX: usize = 6;
 
 pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
-    let (lead, (from, to)) = (group.lead(), group.span());
+    let (lead, (_, to)) = (group.lead(), group.span());
     let count: i64 = group
         .members
         .iter()
@@ -23,9 +23,9 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
         .sum();
     let records = plural(count.unsigned_abs(), "record", "records");
     let observed = lead.details["message"].as_str();
-    let blame = Blame::of(lead.kind, sources.findings);
+    let blame = Blame::of(lead.kind, lead.to.seq, sources.facts, sources.findings);
     let what = match lead.kind {
-        _ if blame == Blame::Broker => phrase(lead.kind, count.unsigned_abs()),
+        _ if blame != Blame::Application => phrase(lead.kind, count.unsigned_abs()),
         Kind::MissingOutput => format!("the application lost {records}"),
         Kind::DuplicateOutput => format!("the application duplicated {records}"),
         Kind::ReorderedOutput => format!("the application reordered {records}"),
@@ -41,26 +41,26 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
         let ranges = plural(more as u64, "more range", "more ranges");
         steps.push((to, format!("The same happened to {ranges} of inputs.")));
     }
-    let cause = match blame {
-        Blame::Application => lead.kind.definition().cause,
-        Blame::Broker => "A failure of the brokers in this run, which the verdict lists too.",
-    };
     Draft {
-        what: vec![what, lead.kind.definition().title.to_lowercase()],
+        what: What::Worded(vec![what, lead.kind.definition().title.to_lowercase()]),
+        count: count.unsigned_abs(),
         steps,
         scope: Scope {
-            from,
-            to,
+            // A fault after the first finding cannot be what they have in common.
+            from: lead.from,
+            to: lead.to,
             change: None,
             brokers: Vec::new(),
             lingers: matches!(
                 lead.kind,
                 Kind::ApplicationFailed | Kind::ApplicationStalled
             ),
+            spans_restart: false,
             follows_restart: false,
         },
         offsets: None,
-        cause: Box::new(move |_| cause.to_owned()),
+        writer: None,
+        rewrite: None,
     }
 }
 

@@ -1,19 +1,11 @@
-//! An incident while it is being told. Finishing it adds the faults and the headline.
+//! The story of one group of findings, before it has its faults, its cause and its headline.
 
-use std::collections::BTreeMap;
+use checker_base::text::clip;
+use checker_history::{History, KeyId, Moment, OpId};
 
-use checker_analysis::Kind;
-use checker_base::text::{capitalised, clip};
-use checker_history::{History, KeyId, Moment};
-
-use super::faults::{self, Scope, Suspect};
-use super::groups::Group;
-use super::{Incident, Sources, Step};
-use crate::Blame;
+use super::faults::Scope;
+use super::records::{Fate, Rewrite};
 use crate::phrase::grouped;
-
-/// The verdict's word makes it 20.
-const HEADLINE_WORDS: usize = 19;
 
 /// A step that comes after all others, and has no time.
 pub(super) const OUTCOME: Moment = Moment {
@@ -21,109 +13,36 @@ pub(super) const OUTCOME: Moment = Moment {
     time: -1,
 };
 
-type Cause = Box<dyn FnOnce(&[Suspect]) -> String>;
+/// What a headline says has happened.
+#[derive(PartialEq, Eq)]
+pub(super) enum What {
+    /// `3 NOUNs of partition 1 were VERB`.
+    Records {
+        noun: &'static str,
+        verb: &'static str,
+    },
+    /// A number of findings like the leading one, which may be only some of them.
+    Findings { is_exact: bool },
+    /// The best wording, and then ever shorter ones.
+    Worded(Vec<String>),
+}
 
 pub(super) struct Draft {
-    /// What happened, as a clause: the best wording first, and then ever shorter ones.
-    pub what: Vec<String>,
+    pub what: What,
+    /// The number of records or findings.
+    pub count: u64,
     pub steps: Vec<(Moment, String)>,
     pub scope: Scope,
     pub offsets: Option<(i64, i64)>,
-    /// Derives the likely cause from the faults around it.
-    pub cause: Cause,
+    /// The send or transaction that it is about.
+    pub writer: Option<OpId>,
+    pub rewrite: Option<Rewrite>,
 }
 
 impl Draft {
-    pub fn finish(mut self, sources: &Sources, group: &Group) -> Incident {
-        let restart = faults::restart(sources).filter(|_| self.scope.follows_restart);
-        let suspects = match restart {
-            Some(_) => Vec::new(),
-            None => faults::around(sources, group, &self.scope),
-        };
-        let mut steps = Vec::from_iter(suspects.iter().map(|it| (it.began(), it.sentence())));
-        steps.extend(restart.map(|at| (at, "All brokers were restarted.".to_owned())));
-        steps.append(&mut self.steps);
-        steps.sort_by_key(|(at, _)| at.seq);
-        let time = |at: Moment| (at.time >= 0).then_some(at.time);
-        let step = |(at, says): (Moment, String)| Step {
-            time: time(at),
-            says: capitalised(&says),
-        };
-        let (keys, lead) = (sources.facts.history.keys(), group.lead().kind);
-        Incident {
-            headline: self.headline(suspects.first(), !sources.faults.is_empty()),
-            story: steps.into_iter().map(step).collect(),
-            likely_cause: (self.cause)(&suspects) + of_cleaner(sources, group),
-            key: group.key.map(|key| keys.name(key).to_owned()),
-            offsets: self.offsets,
-            from: time(self.scope.from),
-            to: time(self.scope.to),
-            brokers: self.scope.brokers,
-            faults: Vec::from_iter(suspects.iter().map(|it| it.fault.window.id.clone())),
-            findings: first_findings(group),
-            blame: (lead.is_of_application()).then(|| Blame::of(lead, sources.findings)),
-        }
+    pub fn fate(&self) -> Option<Fate> {
+        self.rewrite.as_ref()?.fate()
     }
-
-    fn headline(&self, suspect: Option<&Suspect>, has_faults: bool) -> String {
-        let when = |with_target| match suspect {
-            Some(it) if it.is_in_effect && self.scope.change.is_none() => {
-                format!(" during {}", it.name(with_target))
-            }
-            Some(it) => format!(" after {}", it.name(with_target)),
-            None if self.scope.follows_restart => " after the restart of all brokers".to_owned(),
-            None if has_faults => ", with no fault in effect".to_owned(),
-            None => String::new(),
-        };
-        let endings = [when(true), when(false)];
-        let wordings = self.what.iter().flat_map(|what| {
-            let endings = endings.iter();
-            endings.map(move |when| format!("{what}{when}."))
-        });
-        let mut words = Vec::new();
-        for wording in wordings {
-            words = wording.split_whitespace().map(str::to_owned).collect();
-            if words.len() <= HEADLINE_WORDS {
-                return words.join(" ");
-            }
-        }
-        words.truncate(HEADLINE_WORDS);
-        words.join(" ") + "…"
-    }
-}
-
-/// What a cleaner can have to do with an incident in a compacted log.
-fn of_cleaner(sources: &Sources, group: &Group) -> &'static str {
-    let (lead, is_set) = (group.lead(), |name| !group.lead().details[name].is_null());
-    match lead.kind {
-        _ if !sources.facts.compaction().is_judged() => "",
-        Kind::G1a | Kind::TornTransaction | Kind::HangingTransaction => {
-            " Or compaction removed a transaction marker before every replica had it, or before \
-             its data."
-        }
-        Kind::ResurrectedKey => "",
-        _ if is_set("tombstone") => " Or the cleaner removed a tombstone before it had expired.",
-        _ if is_set("failed-successor") => {
-            " Or the cleaner let a write that was not committed replace the key's latest value."
-        }
-        _ if is_set("record-key") => " Or the cleaner removed the latest value of a key.",
-        _ => "",
-    }
-}
-
-fn first_findings(group: &Group) -> Vec<String> {
-    let (mut first, lead) = (BTreeMap::new(), group.lead().kind);
-    for member in &group.members {
-        let kind = member.kind;
-        let order = (kind != lead, kind);
-        if let Some(number) = member.number {
-            first.entry(order).or_insert(number);
-        }
-    }
-    let names = first
-        .iter()
-        .map(|(order, number)| format!("{}/{number}", order.1.name()));
-    names.collect()
 }
 
 /// `partition 3`, or with the whole key if that number is ambiguous.

@@ -8,7 +8,7 @@ use checker_history::{FaultStage, Moment};
 use serde_json::Value as Json;
 
 use super::Sources;
-use super::groups::Group;
+use super::groups::{Family, Group};
 use super::leaders::Change;
 use crate::faults::{Fault, fault_name, interrupting, is_of};
 
@@ -37,7 +37,9 @@ pub(super) struct Scope {
     pub brokers: Vec<i64>,
     /// Whether the incident may show any time after its fault.
     pub lingers: bool,
-    /// Whether the run's final restart of all brokers brought it about, and no fault.
+    /// Whether it showed only after the run's final restart of all brokers.
+    pub spans_restart: bool,
+    /// Whether all was well between the last fault and that restart.
     pub follows_restart: bool,
 }
 
@@ -63,15 +65,7 @@ pub(super) fn around<'a>(sources: &Sources<'a>, group: &Group, scope: &Scope) ->
     // Whatever deposed the old leader was at work after its last response.
     let from = scope.change.map_or(scope.from.seq, |it| it.old.last.seq);
     let from = from.min(scope.from.seq);
-    let suspect = |fault: &'a Fault| {
-        let mut steps = fault.steps(sources.facts.history);
-        let step = steps.find(|it| it.step == FaultStage::Effective);
-        Suspect {
-            fault,
-            value: step.map_or(&Json::Null, |it| &it.value),
-            is_in_effect: fault.healed.unwrap_or(fault.end()) >= scope.to.seq,
-        }
-    };
+    let suspect = |fault| Suspect::of(sources, fault, scope.to.seq);
     let overlapping = began.clone().filter(|it| it.end() >= from);
     let mut suspects = Vec::from_iter(overlapping.map(suspect));
     if suspects.is_empty() {
@@ -103,7 +97,51 @@ fn brokers_of(fault: &Fault) -> Vec<i64> {
     targets.filter_map(Json::as_i64).collect()
 }
 
-impl Suspect<'_> {
+impl<'a> Suspect<'a> {
+    /// `shown` is the event at which the incident showed.
+    pub fn of(sources: &Sources<'a>, fault: &'a Fault, shown: u32) -> Self {
+        let mut steps = fault.steps(sources.facts.history);
+        let step = steps.find(|it| it.step == FaultStage::Effective);
+        Suspect {
+            fault,
+            value: step.map_or(&Json::Null, |it| &it.value),
+            is_in_effect: fault.healed.unwrap_or(fault.end()) >= shown,
+        }
+    }
+
+    pub fn is(&self, kinds: &[&str]) -> bool {
+        is_of(&self.fault.window.fault, kinds)
+    }
+
+    pub fn is_crash(&self) -> bool {
+        (self.is_power_loss() || self.is(&["kill", "chase"])) && !self.is_of_service()
+    }
+
+    /// Whether it ends a broker's process.
+    pub fn is_restart(&self) -> bool {
+        self.is_crash() || self.is(&["stop", "rolling-restart"]) && !self.is_of_service()
+    }
+
+    pub fn is_of_service(&self) -> bool {
+        let mut targets = self.fault.window.targets.as_array().into_iter().flatten();
+        targets.any(Json::is_string) && !self.fault.is_of_application()
+    }
+
+    /// Whether it kept a follower from fetching from a leader. `None` stands for any broker.
+    pub fn separates(&self, leader: Option<i64>, follower: Option<i64>) -> bool {
+        let is = |wanted: Option<i64>, it: &Json| wanted.is_none_or(|id| *it == id);
+        let joins = |a: &Json, b: &Json| is(leader, a) && is(follower, b);
+        let mut links = self.value["links"].as_array().into_iter().flatten();
+        let mut spared = self.value["spares"].as_array().into_iter().flatten();
+        let is_cut = links.any(|it| joins(&it[0], &it[1]) || joins(&it[1], &it[0]));
+        let is_hit = self
+            .brokers()
+            .iter()
+            .any(|it| Some(*it) != leader && is(follower, &(*it).into()));
+        is_cut && !self.is_only("controller") && !spared.any(|it| it == "replication")
+            || is_hit && (self.is_restart() || self.is(&["pause"]))
+    }
+
     pub fn brokers(&self) -> Vec<i64> {
         brokers_of(self.fault)
     }
@@ -163,11 +201,13 @@ impl Suspect<'_> {
     /// `prime` is the one that deposed the leader, or interrupted the application.
     fn weight(&self, group: &Group, scope: &Scope, prime: Option<u32>) -> (u8, usize, u32) {
         let (fault, targets) = (self.fault, self.brokers());
+        let is_later_crash = self.is_crash() && fault.healed >= Some(scope.from.seq);
         let role = match scope.change {
             Some(it) if fault.asked > it.new.first.seq => 0,
             Some(it) if self.is_power_loss() && targets.contains(&it.new.broker) => 4,
             _ if prime == Some(fault.asked) => 3,
             Some(it) if self.cuts_replication_of(it.new.broker) => 2,
+            None if is_later_crash && group.family() == Family::Rewrite => 2,
             _ => u8::from(scope.brokers.iter().any(|it| targets.contains(it))),
         };
         let members = group.members.iter().filter(|_| scope.change.is_none());

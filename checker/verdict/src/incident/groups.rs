@@ -11,7 +11,7 @@ use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, NONE};
 use checker_analysis::wording::points_at;
 use checker_analysis::{Finding, Kind};
-use checker_history::{Function, History, KeyId, Moment, Op};
+use checker_history::{Function, History, KeyId, Moment, Op, OpId};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
@@ -57,6 +57,12 @@ pub(super) struct Member {
     pub offsets: Option<(i64, i64)>,
     pub from: Moment,
     pub to: Moment,
+    /// The operations that it names.
+    pub ops: Vec<OpId>,
+    /// When the last of them completed.
+    pub shown: Option<Moment>,
+    /// Whether a finding of another type explains it.
+    pub is_effect: bool,
 }
 
 impl Member {
@@ -73,11 +79,21 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// The first finding of the most severe type.
+    /// The first finding of the most severe type that no other explains.
     pub fn lead(&self) -> &Member {
         let rank = |member: &&Member| {
             let is_rewrite = Family::of(member.kind) == Family::Rewrite;
-            (!is_rewrite, member.kind)
+            // Of wrong high watermarks, the first says most.
+            let is_watermark = Family::of(member.kind) == Family::Watermark;
+            (
+                member.is_effect,
+                !is_rewrite,
+                if is_watermark {
+                    Kind::StaleWatermark
+                } else {
+                    member.kind
+                },
+            )
         };
         let lead = self.members.iter().min_by_key(rank);
         lead.unwrap_or(&self.members[0])
@@ -106,7 +122,9 @@ impl Group {
 pub(super) fn of(sources: &Sources) -> Vec<Group> {
     let mut by_key: BTreeMap<Option<KeyId>, Vec<Member>> = BTreeMap::new();
     let mut of_application = Vec::new();
-    for (key, member) in members(sources) {
+    let mut all = members(sources);
+    super::effects::mark(sources, &mut all);
+    for (key, member) in all {
         if member.kind.is_of_application() {
             of_application.push(member)
         } else {
@@ -136,7 +154,7 @@ pub(super) fn of(sources: &Sources) -> Vec<Group> {
         } else {
             lead.to
         };
-        (rank, at.seq)
+        (lead.is_effect, rank, at.seq)
     });
     groups
 }
@@ -228,9 +246,9 @@ fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
     });
     let listed = Vec::from_iter(listed);
     let named = listed.iter().flat_map(|(.., details)| points_at(details));
-    let mut ops: FxHashMap<i64, Option<&Op>> = named.map(|index| (index, None)).collect();
-    for op in facts.history.ops() {
-        ops.entry(op.index).and_modify(|slot| *slot = Some(op));
+    let mut ops: FxHashMap<i64, Option<OpId>> = named.map(|index| (index, None)).collect();
+    for (id, op) in facts.history.iter() {
+        ops.entry(op.index).and_modify(|slot| *slot = Some(id));
     }
     let mut members = Vec::new();
     for (kind, number, finding, details) in listed {
@@ -238,7 +256,9 @@ fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
             .key
             .or_else(|| key_in_message(facts.history, kind, &details));
         let message = key.and_then(|key| message_of(facts, key, finding));
-        let named = points_at(&details).into_iter().filter_map(|it| ops[&it]);
+        let ids = Vec::from_iter(points_at(&details).into_iter().filter_map(|it| ops[&it]));
+        let named = ids.iter().map(|it| facts.history.op(*it));
+        let shown = named.clone().map(|it| it.completed).max_by_key(|it| it.seq);
         // These come long after the event that they reveal.
         let is_timely = |op: &&Op| {
             Family::of(kind) != Family::Rewrite
@@ -255,7 +275,7 @@ fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
         };
         let named = Vec::from_iter(named.filter(is_timely).filter(is_cause));
         let mut member = member(facts, (kind, details), key.zip(message), named);
-        member.number = Some(number);
+        (member.number, member.ops, member.shown) = (Some(number), ids, shown);
         members.push((key, member));
     }
     members.extend(unlisted_losses(sources));
@@ -318,6 +338,9 @@ fn member<'h>(
     Member {
         kind,
         number: None,
+        ops: Vec::new(),
+        shown: None,
+        is_effect: false,
         message: message.map(|(_, number)| number),
         offsets: offsets(kind, &details, offset),
         from: moments.clone().min_by_key(|it| it.seq).unwrap_or(end),
@@ -333,6 +356,7 @@ fn offsets(kind: Kind, details: &Json, of_message: Option<i64>) -> Option<(i64, 
             field("high-watermark").zip(field("offset"))
         }
         Kind::ReadPastLso | Kind::SearchPastLso => field("lso").zip(field("offset")),
+        Kind::LogStartRegression => None,
         Kind::HangingTransaction => field("lso").map(|it| (it, it)),
         Kind::WatermarkRegression => field("to").zip(field("from").map(|it| it.saturating_sub(1))),
         // A group's offsets say nothing about the records that are there.

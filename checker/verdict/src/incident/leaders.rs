@@ -1,17 +1,32 @@
 //! The leaders of one partition over time, as ListOffsets responses show them.
 
 use checker_analysis::{Term, leader_terms};
-use checker_history::{KeyId, Moment};
+use checker_history::{History, KeyId, Moment};
 
 use super::Sources;
 
 /// A leader that is first sampled later than this after an event had no part in it.
 const SAMPLED_WITHIN_NS: i64 = 3_000_000_000;
 
+pub(super) fn has_one_replica(history: &History) -> bool {
+    let brokers = history.config.get("brokers");
+    history
+        .replication_factor()
+        .map_or(brokers.is_some_and(|it| *it == 1), |it| it == 1)
+}
+
 /// The terms of one partition, in ascending order.
 pub(super) struct Leaders(Vec<Term>);
 
 impl Leaders {
+    /// Without replicas there are no elections, even if several brokers respond in turn.
+    pub fn is_replicated(&self, history: &History) -> bool {
+        let elected = |it: &[Term]| it[0].broker != it[1].broker && it[1].epoch.is_some();
+        history
+            .replication_factor()
+            .map_or_else(|| self.0.windows(2).any(elected), |it| it > 1)
+    }
+
     pub fn of(sources: &Sources, key: Option<KeyId>) -> Self {
         let responses = key.map(|key| sources.evidence.watermarks.of(key));
         let terms = responses.map(|it| leader_terms(sources.facts.history, it));

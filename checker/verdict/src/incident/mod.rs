@@ -1,17 +1,22 @@
-//! Incidents: the findings that stem from one event on one partition, told once.
+//! Incidents: the findings that stem from one event, told once.
 //!
-//! [`groups`] decides which findings belong together. [`rewrite`] tells of records that were lost
-//! or replaced, [`application`] of a user's application, and [`other`] of everything else; they
-//! draw on [`leaders`] and [`faults`]. An
-//! incident adds no finding and changes no verdict. Its story says only what the history shows, and
-//! anything beyond that goes into its likely cause.
+//! [`groups`] decides which findings of a partition belong together, and [`effects`] which of them
+//! merely follow from others. [`rewrite`] tells of records that were lost or replaced,
+//! [`application`] of a user's application, and [`other`] of everything else. [`cause`] names a
+//! cause whose preconditions the history shows, and [`join`] joins the partitions that one event
+//! hit. An incident adds no finding and changes no verdict.
 
+mod actors;
 mod application;
+mod cause;
 mod draft;
+mod effects;
 mod faults;
 mod groups;
+mod join;
 mod leaders;
 mod other;
+mod records;
 mod rewrite;
 
 use checker_analysis::facts::Facts;
@@ -19,11 +24,14 @@ use checker_analysis::{Evidence, Findings};
 use checker_base::text::moment;
 use serde::{Deserialize, Serialize};
 
+use crate::Blame;
 use crate::faults::Fault;
-use crate::{Blame, Story};
 use groups::Family;
 
-/// The findings that stem from one event on one partition.
+/// The most groups of findings that are told, before those of one event are joined.
+const GROUPS_MAX: usize = 300;
+
+/// The findings that stem from one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 #[non_exhaustive]
@@ -32,10 +40,19 @@ pub struct Incident {
     pub headline: String,
     /// What the history shows, in chronological order.
     pub story: Vec<Step>,
-    /// The usual explanation of such a story. The history does not prove it.
+    /// An explanation whose preconditions the history shows, without proving it; or empty.
     pub likely_cause: String,
-    /// The partition, if it concerns one.
+    /// Those preconditions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub preconditions: Vec<String>,
+    /// Without a likely cause: the candidates, and what would tell them apart.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub undecided: String,
+    /// The partition of the story, if it concerns one.
     pub key: Option<String>,
+    /// Further partitions on which the same happened.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_keys: Vec<String>,
     /// The first and the last offset that it concerns.
     pub offsets: Option<(i64, i64)>,
     /// When it began, in ns.
@@ -75,13 +92,27 @@ impl Incident {
             format!("{time:>9}  {}", step.says)
         };
         let mut lines = Vec::from_iter(self.story.iter().map(line));
-        if !self.likely_cause.is_empty() {
-            lines.push(format!("Likely cause: {}", self.likely_cause));
-        }
+        lines.extend(
+            self.cause()
+                .iter()
+                .map(|(label, text)| format!("{label}: {text}")),
+        );
         if !self.findings.is_empty() {
             lines.push(format!("Evidence: {}", self.findings.join(", ")));
         }
         lines
+    }
+
+    /// What is known about its cause, as labelled sentences.
+    #[must_use]
+    pub fn cause(&self) -> Vec<(&'static str, String)> {
+        let mut parts = vec![
+            ("Likely cause", self.likely_cause.clone()),
+            ("Because", self.preconditions.join("; ") + "."),
+            ("Cause not shown", self.undecided.clone()),
+        ];
+        parts.retain(|(_, text)| text.len() > 1);
+        parts
     }
 
     /// Whether a finding of this type is among its evidence.
@@ -98,26 +129,25 @@ pub(crate) struct Sources<'a> {
     pub findings: &'a Findings<'a>,
     pub evidence: &'a Evidence,
     pub faults: &'a [Fault],
-    pub stories: &'a [Story],
 }
 
 /// Tells the incidents, the most severe first, and the earlier of two that are equally severe.
 pub(crate) fn incidents(sources: &Sources) -> Vec<Incident> {
     let mut groups = groups::of(sources);
-    groups.truncate(Incident::MAX);
-    let sightings = rewrite::Sightings::collect(sources.facts, &groups);
-    let tell = |group: &groups::Group| {
-        let draft = match group.family() {
+    groups.truncate(GROUPS_MAX);
+    let sightings = records::Sightings::collect(sources.facts, &groups);
+    let tell = |group| {
+        let draft = match groups::Group::family(group) {
             Family::Rewrite => rewrite::tell(sources, group, &sightings),
             Family::Only(kind) if kind.is_of_application() => {
                 Some(application::tell(sources, group))
             }
             Family::Watermark | Family::Only(_) => None,
         };
-        let draft = draft.unwrap_or_else(|| other::tell(sources, group));
-        draft.finish(sources, group)
+        let draft = draft.unwrap_or_else(|| other::tell(sources, group, &sightings));
+        draft.examine(sources, group, &sightings)
     };
-    groups.iter().map(tell).collect()
+    join::join(sources, groups.iter().map(tell))
 }
 
 #[cfg(test)]

@@ -6,95 +6,123 @@ use checker_analysis::Kind;
 use checker_analysis::anomalies::sentence;
 use checker_analysis::definition::Tag;
 use checker_base::text::{clip, in_words, moment};
-use checker_history::Moment;
+use checker_history::{Moment, OpId, Outcome};
 
-use super::Sources;
-use super::draft::{Draft, partition, plural};
+use super::draft::{Draft, What, partition, plural};
 use super::faults::{Scope, restart};
-use super::groups::{Family, Group, Member};
+use super::groups::{Group, Member};
 use super::leaders::{Change, Leaders};
+use super::records::Sightings;
+use super::{Sources, actors, effects};
 use crate::phrase::{grouped, phrase};
 
 /// The most types of finding that get a step of their own.
 const TYPES_MAX: usize = 3;
 
-const LATE_END_TXN: &str = "A late EndTxn request ended the producer's next transaction, which the \
-                            broker cannot tell apart before KIP-890 (KAFKA-17754).";
-
-pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
+pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> Draft {
     let (lead, leaders) = (group.lead(), Leaders::of(sources, group.key));
-    let is_watermark = group.family() == Family::Watermark;
-    let lead = if is_watermark {
-        first_watermark(group).unwrap_or(lead)
-    } else {
-        lead
-    };
-    let name = group.key.map(|key| partition(sources.facts.history, key));
-    let change = leaders.at(lead.to.seq).and_then(|new| {
-        let old = leaders
-            .before(&new)
-            .filter(|_| lead.from.seq < new.first.seq)?;
-        Some(Change { old, new })
-    });
+    let (history, writer) = (sources.facts.history, writer(sources, group, sightings));
+    // A transaction hangs from its end on, however late that shows.
+    let hanging = writer
+        .map(|it| history.op(it))
+        .filter(|it| lead.kind == Kind::HangingTransaction && it.outcome != Outcome::Open);
+    let (from, to) = hanging.map_or((lead.from, lead.to), |it| (it.invoked, it.completed));
+    // A group's state is with its coordinator, whoever leads the partition.
+    let is_of_log = lead.details["group"].is_null() && lead.kind != Kind::HangingTransaction;
+    let leader = leaders.at(to.seq).filter(|_| is_of_log);
+    let change = leader
+        .filter(|_| leaders.is_replicated(history))
+        .and_then(|new| {
+            let old = leaders.before(&new).filter(|_| from.seq < new.first.seq)?;
+            Some(Change { old, new })
+        });
     let mut steps = Vec::from_iter(change.map(|it| (it.new.first, it.sentence() + ".")));
+    steps.extend(writer.and_then(|it| actors::transaction(history, history.op(it))));
+    steps.extend(actors::commits(history, group));
     let (count, is_exact) = count(sources, group, lead.kind);
     let at_least = if is_exact { "" } else { "at least " };
     let last = group.of_kind(lead.kind).last().map_or(lead.to, |it| it.to);
-    let mut first = says(sources, group, lead);
+    let mut first = match (lead.kind, hanging) {
+        (Kind::ZombieCommit, _) => format!(
+            "Group {} accepted that commit of a replaced member.",
+            clip(&in_words(&lead.details["group"]), 80)
+        ),
+        (_, Some(op)) => format!(
+            "{} Transaction {} wrote that offset.",
+            says(sources, group, lead),
+            op.index
+        ),
+        _ => says(sources, group, lead),
+    };
     if count > 1 && last.time > lead.to.time {
-        let times = plural(count - 1, "more time", "more times");
+        let more = plural(count - 1, "more finding", "more findings");
         first += &format!(
-            " This was seen {at_least}{times}, until {}.",
+            " There followed {at_least}{more} of this type, until {}.",
             moment(last.time)
         );
     }
-    steps.push((lead.to, first));
+    steps.push((shown(sources, lead), first));
     let mut told = BTreeSet::from([lead.kind]);
-    for member in &group.members {
+    for member in group
+        .members
+        .iter()
+        .filter(|it| !effects::explains(lead.kind, it, true) && it.number.is_some())
+    {
         if told.len() < TYPES_MAX && told.insert(member.kind) {
-            steps.push((member.to, says(sources, group, member)));
+            steps.push((shown(sources, member), says(sources, group, member)));
         }
     }
     let named = ["broker", "asked", "served-by"]
         .into_iter()
         .find_map(|it| lead.field(it));
     let involved = change.iter().flat_map(|it| [it.old.broker, it.new.broker]);
-    let leader = leaders.at(lead.to.seq).map(|it| it.broker);
+    let leader = leader.map(|it| it.broker);
     let mut brokers = Vec::from_iter(involved.chain(named.or(leader)));
     brokers.dedup();
-    let cause = match is_watermark {
-        true => watermark_cause(group, change),
-        false => lead.kind.definition().cause.to_owned(),
-    };
-    let is_dated = lead.to.seq < sources.facts.history.events;
-    let follows_restart = is_dated && restart(sources).is_some_and(|it| it.seq < lead.to.seq);
-    // A profile that excuses late requests forbids only what they do not explain.
-    let version = sources.facts.history.config.get("transaction-version");
-    let can_be_late_end_txn = matches!(lead.kind, Kind::G1a | Kind::TornTransaction)
-        && !sources.facts.excuses_aborts
-        && version.and_then(serde_json::Value::as_u64) < Some(2);
+    let restarted =
+        |by: Moment| by.seq < history.events && restart(sources).is_some_and(|it| it.seq < by.seq);
+    let lingers = group.key.is_none() || lead.kind.is(Tag::Liveness);
     Draft {
-        what: what(lead, (at_least, count), name.as_deref()),
+        what: What::Findings { is_exact },
+        count,
         steps,
         scope: Scope {
-            from: lead.from,
-            to: lead.to,
+            from,
+            to,
             change,
             brokers,
-            lingers: group.key.is_none() || lead.kind.is(Tag::Liveness),
-            follows_restart,
+            lingers: lingers && hanging.is_none(),
+            spans_restart: restarted(lead.to),
+            follows_restart: restarted(to),
         },
         offsets: lead.offsets,
-        cause: Box::new(move |suspects| {
-            let hit_end_txn = suspects
-                .iter()
-                .any(|it| it.api().as_deref() == Some("EndTxn"));
-            match can_be_late_end_txn && hit_end_txn {
-                true => LATE_END_TXN.to_owned(),
-                false => cause,
-            }
-        }),
+        writer,
+        rewrite: None,
     }
+}
+
+/// The send or transaction that the leading finding is about.
+fn writer(sources: &Sources, group: &Group, sightings: &Sightings) -> Option<OpId> {
+    let (lead, history) = (group.lead(), sources.facts.history);
+    let named = || lead.ops.iter().copied();
+    let of_message = || sources.facts.key(group.key?).messages[lead.message? as usize].writer();
+    match lead.kind {
+        Kind::HangingTransaction => sightings.sender(group),
+        kind if kind == Kind::WronglyFenced || !lead.details["group"].is_null() => {
+            let transactions = named().filter(|it| history.op(*it).transactional);
+            transactions.min_by_key(|it| history.op(*it).outcome == Outcome::Ok)
+        }
+        _ => named()
+            .find(|it| Some(history.op(*it).index) == lead.field("writer"))
+            .or_else(of_message),
+    }
+}
+
+/// When a finding showed. A record may be read before its transaction ends.
+fn shown(sources: &Sources, member: &Member) -> Moment {
+    let mut named = member.ops.iter().map(|it| sources.facts.history.op(*it));
+    let reader = named.find(|it| member.kind == Kind::G1a && member.details["reader"] == it.index);
+    reader.map_or(member.to, |it| it.completed)
 }
 
 /// How many findings of this type the incident has, and whether that is all: the verdict does not
@@ -108,7 +136,15 @@ fn count(sources: &Sources, group: &Group, kind: Kind) -> (u64, bool) {
     }
 }
 
-fn what(lead: &Member, (at_least, count): (&str, u64), name: Option<&str>) -> Vec<String> {
+/// The headline's wordings, the best first.
+pub(super) fn what(
+    lead: &Member,
+    (is_exact, count): (bool, u64),
+    name: Option<&str>,
+) -> Vec<String> {
+    let at_least = if is_exact { "" } else { "at least " };
+    let were = if count == 1 { "was" } else { "were" };
+    let messages = format!("{at_least}{}", plural(count, "message", "messages"));
     let (general, broker) = (phrase(lead.kind, count), lead.field("broker"));
     let times = [" time ", " times "].map(|it| format!("{}{it}", grouped(count)));
     let event = times.iter().find_map(|it| general.strip_prefix(it));
@@ -130,6 +166,15 @@ fn what(lead: &Member, (at_least, count): (&str, u64), name: Option<&str>) -> Ve
             "{at_least}{} of {name} came back despite deletion",
             plural(count, "key", "keys")
         )),
+        (Kind::G1a, ..) if lead.details["aborted"] == true => Some(match count {
+            1 => format!("{messages} of an aborted transaction was polled"),
+            _ => format!("{messages} of aborted transactions were polled"),
+        }),
+        (Kind::UnwrittenRead, Some(name), _) if !lead.details["corrupt"].is_null() => {
+            Some(format!("{messages} of {name} {were} served changed"))
+        }
+        (Kind::NotRecovered, Some(name), _) => Some(format!("{name} did not recover in time")),
+        (Kind::IncompleteRead, Some(name), _) => Some(format!("{name} could not be read again")),
         (Kind::WritesBlocked, ..) => Some("no write was acknowledged for too long".to_owned()),
         (Kind::NotWhole, ..) => Some("the cluster did not fully recover".to_owned()),
         (Kind::BrokerExit, _, Some(it)) => Some(format!("broker {it} exited by itself")),
@@ -208,19 +253,4 @@ fn first_watermark(group: &Group) -> Option<&Member> {
 pub(super) fn watermark_step(group: &Group) -> Option<(Moment, String)> {
     let first = first_watermark(group)?;
     Some((first.to, watermark_says(first)?))
-}
-
-fn watermark_cause(group: &Group, change: Option<Change>) -> String {
-    let is_acknowledged = group.of_kind(Kind::StaleWatermark).next().is_some();
-    let Some(Change { old, new }) = change else {
-        return "The broker acknowledges or serves records before its high watermark covers them, \
-                or ListOffsets returns a copy of the high watermark that is updated too late."
-            .to_owned();
-    };
-    let (old, new) = (old.broker, new.broker);
-    let early = format!("Broker {new} responded before its high watermark had caught up (KIP-207)");
-    match is_acknowledged {
-        true => early + ".",
-        false => format!("{early}, or broker {old} had exposed records before the ISR had them."),
-    }
 }

@@ -51,7 +51,10 @@ fn a_loss_and_all_that_follows_from_it_are_one_story() {
         ]
     );
     let incident = &verdict.incidents[0];
-    assert_eq!(story(&verdict).last(), Some(&"2 messages were lost."));
+    assert_eq!(
+        story(&verdict).last(),
+        Some(&"2 messages were lost before any poll, and perhaps never stored.")
+    );
     assert_eq!(
         (incident.offsets, &incident.brokers[..]),
         (Some((1, 2)), &[2, 1][..])
@@ -92,7 +95,7 @@ fn a_dirty_read_is_not_blamed_on_deduplication() {
             .headline
             .starts_with("1 polled message of partition 0 was overwritten")
     );
-    assert!(incident.likely_cause.starts_with("A dirty read: broker 2"));
+    assert!(incident.likely_cause.starts_with("A dirty read"));
 }
 
 #[test]
@@ -134,12 +137,12 @@ fn a_loss_in_the_final_restart_is_not_blamed_on_an_earlier_fault() {
             .headline()
             .ends_with(" after the restart of all brokers.")
     );
-    assert!(story(&verdict).contains(&"All brokers were restarted."));
+    assert!(story(&verdict).contains(&"All brokers were restarted, as at the end of every run."));
     assert!(verdict.incidents[0].faults.is_empty());
 }
 
 #[test]
-fn each_partition_has_its_own_incident_and_a_loss_comes_first() {
+fn different_events_have_their_own_incidents_and_a_loss_comes_first() {
     let text = "0 ok send t-1=1@0
                 1 ok poll t-1:1@0,1@1
                 0 ok send t-0=1@0 t-0=2@1
@@ -173,4 +176,101 @@ fn kafka_17754_is_not_named_where_it_is_ruled_out() {
         let cause = &verdict.incidents[0].likely_cause;
         assert_eq!(cause.contains("KAFKA-17754"), is_named, "{config}: {cause}");
     }
+}
+
+fn event(f: &str, value: serde_json::Value) -> serde_json::Value {
+    serde_json::json!({"process": "sampler", "type": "ok", "f": f, "value": value})
+}
+
+#[test]
+fn a_missing_message_is_told_by_what_became_of_it() {
+    let records = [[0, 0, 1], [1, 0, 2]];
+    let audit = event(
+        "audit",
+        serde_json::json!({"t-0": {"broker": 1, "records": records}}),
+    );
+    let skipped = "0 ok send t-0=1@0 t-0=2@1\n1 ok poll t-0:2@1";
+    let corrupt = r#"{"process":1,"type":"ok","f":"poll",
+        "value":[["poll",{"t-0":[[0,null,{"corrupt":"checksum"}],[1,2]]}]]}"#
+        .replace('\n', "");
+    for (text, words) in [
+        (skipped, "was lost before any poll"),
+        (&format!("{skipped}\n{audit}"), "was stored but not served"),
+        (
+            "0 ok send t-0=1@0\n2 ok send t-0=2@0\n1 ok poll t-0:1@0",
+            "of partition 0 was never stored",
+        ),
+        (
+            "0 ok send t-0=1@0\n2 ok send t-0=2@0\n1 ok poll t-0:1@0,2@1",
+            "at the wrong offset",
+        ),
+        (
+            &format!("0 ok send t-0=1@0 t-0=2@1\n{corrupt}"),
+            "was served changed",
+        ),
+        (
+            "0 ok send t-0=1@0 t-0=2@1\n1 ok poll t-0:1@0,2@1
+          2> drain\n2 ok poll t-0:2@1\n2< ok drain t-0=0..2",
+            "stored and polled, and then lost",
+        ),
+    ] {
+        let verdict = checked(text, &Options::default());
+        let told = verdict.headline() + &story(&verdict).join(" ");
+        assert!(
+            told.contains(words) && verdict.incidents.len() == 1,
+            "{words}: {:#?}",
+            verdict.incidents
+        );
+    }
+}
+
+#[test]
+fn an_election_is_told_and_blamed_only_where_there_are_replicas() {
+    for (replicas, is_told) in [(3, true), (1, false)] {
+        let config = event(
+            "config",
+            serde_json::json!({"replication-factor": replicas}),
+        );
+        let verdict = checked(
+            &format!("{config}\n{}", lost_after_an_election()),
+            &Options::default(),
+        );
+        let incident = &verdict.incidents[0];
+        assert_eq!(story(&verdict).join(" ").contains("as the leader"), is_told);
+        assert_eq!(incident.likely_cause.contains("be elected"), is_told);
+        assert_eq!(incident.undecided.is_empty(), is_told);
+    }
+}
+
+#[test]
+fn one_event_on_several_partitions_is_one_incident() {
+    let text = format!(
+        "{ISOLATION}\n0 ok send t-0=1@0 t-0=2@1 t-1=1@0 t-1=2@1\n1 ok poll t-0:2@1 t-1:2@1"
+    );
+    let verdict = checked(&text, &Options::default());
+    let [incident] = &verdict.incidents[..] else {
+        panic!("{:#?}", verdict.incidents)
+    };
+    assert!(
+        incident
+            .headline
+            .starts_with("2 acknowledged messages of 2 partitions were lost")
+    );
+    assert_eq!(
+        (incident.key.as_deref(), &incident.other_keys[..]),
+        (Some("t-0"), &["t-1".to_owned()][..])
+    );
+}
+
+#[test]
+fn a_valid_verdict_counts_its_transactions() {
+    let fenced = r#"{"process":0,"type":"fail","f":"txn","value":[["send","x",3]],
+        "error":{"code":"_ABORTED","cause":{"code":"PRODUCER_FENCED"}}}"#
+        .replace('\n', "");
+    let text = format!("0 ok txn x=1@0\n0 fail txn x=2\n{fenced}\n1 ok poll x:1@0");
+    let sentence = checked(&text, &Options::default()).sentence;
+    assert!(
+        sentence.ends_with("1 committed, 1 aborted, 1 fenced."),
+        "{sentence}"
+    );
 }

@@ -77,6 +77,11 @@ impl Fetches {
         fetches
     }
 
+    /// For each subject, the polls that returned it and those that skipped it.
+    pub fn into_polls(self) -> impl Iterator<Item = (Vec<OpId>, Vec<OpId>)> {
+        self.returned.into_iter().zip(self.passed_by)
+    }
+
     /// The evidence for one subject.
     pub fn pieces(&self, history: &History, at: usize) -> Vec<(u32, Piece)> {
         let piece = |&id: &OpId, present: bool| {

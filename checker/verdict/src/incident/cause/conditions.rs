@@ -1,0 +1,550 @@
+//! The preconditions of causes. Each is a fact that a reader can check in the history.
+
+use std::collections::BTreeMap;
+
+use checker_analysis::Kind;
+use checker_analysis::profile::{before_kip_890, elects_uncleanly};
+use checker_history::{Acks, Function, KeyId, Outcome, RunKind};
+
+use super::{Circumstances, Condition};
+use crate::Blame;
+use crate::application::delays_end_txn;
+use crate::incident::leaders::has_one_replica;
+use crate::incident::records::Fate;
+use crate::transactions::{error_code, is_fenced};
+
+// The run's settings.
+
+pub const REPLICATED: Condition = Condition("the partition has several replicas", |it| {
+    it.terms().is_replicated(it.history)
+});
+pub const ONE_REPLICA: Condition = Condition("the partition has one replica", |it| {
+    has_one_replica(it.history)
+});
+pub const IDEMPOTENT: Condition = Condition("the producer is idempotent", |it| {
+    *it.setting("idempotence") == true
+});
+pub const COMPACTED: Condition = Condition("the topic is compacted", |it| it.history.compacts());
+pub const NOTHING_DELETED: Condition = Condition("no records were deleted or compacted", |it| {
+    !it.history.deletes_records()
+        && !it.history.compacts()
+        && it.history.deletions().next().is_none()
+});
+pub const NOT_COMPACTED: Condition =
+    Condition("the topic is not compacted", |it| !it.history.compacts());
+pub const NO_FSYNC: Condition = Condition("replicas do not sync before they acknowledge", |it| {
+    it.setting("durability") == "replicated"
+});
+pub const UNCLEAN_ELECTIONS: Condition = Condition("unclean leader elections are enabled", |it| {
+    elects_uncleanly(it.history)
+});
+pub const SEEKS_BY_TIME: Condition = Condition(
+    "consumers seek by time, and no poll has a gap within it",
+    |it| {
+        it.setting("simulation")
+            .as_str()
+            .is_some_and(|flags| flags.contains("--seek-by-time"))
+            && !it.in_run(Kind::IntPollSkip)
+    },
+);
+
+// The records.
+
+pub const WRONG_OFFSET: Condition = Condition(
+    "consumers agree with each other, but not with the acknowledged offsets",
+    |it| it.draft.fate() == Some(Fate::WrongOffset),
+);
+pub const NOT_SERVED: Condition = Condition("the records are still in the log", |it| {
+    it.draft.fate() == Some(Fate::NotServed)
+});
+pub const SOME_NOT_SERVED: Condition =
+    Condition("some of the records are still in the log", |it| {
+        it.rewrite(|records| records.fates.contains_key(&Fate::NotServed))
+    });
+pub const NOT_ON_LEADER: Condition = Condition("the leader's log was read, and lacks them", |it| {
+    it.rewrite(|records| records.is_audited) && !SOME_NOT_SERVED.1(it)
+});
+pub const OFFSET_WAS_TAKEN: Condition = Condition(
+    "the offset held another record before the send began, and still does",
+    |it| it.draft.fate() == Some(Fate::NeverStored),
+);
+pub const NO_OFFSET: Condition = Condition("the client reported success without an offset", |it| {
+    it.rewrite(|records| records.displaced.is_empty())
+});
+pub const ACKNOWLEDGED: Condition = Condition("the records were acknowledged", |it| {
+    it.rewrite(|records| records.displaced.iter().any(|one| one.1.acknowledged))
+});
+pub const ONLY_POLLED: Condition = Condition(
+    "records were polled, never acknowledged at those offsets, and then replaced",
+    |it| {
+        it.rewrite(|records| {
+            !records.replacing.is_empty() && records.displaced.iter().all(|one| !one.1.acknowledged)
+        })
+    },
+);
+pub const WAS_POLLED: Condition = Condition("a consumer has polled the first of them", |it| {
+    !it.polls.returned.is_empty()
+});
+pub const NEVER_POLLED: Condition = Condition("no consumer has polled the first of them", |it| {
+    it.polls.returned.is_empty()
+});
+pub const TRUNCATED: Condition = Condition("the log went on from an earlier offset", |it| {
+    is_truncated(it)
+});
+pub const HOLE: Condition = Condition("the log went on after them", |it| !is_truncated(it));
+pub const BELOW_LOG_START: Condition = Condition("the log start offset moved past them", |it| {
+    it.group
+        .key
+        .zip(it.draft.offsets)
+        .is_some_and(|(key, (_, last))| {
+            let log = it.sources.evidence.watermarks.of(key);
+            log.log_start > Some(last) && !log.was_requested(last, u32::MAX)
+        })
+});
+pub const YOUNG_TOMBSTONE: Condition = Condition(
+    "the first is a tombstone, younger than delete.retention.ms",
+    |it| it.has("tombstone"),
+);
+pub const FAILED_SUCCESSOR: Condition =
+    Condition("a later write of its key failed or was aborted", |it| {
+        it.has("failed-successor")
+    });
+pub const LATEST_VALUE: Condition = Condition("the first is the latest value of its key", |it| {
+    it.has("record-key")
+});
+pub const CORRUPT: Condition = Condition("a record differs from what was sent", |it| {
+    it.has("corrupt")
+});
+
+// Faults.
+
+pub const AFTER_RESTART: Condition =
+    Condition("it showed only after all brokers were restarted", |it| {
+        it.draft.scope.follows_restart
+    });
+pub const BEFORE_ANY_FAULT: Condition = Condition("no fault had been injected yet", |it| {
+    it.faults(0, it.draft.scope.to.seq).next().is_none()
+        && !it.draft.scope.spans_restart
+        && it.history.config.contains_key("nemesis")
+});
+pub const DURING_FAULT: Condition = Condition(
+    "a fault was in effect, so that requests may have been retried",
+    |it| it.faults_meanwhile().next().is_some(),
+);
+pub const SEND_MET_FAULT: Condition = Condition(
+    "a fault overlapped the send, so that it may have been retried",
+    |it| it.faults_of_writer().next().is_some(),
+);
+pub const SERVICE_FAILED: Condition =
+    Condition("a supporting service had a fault during the send", |it| {
+        it.faults_of_writer().any(|fault| fault.is_of_service())
+    });
+pub const EARLIER_CRASH: Condition = Condition("a broker had crashed before", |it| {
+    it.faults(0, it.committed().seq)
+        .any(|fault| fault.is_crash())
+});
+pub const RESTART_BETWEEN: Condition = Condition("a broker restarted in between", |it| {
+    it.draft.scope.spans_restart || it.faults_meanwhile().any(|fault| fault.is_restart())
+});
+pub const DISK_DAMAGED: Condition = Condition("a fault had damaged a disk", |it| {
+    is_disk_damaged(it, &["bit-flip", "truncation", "torn-writes"])
+});
+pub const DISK_INTACT: Condition = Condition("no fault damaged synced data", |it| {
+    !is_disk_damaged(it, &["bit-flip", "truncation", "read-error", "new-disk"])
+});
+pub const LEADER_LOST_POWER: Condition = Condition(
+    "the broker that lacks them lost power after they were written",
+    |it| {
+        it.later_faults_of_leader()
+            .any(|fault| fault.is_power_loss())
+    },
+);
+pub const LEADER_CRASHED: Condition =
+    Condition("the broker crashed after it had acknowledged them", |it| {
+        it.later_faults_of_leader().any(|fault| fault.is_crash())
+    });
+pub const LEADER_RESTARTED: Condition = Condition(
+    "the broker that lacks them restarted without losing power",
+    |it| it.later_faults_of_leader().any(|fault| fault.is_restart()) && !LEADER_LOST_POWER.1(it),
+);
+
+// Leaders.
+
+pub const OTHER_LEADER: Condition =
+    Condition("broker {new} replaced broker {old} as the leader", |it| {
+        it.leaders().is_some_and(|(old, new)| old != new)
+    });
+pub const ELECTION: Condition = Condition("broker {new} was elected in between", |it| {
+    it.leaders().is_some()
+});
+pub const NO_ELECTION: Condition = Condition(
+    "the leader was not seen to change or restart meanwhile",
+    |it| {
+        let restarted = it.draft.scope.spans_restart
+            || it.later_faults_of_leader().any(|fault| fault.is_restart());
+        it.leaders().is_none() && !restarted && !JUST_ELECTED.1(it)
+    },
+);
+pub const JUST_ELECTED: Condition =
+    Condition("a new leader was first seen within 3 s of it", |it| {
+        let (terms, at) = (it.terms(), it.draft.scope.to);
+        terms.is_replicated(it.history)
+            && terms.responsible_for(at).is_some_and(|term| {
+                terms.before(&term).is_some()
+                    && at.time >= 0
+                    && term.first.time.abs_diff(at.time) < 3_000_000_000
+            })
+    });
+pub const ACKNOWLEDGED_LATE: Condition = Condition(
+    "the acknowledgement came after broker {new} had taken over",
+    |it| {
+        let is_delayed = it
+            .faults_of_writer()
+            .any(|fault| fault.is(&["delay-response", "latency", "pause", "zombie-client"]));
+        let answered = if is_delayed || WAS_POLLED.1(it) {
+            it.draft.scope.from
+        } else {
+            it.committed()
+        };
+        it.draft
+            .scope
+            .change
+            .is_some_and(|change| change.new.first.seq < answered.seq)
+    },
+);
+pub const NEW_WAS_CUT_OFF: Condition = Condition(
+    "broker {new} could not fetch from broker {old} when some of them were written",
+    |it| {
+        let displaced = it
+            .draft
+            .rewrite
+            .iter()
+            .flat_map(|records| &records.displaced)
+            .map(|one| one.1);
+        let mut sends = Vec::from_iter(
+            displaced
+                .filter(|one| one.acknowledged)
+                .map(|one| (one.invoked.seq, one.first.seq)),
+        );
+        if sends.is_empty() {
+            sends.push((
+                it.writer().map_or(it.draft.scope.from, |op| op.invoked).seq,
+                it.committed().seq,
+            ));
+        }
+        sends.dedup();
+        let (old, new) = it.leaders().unzip();
+        new.is_some()
+            && sends.iter().any(|&(sent, done)| {
+                it.faults(done, done)
+                    .any(|fault| fault.separates(old, new) && fault.fault.asked < sent)
+            })
+    },
+);
+pub const NEW_COULD_FETCH: Condition = Condition(
+    "broker {new} had 200 ms to fetch the first of them, with no fault in its way",
+    |it| {
+        let (old, new) = it.leaders().unzip();
+        let by = it.committed().time.saturating_add(200_000_000);
+        let slow = ["delay-watermark", "latency", "loss", "bandwidth", "trickle"];
+        let mut early = it
+            .faults_meanwhile()
+            .filter(|fault| fault.began().time < by);
+        it.committed().time >= 0
+            && !early.any(|fault| {
+                fault.separates(old, new)
+                    || fault.separates(new, old)
+                    || fault.is(&slow)
+                    || fault.is(&["slow-disk"]) && !NO_FSYNC.1(it)
+            })
+    },
+);
+pub const FOLLOWER_CUT_OFF: Condition = Condition("a fault kept a follower from fetching", |it| {
+    let at = it.draft.scope.to.seq;
+    let leader = it.terms().at(at).map(|term| term.broker);
+    it.faults(at, at).any(|fault| fault.separates(leader, None))
+});
+pub const ONLY_FOLLOWER_HIT: Condition = Condition(
+    "the fault hit a follower, and no leader was elected during it",
+    |it| {
+        DURING_FAULT.1(it)
+            && it.faults_meanwhile().all(|fault| {
+                fault.fault.window.leader_changes == 0
+                    && fault.fault.steps(it.history).any(|step| {
+                        step.value["role"]
+                            .as_str()
+                            .is_some_and(|role| role.contains("follower"))
+                    })
+            })
+    },
+);
+pub const FIRST_LEADER: Condition = Condition(
+    "the partition's first leader had not restarted or been replaced",
+    |it| {
+        let (terms, at) = (it.terms(), it.draft.scope.to);
+        let first = terms
+            .responsible_for(at)
+            .filter(|term| terms.before(term).is_none());
+        first.is_some_and(|term| {
+            !it.faults(0, at.seq)
+                .any(|fault| fault.is_restart() && fault.brokers().contains(&term.broker))
+        })
+    },
+);
+pub const EPOCHS_DIFFER: Condition =
+    Condition("the two records are of different leader epochs", |it| {
+        let [one, other] = [0, 1].map(|at| it.lead.details["epochs"][at].as_u64());
+        one.zip(other).is_some() && one != other
+    });
+pub const ONE_LACKS_IT: Condition = Condition("one replica has nothing at that offset", |it| {
+    (0..2).any(|at| it.lead.details["epochs"][at].is_null())
+});
+pub const REPLICA_WAS_AWAY: Condition = Condition(
+    "the broker with the old value was away when the key was deleted",
+    |it| {
+        let broker = it.lead.field("broker").or(it.lead.field("served-by"));
+        broker.is_some_and(|id| {
+            it.faults_meanwhile()
+                .any(|fault| fault.separates(None, broker) && fault.brokers().contains(&id))
+        })
+    },
+);
+
+// High watermarks and reads.
+
+pub const POLLED_FIRST: Condition = Condition("a consumer had polled that offset before", |it| {
+    it.completed(it.polls.returned.first())
+        .is_some_and(|at| at < it.lead.to.seq)
+});
+pub const LAGS_LONG: Condition = Condition(
+    "it stayed at that offset for over a second, with no fault in effect",
+    |it| {
+        let mut same = it
+            .group
+            .members
+            .iter()
+            .filter(|one| one.field("high-watermark") == it.lead.field("high-watermark"));
+        let later = same.find(|one| one.to.time.saturating_sub(it.lead.from.time) > 1_000_000_000);
+        later.is_some_and(|one| it.faults(it.lead.from.seq, one.to.seq).next().is_none())
+    },
+);
+pub const NOT_YET_POLLED: Condition = Condition("no consumer had polled that offset yet", |it| {
+    !POLLED_FIRST.1(it)
+});
+pub const KEPT: Condition = Condition(
+    "an excluded record had been acknowledged, and was polled afterwards",
+    |it| {
+        it.in_incident(Kind::StaleWatermark)
+            && it.completed(it.polls.returned.last()) > Some(it.lead.to.seq)
+    },
+);
+pub const NOT_YET_ACKNOWLEDGED: Condition = Condition(
+    "consumers had polled records that acks=all had not acknowledged",
+    |it| {
+        it.history.acks() == Some(Acks::All)
+            && it.in_incident(Kind::VisibleAboveWatermark)
+            && !it.in_incident(Kind::StaleWatermark)
+            && *it.setting("transactions") != true
+    },
+);
+pub const CONSUMERS_SKIP: Condition = Condition(
+    "consumers missed records of this partition that compaction must keep",
+    |it| {
+        let skips = [Kind::PollSkip, Kind::IntPollSkip].map(|kind| it.sources.findings.get(kind));
+        skips
+            .iter()
+            .flatten()
+            .flat_map(|found| &found.listed)
+            .any(|one| one.key == it.group.key)
+    },
+);
+pub const BACK_TO_START: Condition = Condition(
+    "the consumer went back to the first offset, and nothing was lost",
+    |it| {
+        it.sources.evidence.claims.is_empty()
+            && it.lead.ops.last().is_some_and(|op| {
+                it.history
+                    .runs_of(it.history.op(*op), RunKind::Poll)
+                    .filter(|run| Some(run.key) == it.group.key)
+                    .any(|run| {
+                        it.history
+                            .records(run)
+                            .first()
+                            .is_some_and(|first| first.offset == 0)
+                    })
+            })
+    },
+);
+pub const BOTH_POLLED: Condition = Condition("one consumer polled both copies", |it| {
+    it.group
+        .key
+        .zip(it.lead.message)
+        .is_some_and(|message| polls_twice(it, message))
+});
+pub const TOO_MANY_REPLICAS: Condition = Condition(
+    "Metadata lists more replicas than there are brokers",
+    |it| {
+        let listed = it.lead.details["message"]
+            .as_str()
+            .and_then(|text| text.split_once("replicas [")?.1.split_once(']'));
+        listed
+            .zip(it.setting("brokers").as_u64())
+            .is_some_and(|(ids, all)| ids.0.split(',').count() as u64 > all)
+    },
+);
+pub const LOG_UNREADABLE: Condition = Condition("its error says that its log is corrupt", |it| {
+    it.group
+        .members
+        .iter()
+        .filter_map(|one| one.details["message"].as_str())
+        .any(|text| text.to_lowercase().contains("corrupt"))
+});
+
+// Transactions.
+
+pub const PLAIN_SEND: Condition = Condition("the send was no transaction", |it| {
+    it.writer().is_some_and(|op| !op.transactional)
+});
+pub const COMMITTED: Condition = Condition("the transaction's commit was acknowledged", |it| {
+    it.writer()
+        .is_some_and(|op| op.transactional && op.outcome == Outcome::Ok)
+});
+pub const ABORTED: Condition = Condition("the transaction was aborted", |it| {
+    it.writer()
+        .is_some_and(|op| op.transactional && op.outcome == Outcome::Fail)
+});
+pub const IN_DOUBT: Condition = Condition("the transaction's commit was not acknowledged", |it| {
+    it.writer()
+        .is_some_and(|op| op.transactional && op.outcome != Outcome::Ok)
+});
+pub const FENCED: Condition = Condition("its producer was fenced", |it| {
+    it.writer().is_some_and(|op| is_fenced(it.history, op))
+});
+pub const UNKNOWN_TO_COORDINATOR: Condition =
+    Condition("the coordinator responded with INVALID_TXN_STATE", |it| {
+        it.writer()
+            .is_some_and(|op| error_code(it.history, op) == Some("INVALID_TXN_STATE"))
+    });
+pub const TIMED_OUT: Condition = Condition("it took longer than transaction.timeout.ms", |it| {
+    it.writer()
+        .zip(it.history.transaction_timeout())
+        .is_some_and(|(op, limit)| {
+            i128::from(op.completed.time) - i128::from(op.invoked.time)
+                > limit.as_nanos().cast_signed()
+        })
+});
+pub const LATE_END_TXN: Condition = Condition(
+    "the transaction version is below 2, and a fault had delayed EndTxn requests",
+    |it| {
+        before_kip_890(it.history)
+            && !it.sources.facts.excuses_aborts
+            && it.writer().is_some_and(|op| op.transactional)
+            && it
+                .history
+                .nemesis
+                .iter()
+                .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
+    },
+);
+pub const READS_PAST_LSO: Condition = Condition(
+    "consumers read past the last stable offset in this run",
+    |it| it.in_run(Kind::ReadPastLso),
+);
+pub const HIDDEN_LATER: Condition = Condition("consumers that came later did not get it", |it| {
+    it.completed(it.polls.passed.last()) > it.completed(it.polls.returned.last())
+        && !it.polls.returned.is_empty()
+});
+pub const HIDDEN_AT_FIRST: Condition =
+    Condition("consumers that came earlier did not get it", |it| {
+        it.completed(it.polls.passed.first())
+            .is_some_and(|at| Some(at) < it.completed(it.polls.returned.first()))
+    });
+pub const NEVER_HIDDEN: Condition =
+    Condition("every consumer that reached its offset got it", |it| {
+        it.polls.passed.is_empty()
+    });
+pub const EPOCH_REUSED: Condition = Condition(
+    "its producer committed a later transaction in the same epoch",
+    |it| {
+        it.draft.writer.is_some_and(|id| {
+            let producer = |op| it.history.detail(op).and_then(|of| of.producer);
+            let own = producer(it.history.op(id));
+            own.is_some()
+                && it.history.ops()[id.at() + 1..]
+                    .iter()
+                    .any(|op| op.outcome == Outcome::Ok && producer(op) == own)
+        })
+    },
+);
+
+// Groups and applications.
+
+pub const OFFSET_RETURNS: Condition = Condition(
+    "a later OffsetFetch returned the higher offset again, without a commit",
+    |it| {
+        let later = it.history.group_offsets.iter().filter(|one| {
+            it.history.op(one.op).completed.seq > it.lead.to.seq
+                && it.lead.details["group"] == one.group
+        });
+        let mut fetches =
+            later.take_while(|one| it.history.op(one.op).function == Function::FetchOffsets);
+        it.group.key.is_some_and(|key| {
+            fetches.any(|one| one.offsets.contains(&(key, it.lead.field("from"))))
+        })
+    },
+);
+pub const BROKERS_FAILED: Condition =
+    Condition("the brokers failed the harness's own clients too", |it| {
+        it.blame == Some(Blame::Broker)
+    });
+pub const BLAME_OPEN: Condition = Condition("EndTxn requests were delayed or duplicated", |it| {
+    it.blame == Some(Blame::Open)
+});
+pub const APPLICATION_KILLED: Condition =
+    Condition("the application was killed at that time", |it| {
+        it.faults_meanwhile()
+            .any(|fault| fault.is(&["application-kill"]))
+    });
+pub const ONLY_BROKER_FAULTS: Condition = Condition(
+    "the brokers had a fault at that time, and the application had none",
+    |it| {
+        it.faults_meanwhile().next().is_some()
+            && it
+                .faults_meanwhile()
+                .all(|fault| !fault.is(&["application"]))
+    },
+);
+
+fn is_truncated(it: &Circumstances) -> bool {
+    let shorter = [
+        Kind::LostTail,
+        Kind::WatermarkRegression,
+        Kind::StaleWatermark,
+    ];
+    it.rewrite(|records| !records.replacing.is_empty())
+        || shorter.into_iter().any(|kind| it.in_incident(kind))
+}
+
+fn is_disk_damaged(it: &Circumstances, kinds: &[&str]) -> bool {
+    it.faults(0, it.draft.scope.to.seq)
+        .any(|fault| fault.is(kinds))
+}
+
+fn polls_twice(it: &Circumstances, (key, number): (KeyId, u32)) -> bool {
+    let mut first = BTreeMap::new();
+    it.polls
+        .returned
+        .iter()
+        .map(|id| it.history.op(*id))
+        .any(|op| {
+            let runs = it
+                .history
+                .runs_of(op, RunKind::Poll)
+                .filter(|run| run.key == key);
+            let records = runs.flat_map(|run| it.sources.facts.messages_of(run));
+            let mut offsets = records
+                .filter(|one| one.1 == number)
+                .map(|one| one.0.offset);
+            offsets.any(|offset| *first.entry(op.process).or_insert(offset) != offset)
+        })
+}

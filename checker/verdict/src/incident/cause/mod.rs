@@ -1,0 +1,176 @@
+//! The likely cause of an incident: the first of [`rules`] whose [`conditions`] the history shows.
+//!
+//! Naming none is better than naming a wrong one. So a rule has as its conditions all that its
+//! sentence presupposes, and where the history fits several causes, it says how to tell them apart.
+
+mod conditions;
+mod rules;
+
+use checker_analysis::Kind;
+use checker_base::text::moment;
+use checker_history::{History, Moment, Op, OpId};
+
+use super::Sources;
+use super::draft::Draft;
+use super::faults::Suspect;
+use super::groups::{Group, Member};
+use super::leaders::Leaders;
+use super::records::{Polls, Rewrite};
+use crate::Blame;
+
+/// A fact about an incident, and its test. In the text, `{old}` and `{new}` are the two leaders.
+struct Condition(&'static str, fn(&Circumstances) -> bool);
+
+struct Rule {
+    /// The types of the leading finding to which it applies.
+    kinds: &'static [Kind],
+    conditions: &'static [Condition],
+    says: &'static str,
+    /// Whether it names one cause, or else candidates.
+    decides: bool,
+}
+
+/// The fields of an [`Incident`](super::Incident) that concern its cause.
+#[derive(Default)]
+pub(super) struct Diagnosis {
+    pub likely: String,
+    pub preconditions: Vec<String>,
+    pub undecided: String,
+}
+
+/// All that conditions can look at.
+pub(super) struct Circumstances<'a> {
+    pub sources: &'a Sources<'a>,
+    pub history: &'a History,
+    pub group: &'a Group,
+    pub lead: &'a Member,
+    pub draft: &'a Draft,
+    /// Those of the leading finding's message.
+    pub polls: &'a Polls,
+    pub blame: Option<Blame>,
+}
+
+impl<'a> Circumstances<'a> {
+    pub fn diagnose(&self) -> Diagnosis {
+        let applies = |rule: &&Rule| {
+            rule.kinds.contains(&self.lead.kind) && rule.conditions.iter().all(|it| it.1(self))
+        };
+        let filled = |text: &str| match self.leaders() {
+            Some((old, new)) => text
+                .replace("{old}", &old.to_string())
+                .replace("{new}", &new.to_string()),
+            None => text.to_owned(),
+        };
+        match rules::ALL.iter().copied().flatten().find(applies) {
+            Some(rule) if rule.decides => Diagnosis {
+                likely: filled(rule.says),
+                preconditions: rule.conditions.iter().map(|it| filled(it.0)).collect(),
+                undecided: String::new(),
+            },
+            rule => Diagnosis {
+                undecided: rule.map_or_else(|| self.where_to_look(), |it| filled(it.says)),
+                ..Diagnosis::default()
+            },
+        }
+    }
+
+    fn where_to_look(&self) -> String {
+        let scope = &self.draft.scope;
+        let when = match scope.from.time {
+            0.. => format!(" from {} on", moment(scope.from.time)),
+            _ => String::new(),
+        };
+        let logs = format!("Several defects look like this. See the brokers' logs{when}");
+        match self.faults(0, scope.to.seq).next() {
+            Some(_) => logs + "; `harness cause` tells which faults and settings it needs.",
+            None if self.sources.faults.is_empty() => logs + ".",
+            None => logs + "; it showed before any fault.",
+        }
+    }
+
+    /// The old and the new leader.
+    fn leaders(&self) -> Option<(i64, i64)> {
+        self.draft
+            .scope
+            .change
+            .map(|it| (it.old.broker, it.new.broker))
+    }
+
+    fn terms(&self) -> Leaders {
+        Leaders::of(self.sources, self.group.key)
+    }
+
+    fn writer(&self) -> Option<&'a Op> {
+        self.draft.writer.map(|it| self.history.op(it))
+    }
+
+    fn rewrite(&self, test: impl FnOnce(&Rewrite) -> bool) -> bool {
+        self.draft.rewrite.as_ref().is_some_and(test)
+    }
+
+    /// When a client first learned that the records were committed.
+    fn committed(&self) -> Moment {
+        let displaced = self.draft.rewrite.iter().flat_map(|it| &it.displaced);
+        let named = self
+            .lead
+            .ops
+            .iter()
+            .map(|it| self.history.op(*it).completed);
+        let first = displaced.map(|it| it.1.first).min_by_key(|it| it.seq);
+        first
+            .or_else(|| named.min_by_key(|it| it.seq))
+            .unwrap_or(self.lead.from)
+    }
+
+    /// The faults that were in effect at some time between two events.
+    fn faults(&self, from: u32, to: u32) -> impl Iterator<Item = Suspect<'a>> + use<'a> {
+        let sources = self.sources;
+        let faults = sources.faults.iter().filter(|it| it.effective.is_some());
+        let faults =
+            faults.filter(move |it| it.asked <= to && it.healed.unwrap_or(it.end()) >= from);
+        faults.map(move |it| Suspect::of(sources, it, to))
+    }
+
+    fn faults_meanwhile(&self) -> impl Iterator<Item = Suspect<'a>> + use<'a> {
+        self.faults(self.draft.scope.from.seq, self.draft.scope.to.seq)
+    }
+
+    fn faults_of_writer(&self) -> impl Iterator<Item = Suspect<'a>> {
+        let writer = self.writer().into_iter();
+        writer.flat_map(|it| self.faults(it.invoked.seq, it.completed.seq))
+    }
+
+    /// The faults of the records' broker that were in effect between their commit and the proof.
+    fn later_faults_of_leader(&self) -> impl Iterator<Item = Suspect<'a>> + use<'a> {
+        let (from, to) = (self.committed().seq, self.draft.scope.to.seq);
+        let leader = self
+            .leaders()
+            .map(|it| it.1)
+            .or(self.terms().at(to).map(|it| it.broker));
+        let faults = self.faults(from, to);
+        faults.filter(move |it| leader.is_none_or(|id| it.brokers().contains(&id)))
+    }
+
+    fn completed(&self, op: Option<&OpId>) -> Option<u32> {
+        op.map(|it| self.history.op(*it).completed.seq)
+    }
+
+    fn in_run(&self, kind: Kind) -> bool {
+        self.sources.findings.get(kind).is_some()
+    }
+
+    fn in_incident(&self, kind: Kind) -> bool {
+        self.group.of_kind(kind).next().is_some()
+    }
+
+    fn has(&self, detail: &str) -> bool {
+        !self.lead.details[detail].is_null()
+    }
+
+    fn setting(&self, name: &str) -> &serde_json::Value {
+        self.history
+            .config
+            .get(name)
+            .unwrap_or(&serde_json::Value::Null)
+    }
+}

@@ -1,0 +1,599 @@
+//! The causes, each with its preconditions. The first rule that applies is taken.
+
+use checker_analysis::Kind::{self, *};
+
+use super::conditions::*;
+use super::{Condition, Rule};
+
+pub const ALL: [&[Rule]; 5] = [RECORDS, RESPONSES, TRANSACTIONS, RECOVERY, APPLICATIONS];
+
+const REWRITE: &[Kind] = &[LostWrite, LostTail, Vanished, InconsistentOffsets];
+const WATERMARK: &[Kind] = &[StaleWatermark, WatermarkRegression, VisibleAboveWatermark];
+const APPLICATION: &[Kind] = &[
+    MissingOutput,
+    DuplicateOutput,
+    ReorderedOutput,
+    UnexpectedOutput,
+    ApplicationFailed,
+    ApplicationStalled,
+];
+
+const fn cause(
+    kinds: &'static [Kind],
+    conditions: &'static [Condition],
+    says: &'static str,
+) -> Rule {
+    Rule {
+        kinds,
+        conditions,
+        says,
+        decides: true,
+    }
+}
+
+/// Several causes fit. The text says what would tell them apart.
+const fn candidates(
+    kinds: &'static [Kind],
+    conditions: &'static [Condition],
+    says: &'static str,
+) -> Rule {
+    Rule {
+        decides: false,
+        ..cause(kinds, conditions, says)
+    }
+}
+
+/// Records that are missing from their offsets.
+const RECORDS: &[Rule] = &[
+    cause(
+        &[LostPartition],
+        &[AFTER_RESTART],
+        "The data directory or the metadata does not survive a restart, as on a tmpfs or a volume \
+         that is not mounted.",
+    ),
+    candidates(
+        REWRITE,
+        &[WRONG_OFFSET, JUST_ELECTED],
+        "A deposed leader acknowledged a copy that was then truncated, or the base offset in the \
+         response is wrong. A run with only --nemesis drop-response tells which.",
+    ),
+    cause(
+        REWRITE,
+        &[WRONG_OFFSET, IDEMPOTENT, SEND_MET_FAULT],
+        "The Produce response to a retried batch has a wrong base offset, instead of that of the \
+         first copy.",
+    ),
+    cause(
+        REWRITE,
+        &[WRONG_OFFSET],
+        "The base offset in the Produce response is not the one at which the batch was appended.",
+    ),
+    cause(
+        REWRITE,
+        &[NOT_SERVED, COMMITTED, NEVER_POLLED, TIMED_OUT],
+        "The coordinator aborted the transaction at its timeout without fencing the producer, and \
+         then acknowledged its commit.",
+    ),
+    cause(
+        REWRITE,
+        &[NOT_SERVED, COMMITTED, NEVER_POLLED],
+        "The partition treats the transaction as aborted: the coordinator did not keep the \
+         decision that it acknowledged, or another transaction's marker ended it.",
+    ),
+    candidates(
+        REWRITE,
+        &[IN_DOUBT, HOLE],
+        "Either the transaction was aborted and some of its records were served, or it was \
+         committed and some are hidden. The marker after them in the log tells which.",
+    ),
+    cause(
+        REWRITE,
+        &[SOME_NOT_SERVED, HOLE],
+        "Fetch responses leave out batches that the log holds.",
+    ),
+    cause(
+        REWRITE,
+        &[NO_OFFSET, IDEMPOTENT, SEND_MET_FAULT],
+        "The broker stored a later batch of the producer before an earlier one, and the client \
+         concluded that both were stored (KAFKA-15591).",
+    ),
+    candidates(
+        REWRITE,
+        &[NO_OFFSET],
+        "The broker took a batch for a duplicate, or the client reported a success that it never \
+         got. The client's protocol log tells which.",
+    ),
+    cause(
+        REWRITE,
+        &[OTHER_LEADER, ACKNOWLEDGED, ACKNOWLEDGED_LATE],
+        "Broker {old} acknowledged writes after it had been deposed, without the ISR having them.",
+    ),
+    cause(
+        REWRITE,
+        &[OFFSET_WAS_TAKEN, IDEMPOTENT, ONE_REPLICA, EARLIER_CRASH],
+        "The broker took a new batch for the retry of an old one, as happens if it gives out a \
+         producer id again after a crash.",
+    ),
+    candidates(
+        REWRITE,
+        &[OFFSET_WAS_TAKEN, ONE_REPLICA],
+        "The broker took a new batch for the retry of an old one, or dropped it and responded \
+         with an old offset. A run with --no-idempotence tells which.",
+    ),
+    cause(
+        REWRITE,
+        &[BELOW_LOG_START, HOLE, NOT_COMPACTED],
+        "The broker removed the start of the log, although neither retention nor DeleteRecords \
+         allowed that.",
+    ),
+    cause(
+        REWRITE,
+        &[SERVICE_FAILED, ACKNOWLEDGED, ONE_REPLICA],
+        "The broker acknowledges batches that its supporting service has not stored.",
+    ),
+    candidates(
+        REWRITE,
+        &[AFTER_RESTART, COMPACTED, HOLE],
+        "The cleaner or the recovery at startup removed them. A run without compaction tells \
+         which.",
+    ),
+    cause(
+        REWRITE,
+        &[AFTER_RESTART, WAS_POLLED],
+        "The brokers do not keep the records across a restart: they had not written them, or \
+         dropped them at startup.",
+    ),
+    cause(
+        REWRITE,
+        &[COMPACTED, HOLE, NOT_ON_LEADER, WAS_POLLED, YOUNG_TOMBSTONE],
+        "The cleaner removed a tombstone before it had expired.",
+    ),
+    cause(
+        REWRITE,
+        &[COMPACTED, HOLE, NOT_ON_LEADER, WAS_POLLED, FAILED_SUCCESSOR],
+        "The cleaner let a write that was not committed replace the key's latest value.",
+    ),
+    cause(
+        REWRITE,
+        &[COMPACTED, HOLE, NOT_ON_LEADER, WAS_POLLED, LATEST_VALUE],
+        "The cleaner removed the latest value of a key.",
+    ),
+    cause(
+        REWRITE,
+        &[ONE_REPLICA, TRUNCATED, LEADER_LOST_POWER],
+        "The broker acknowledges or serves records before they are on disk.",
+    ),
+    cause(
+        REWRITE,
+        &[ONE_REPLICA, TRUNCATED, LEADER_CRASHED, NEVER_POLLED],
+        "The broker acknowledges records before it has written them.",
+    ),
+    candidates(
+        REWRITE,
+        &[ONE_REPLICA, TRUNCATED, LEADER_RESTARTED],
+        "The broker had not written them, or dropped them at startup. Its log files, copied \
+         before it starts again, tell which.",
+    ),
+    cause(
+        REWRITE,
+        &[OTHER_LEADER, UNCLEAN_ELECTIONS, NEW_WAS_CUT_OFF],
+        "An unclean election: broker {new} was not in the ISR.",
+    ),
+    cause(
+        REWRITE,
+        &[OTHER_LEADER, ACKNOWLEDGED, NEW_WAS_CUT_OFF],
+        "Broker {old} committed records without broker {new}, which could still be elected: the \
+         leader does not wait for every replica that the controller may choose.",
+    ),
+    cause(
+        REWRITE,
+        &[ELECTION, NO_FSYNC, LEADER_LOST_POWER],
+        "Broker {new} lost unsynced writes with its power, and was elected as if its log were \
+         complete (KIP-966).",
+    ),
+    candidates(
+        REWRITE,
+        &[ELECTION, LEADER_LOST_POWER],
+        "Broker {new} had not synced the records, or truncated them after its restart. A kill in \
+         place of the power loss tells which.",
+    ),
+    cause(
+        REWRITE,
+        &[REPLICATED, ONLY_POLLED],
+        "A dirty read: a leader served records before every replica that could be elected had \
+         them.",
+    ),
+    cause(
+        REWRITE,
+        &[ELECTION, WAS_POLLED, NEW_COULD_FETCH],
+        "Broker {new} truncated committed records, as by going back to a high watermark that \
+         lagged (KIP-101).",
+    ),
+    candidates(
+        REWRITE,
+        &[OTHER_LEADER],
+        "Broker {old} acknowledged before broker {new} had the records, or broker {new} truncated \
+         them. The log of broker {new} tells whether it truncated.",
+    ),
+    candidates(
+        REWRITE,
+        &[HOLE],
+        "The records were never stored, were removed, or are not served. A dump of the broker's \
+         log at those offsets tells which.",
+    ),
+    cause(
+        &[UnwrittenRead],
+        &[CORRUPT, DISK_DAMAGED],
+        "The broker serves damaged bytes from its disk under a valid batch checksum.",
+    ),
+    candidates(
+        &[UnwrittenRead],
+        &[CORRUPT],
+        "The broker changed the record when it stored, rewrote or served it. A dump of its log at \
+         that offset tells which.",
+    ),
+    cause(
+        &[Duplicate],
+        &[IDEMPOTENT, BOTH_POLLED, ELECTION],
+        "Broker {new} did not have the producer's state, so it appended a retry again.",
+    ),
+    candidates(
+        &[Duplicate],
+        &[IDEMPOTENT, BOTH_POLLED],
+        "The broker does not deduplicate by sequence number, or had lost the producer's state. A \
+         run with only --nemesis drop-response tells which.",
+    ),
+    cause(
+        &[ReplicaDivergence],
+        &[EPOCHS_DIFFER],
+        "A follower did not truncate the records of an old epoch that the new leader never had \
+         (KIP-101).",
+    ),
+    cause(
+        &[ReplicaDivergence],
+        &[COMPACTED, ONE_LACKS_IT],
+        "The cleaner of one replica removed a record that compaction must keep.",
+    ),
+    cause(
+        &[ResurrectedKey],
+        &[CONSUMERS_SKIP],
+        "The cleaner removed the tombstone before delete.retention.ms had passed.",
+    ),
+    cause(
+        &[ResurrectedKey],
+        &[REPLICATED, REPLICA_WAS_AWAY],
+        "The other replicas removed the tombstone before that broker had fetched it.",
+    ),
+    cause(
+        &[LogStartRegression],
+        &[RESTART_BETWEEN],
+        "The log start offset of DeleteRecords is not stored, or not read at startup.",
+    ),
+];
+
+/// Wrong high watermarks, positions and responses.
+const RESPONSES: &[Rule] = &[
+    cause(
+        WATERMARK,
+        &[OTHER_LEADER, KEPT],
+        "Broker {new} responded to ListOffsets before its high watermark had caught up (KIP-207).",
+    ),
+    cause(
+        WATERMARK,
+        &[OTHER_LEADER, NEW_WAS_CUT_OFF],
+        "The high watermark of broker {old} advanced without broker {new}, which could still be \
+         elected.",
+    ),
+    cause(
+        WATERMARK,
+        &[OTHER_LEADER, NOT_YET_ACKNOWLEDGED],
+        "Broker {old} let consumers read past what the ISR had.",
+    ),
+    candidates(
+        WATERMARK,
+        &[OTHER_LEADER],
+        "Broker {new} responded before its high watermark had caught up (KIP-207), or was elected \
+         without those records. Its log end offset at the election tells which.",
+    ),
+    cause(
+        &[StaleWatermark],
+        &[NO_ELECTION, POLLED_FIRST],
+        "ListOffsets returns an outdated or miscalculated copy of the high watermark that bounds \
+         Fetch.",
+    ),
+    cause(
+        &[StaleWatermark],
+        &[NO_ELECTION, LAGS_LONG],
+        "Consumers get a copy of the high watermark that is updated only from time to time.",
+    ),
+    cause(
+        &[StaleWatermark],
+        &[REPLICATED, NO_ELECTION, FOLLOWER_CUT_OFF, NOT_YET_POLLED],
+        "The leader acknowledges a batch with acks=all before the ISR has it.",
+    ),
+    candidates(
+        &[StaleWatermark],
+        &[],
+        "The broker acknowledges before its high watermark covers a batch, or publishes that high \
+         watermark late. If it publishes late, it also shows with one replica and no faults.",
+    ),
+    cause(
+        &[NonmonotonicPoll],
+        &[JUST_ELECTED, BACK_TO_START],
+        "The new leader responded with OFFSET_OUT_OF_RANGE to an offset between its high \
+         watermark and its log end.",
+    ),
+    cause(
+        &[PollSkip],
+        &[SEEKS_BY_TIME, NOT_COMPACTED],
+        "A search by time returns an offset after the first record with that timestamp.",
+    ),
+    cause(
+        &[IntPollSkip],
+        &[NOT_COMPACTED, PLAIN_SEND, WAS_POLLED],
+        "A Fetch response left out a batch that the log holds.",
+    ),
+    cause(
+        &[SequenceRefused],
+        &[BEFORE_ANY_FAULT],
+        "The broker checks a batch's sequence number against a state that lacks the producer's \
+         previous batch.",
+    ),
+    cause(
+        &[SequenceRefused],
+        &[FIRST_LEADER, DURING_FAULT, NOTHING_DELETED],
+        "The broker does not recognise the retry of one of the producer's last five batches.",
+    ),
+    candidates(
+        &[SequenceRefused],
+        &[],
+        "The broker remembers too few batches to recognise a retry, or had lost the producer's \
+         state. A run with only --nemesis drop-response tells which.",
+    ),
+    cause(
+        &[AnswersMixedUp],
+        &[],
+        "The broker does not send exactly one response to each request of a connection, in their \
+         order.",
+    ),
+    cause(
+        &[LateDelivery],
+        &[BEFORE_ANY_FAULT],
+        "A waiting Fetch request is not completed when the high watermark advances.",
+    ),
+];
+
+/// Transactions and groups.
+const TRANSACTIONS: &[Rule] = &[
+    cause(
+        &[G1a, TornTransaction],
+        &[LATE_END_TXN],
+        "A late EndTxn request ended the producer's next transaction, which the broker cannot \
+         tell apart before KIP-890 (KAFKA-17754).",
+    ),
+    candidates(
+        &[G1a],
+        &[PLAIN_SEND],
+        "The broker stored a batch that it rejected, or the client recorded an indefinite error \
+         as a failure. The send's error code tells which.",
+    ),
+    cause(
+        &[G1a],
+        &[ABORTED, HIDDEN_LATER, READS_PAST_LSO],
+        "A read_committed Fetch is not bounded by the last stable offset.",
+    ),
+    cause(
+        &[G1a],
+        &[ABORTED, COMPACTED, HIDDEN_AT_FIRST],
+        "Compaction kept the transaction's records, but not the fact that they were aborted.",
+    ),
+    candidates(
+        &[G1a],
+        &[ABORTED, COMPACTED],
+        "The cleaner removed the abort before its records, or Fetch does not list the transaction \
+         as aborted. A run without compaction tells which.",
+    ),
+    cause(
+        &[G1a],
+        &[ABORTED, HIDDEN_AT_FIRST, RESTART_BETWEEN],
+        "A broker that restarts or takes over does not rebuild its aborted transactions from the \
+         log.",
+    ),
+    cause(
+        &[G1a],
+        &[ABORTED, HIDDEN_LATER],
+        "A Fetch response had the transaction's records, but did not list it as aborted.",
+    ),
+    cause(
+        &[G1a],
+        &[ABORTED, NEVER_HIDDEN, FENCED],
+        "The broker fences a producer without aborting its open transaction in the partition.",
+    ),
+    candidates(
+        &[G1a],
+        &[ABORTED, NEVER_HIDDEN, EPOCH_REUSED],
+        "A late Produce request joined the producer's next transaction, or Fetch does not list \
+         this one as aborted. The order of the record and the abort marker in the log tells \
+         which.",
+    ),
+    cause(
+        &[ReadPastLso],
+        &[NO_ELECTION],
+        "A read_committed Fetch is not bounded by the last stable offset that ListOffsets \
+         reports.",
+    ),
+    cause(
+        &[SearchPastLso],
+        &[],
+        "A search by time is bounded by the high watermark, whatever the isolation level.",
+    ),
+    cause(
+        &[TornTransaction],
+        &[COMMITTED, TIMED_OUT],
+        "The coordinator aborted the transaction at its timeout without fencing the producer, \
+         which went on and committed the rest.",
+    ),
+    candidates(
+        &[TornTransaction],
+        &[],
+        "The transaction's records were ended by different markers, or some are not served. The \
+         markers after them in each log tell which.",
+    ),
+    cause(
+        &[ZombieWrite],
+        &[],
+        "The leader does not reject batches of a lower producer epoch.",
+    ),
+    cause(
+        &[HangingTransaction],
+        &[COMMITTED],
+        "The coordinator decided the transaction, but never completed it with a marker in this \
+         partition.",
+    ),
+    cause(
+        &[HangingTransaction],
+        &[UNKNOWN_TO_COORDINATOR, RESTART_BETWEEN],
+        "The coordinator lost an ongoing transaction in a failover, so nothing ever ends it.",
+    ),
+    cause(
+        &[HangingTransaction],
+        &[IN_DOUBT, BEFORE_ANY_FAULT],
+        "The partition accepted records of a transaction that was not ongoing at its coordinator \
+         (KIP-890).",
+    ),
+    candidates(
+        &[HangingTransaction],
+        &[],
+        "The partition accepted records of a transaction that the coordinator does not know, or \
+         the coordinator never wrote its marker. DescribeProducers and DescribeTransactions tell \
+         which.",
+    ),
+    cause(
+        &[UnprocessedInput, CommittedOffsetOverrun],
+        &[ABORTED],
+        "The group coordinator applies a transaction's offsets without waiting for its commit.",
+    ),
+    cause(
+        &[ZombieCommit],
+        &[],
+        "The coordinator does not check the generation of an OffsetCommit request.",
+    ),
+    cause(
+        &[DoubleOwnership],
+        &[],
+        "The coordinator gave a member an assignment that is not the one of its generation.",
+    ),
+    cause(
+        &[CommittedOffsetRegression],
+        &[OFFSET_RETURNS, RESTART_BETWEEN],
+        "A new coordinator responds before it has loaded the group's offsets.",
+    ),
+    candidates(
+        &[CommittedOffsetRegression],
+        &[RESTART_BETWEEN],
+        "The coordinator acknowledged the commit before it was safe, or responded before it had \
+         loaded the offsets. A later OffsetFetch, with no commit in between, tells which.",
+    ),
+];
+
+/// Brokers and topics.
+const RECOVERY: &[Rule] = &[
+    cause(
+        &[DeletedTopicReturned, SettingForgotten],
+        &[AFTER_RESTART],
+        "The change is not stored, or not applied when the metadata is loaded at startup.",
+    ),
+    cause(
+        &[GoesOnAfterFailedSync],
+        &[],
+        "The error of fsync is logged or retried, instead of being fatal.",
+    ),
+    cause(
+        &[BrokerUnavailable, BrokerExit],
+        &[LOG_UNREADABLE, DISK_INTACT],
+        "A write or an earlier recovery left a log that the broker's own recovery rejects.",
+    ),
+    cause(
+        &[WritesBlocked],
+        &[ONLY_FOLLOWER_HIT],
+        "A follower that does not fetch is never removed from the ISR.",
+    ),
+    cause(
+        &[ReaderStuck],
+        &[COMPACTED],
+        "The cleaner removed the last batch of the log, so no Fetch response moves a consumer \
+         past its offsets (KAFKA-17076).",
+    ),
+    cause(
+        &[NotWhole],
+        &[TOO_MANY_REPLICAS],
+        "Replicas are assigned to brokers that do not exist.",
+    ),
+    candidates(
+        &[NotWhole],
+        &[],
+        "A replica cannot catch up, is not added to the ISR, or is not running. Its log end \
+         offset beside the leader's tells which.",
+    ),
+];
+
+/// A user's application.
+const APPLICATIONS: &[Rule] = &[
+    cause(
+        APPLICATION,
+        &[BROKERS_FAILED],
+        "A failure of the brokers in this run, which the verdict lists too.",
+    ),
+    candidates(
+        APPLICATION,
+        &[BLAME_OPEN],
+        "A defect of the application, or a late EndTxn request that ended its next transaction \
+         (KAFKA-17754). A run without that fault, or a client with transaction version 2, tells \
+         which.",
+    ),
+    cause(
+        &[MissingOutput],
+        &[APPLICATION_KILLED],
+        "The application commits its offsets before its output is acknowledged.",
+    ),
+    candidates(
+        &[MissingOutput],
+        &[ONLY_BROKER_FAULTS],
+        "The application ignores a failed send or does not rewind after an abort, or the broker \
+         applied the offsets of an aborted transaction. The same faults with --transactions \
+         --processors 1 test the broker.",
+    ),
+    candidates(
+        &[MissingOutput],
+        &[],
+        "The application filters those inputs, drops them after an error, or does not rewind \
+         after an abort. Its log tells which.",
+    ),
+    cause(
+        &[DuplicateOutput],
+        &[APPLICATION_KILLED],
+        "The application commits its offsets outside the transaction of its output.",
+    ),
+    candidates(
+        &[DuplicateOutput],
+        &[],
+        "The application's producer is not idempotent, or it processes inputs again whose offsets \
+         were not committed with their output. Its log tells which.",
+    ),
+    candidates(
+        &[ReorderedOutput],
+        &[],
+        "The application processes a partition in several threads, or retries a send after later \
+         ones. A run with --nemesis none tells which.",
+    ),
+    cause(
+        &[UnexpectedOutput],
+        &[],
+        "The first integer in an output's value is not the number of its input.",
+    ),
+    candidates(
+        APPLICATION,
+        &[],
+        "See the application's own log, which the harness keeps as `application.log`.",
+    ),
+];
