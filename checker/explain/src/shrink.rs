@@ -91,8 +91,10 @@ pub(super) fn named(history: &History, detail: &Json, witness: &Witness) -> Vec<
     named
 }
 
-/// The search's budget, roughly in operations analysed.
-const BUDGET: usize = 20_000_000;
+/// The search's budget, roughly in operations analysed: a second or two, and for a large history
+/// some checks of the whole.
+const BUDGET: usize = 1_000_000;
+const WHOLE_CHECKS: usize = 20;
 
 /// With at most this many operations, smaller subsets are tried exhaustively, up to [`CHOICES`] of
 /// each size.
@@ -123,7 +125,7 @@ pub fn find(
         forbidden,
         polls_of: polls_of_passes(history),
         returned: FxHashMap::default(),
-        budget: BUDGET,
+        budget: BUDGET + WHOLE_CHECKS * history.ops().len(),
     };
     Ok(search.run())
 }
@@ -148,7 +150,9 @@ impl Search<'_> {
         let (around, mut part) = self.first();
         let mut minimal = self.shrink_list(&mut part, |part| &mut part.operations);
         if minimal && around.len() <= FEW {
+            let left = self.budget;
             self.try_smaller(&around, &mut part);
+            self.budget = left;
         }
         if self.demand.is_none() {
             if part.messages.is_none() {
@@ -300,7 +304,7 @@ impl Search<'_> {
     fn shows(&mut self, part: &Part) -> bool {
         let operations = self.with_polls(part);
         let messages = part.messages.as_ref().map_or(0, Vec::len);
-        let cost = operations.len() + messages + 100;
+        let cost = operations.len() + messages + self.history.nemesis.len() + 100;
         self.budget = self.budget.saturating_sub(cost);
         let part = part.cut(self.history, &operations);
         let is_it = |(kind, found): (Kind, &checker_analysis::Found)| {
@@ -310,16 +314,15 @@ impl Search<'_> {
             let findings = list_append::run(&part, demand, &self.options);
             return findings.forbidden().chain(findings.allowed()).any(is_it);
         }
-        let facts = Facts::derive(&part, self.dialect);
         // A forbidden finding must also be forbidden in the witness.
         let applied = if self.forbidden {
             AppliedProfile::new(&part, &self.options).ok()
         } else {
             None
         };
-        let judge: &dyn Judge = match &applied {
-            Some(applied) => applied,
-            None => &Everything,
+        let (judge, facts): (&dyn Judge, _) = match &applied {
+            Some(applied) => (applied, Facts::judged_by(&part, applied)),
+            None => (&Everything, Facts::derive(&part, self.dialect)),
         };
         let (findings, _) = checker_analysis::run(&facts, judge, &self.options);
         findings.forbidden().any(is_it)

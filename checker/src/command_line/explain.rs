@@ -14,6 +14,9 @@ use checker_verdict::{Verdict, check_path};
 use super::files::{convert_to, into_file, unwritable};
 use super::{Explain, Shown, Trace, print};
 
+/// Two screens.
+const LINES_MAX: usize = 60;
+
 impl Explain {
     /// Writes the files that were asked for, and returns the text to print.
     pub fn run(&self) -> anyhow::Result<String> {
@@ -22,7 +25,7 @@ impl Explain {
         let witness: Option<(_, Format)> = witness.transpose().map_err(|e: CheckError| e)?;
         let options = with_stored_profile(&self.path, self.by.options());
         let (story, name) = match self.finding.as_str() {
-            "" => first_incident(&self.path, &options)?,
+            "" => first_incident(&self.path, &options, self.all)?,
             name => (String::new(), name.parse()?),
         };
         let result = explain_path(&self.path, &options, &name)?;
@@ -43,8 +46,11 @@ impl Explain {
         }
         let text = if self.shown.json {
             serde_json::to_string(&result).context("an explanation is JSON")? + "\n"
-        } else {
+        } else if self.all {
             story + &print::explanation(&result)
+        } else {
+            let room = LINES_MAX.saturating_sub(story.lines().count());
+            story + &abridged(&print::explanation(&result), room)
         };
         Ok(text)
     }
@@ -76,6 +82,26 @@ fn with_stored_profile(path: &Path, mut options: Options) -> Options {
     options
 }
 
+/// Leaves out the middle of the longest lists, which are indented, until the text fits.
+fn abridged(text: &str, room: usize) -> String {
+    let lines = Vec::from_iter(text.lines());
+    let lists = || lines.chunk_by(|a, b| a.starts_with(' ') && b.starts_with(' '));
+    let fits = |most: &usize| lists().map(|it| it.len().min(*most)).sum::<usize>() <= room;
+    let most = (3..=room).rfind(fits).unwrap_or(3);
+    let shortened = |list: &[&str]| {
+        if list.len() <= most {
+            return list.join("\n") + "\n";
+        }
+        let (from, to) = (most / 2, list.len() - (most - 1) / 2);
+        let (head, tail) = (list[..from].join("\n"), list[to..].join("\n"));
+        format!(
+            "{head}\n  … {} more lines: --all prints them\n{tail}\n",
+            to - from
+        )
+    };
+    lists().map(shortened).collect()
+}
+
 fn draw(shown: &Shown, picture: &Scene) -> anyhow::Result<()> {
     if let Some(path) = &shown.svg {
         std::fs::write(path, svg::document(picture, Theme::Light))
@@ -88,7 +114,7 @@ fn draw(shown: &Shown, picture: &Scene) -> anyhow::Result<()> {
 }
 
 /// The incidents as text, and the finding that the first of them rests on.
-fn first_incident(path: &Path, options: &Options) -> Result<(String, Name), CheckError> {
+fn first_incident(path: &Path, options: &Options, all: bool) -> Result<(String, Name), CheckError> {
     if path == Path::new(STDIN) {
         let why = "standard input can be read only once: name a finding, such as lost-write/1";
         return Err(CheckError::Usage(why.to_owned()));
@@ -104,5 +130,25 @@ fn first_incident(path: &Path, options: &Options) -> Result<(String, Name), Chec
         ))
     };
     let name = first.ok_or_else(nothing)?.parse()?;
-    Ok((print::incidents(&verdict, usize::MAX) + "\n", name))
+    let in_full = if all {
+        usize::MAX
+    } else {
+        print::INCIDENTS_SHOWN
+    };
+    Ok((print::incidents(&verdict, in_full) + "\n", name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_middle_of_a_long_list_is_left_out() {
+        let text = "Steps:\n  1\n  2\n  3\n  4\n  5\n  6\nOperations:\n  a\n  b\n";
+        assert_eq!(abridged(text, 10), text);
+        assert_eq!(
+            abridged(text, 8),
+            "Steps:\n  1\n  2\n  … 3 more lines: --all prints them\n  6\nOperations:\n  a\n  b\n"
+        );
+    }
 }

@@ -99,6 +99,9 @@ pub struct Explain {
     /// or `.edn`, optionally followed by `.gz` or `.zst`).
     #[arg(long, value_name = "FILE")]
     pub witness: Option<PathBuf>,
+    /// Prints every incident, step and operation, instead of at most 60 lines.
+    #[arg(long)]
+    pub all: bool,
     #[command(flatten)]
     pub shown: Shown,
     #[command(flatten)]

@@ -1,5 +1,6 @@
 //! User-level tests of the checker: commands, options, explanations, reports, and the library.
 
+mod causes;
 mod command_line;
 mod explain;
 mod options;

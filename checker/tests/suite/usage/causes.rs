@@ -1,0 +1,79 @@
+//! The incidents of real bugs in brokers that have no replicas (`trials/README.md`).
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use checker::api::{Options, check_path};
+
+fn history(name: &str) -> PathBuf {
+    format!(
+        "{}/tests/trials/causes/{name}.jsonl.zst",
+        env!("CARGO_MANIFEST_DIR")
+    )
+    .into()
+}
+
+#[test]
+fn each_gets_its_own_cause_and_none_an_election() {
+    for (name, headline, cause) in [
+        (
+            "kafscale-s3-reset",
+            "100 messages of partition 0 were lost",
+            "supporting service",
+        ),
+        (
+            "klite-producer-id",
+            "of 2 partitions were never stored",
+            "producer id again",
+        ),
+        (
+            "klite-transactions",
+            "of aborted transactions were polled",
+            "fences a producer",
+        ),
+        (
+            "tektite-base-offset",
+            "acknowledged at the wrong offset",
+            "base offset",
+        ),
+    ] {
+        let verdict = check_path(&history(name), &Options::default()).expect("a good history");
+        let first = &verdict.incidents[0];
+        assert!(first.headline.contains(headline), "{first:#?}");
+        assert!(
+            first.likely_cause.contains(cause) && !first.preconditions.is_empty(),
+            "{first:#?}"
+        );
+        for line in verdict.incidents.iter().flat_map(|it| it.lines()) {
+            for words in [
+                "before the ISR",
+                "was elected",
+                "as the leader",
+                "KIP-101",
+                "17754",
+            ] {
+                assert!(!line.contains(words), "{name}: {line}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_explanation_of_a_transaction_is_short_and_has_a_small_witness() {
+    let explain = |more: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
+        command
+            .arg("explain")
+            .arg(history("klite-transactions"))
+            .args(more);
+        String::from_utf8(command.output().expect("it runs").stdout).expect("text")
+    };
+    let (brief, all) = (explain(&[]), explain(&["--all"]));
+    assert!(
+        brief.lines().count() <= 60 && brief.len() < all.len(),
+        "{brief}"
+    );
+    assert!(brief.contains("txn-8, producer id 337, epoch 0"), "{brief}");
+    let loss = explain(&["lost-write/1"]);
+    assert!(loss.contains("that shows it: 3058, 3070."), "{loss}");
+}
