@@ -52,7 +52,7 @@ impl OpenDriver {
                     return Err((Exit::Usage, why));
                 }
                 if lock {
-                    locks.project(path).map_err(in_use)?;
+                    locks.project(path, name).map_err(in_use)?;
                 }
                 let harness = Executable::this().map_err(|it| (Exit::Internal, it.to_string()))?;
                 let connector = access.connector.clone();

@@ -23,8 +23,9 @@ impl Locks {
     }
 
     /// Locks a compose project. Its brokers cannot be discovered while another run has them killed.
-    pub fn project(&mut self, file: &Path) -> Result<(), String> {
+    pub fn project(&mut self, file: &Path, name: Option<&str>) -> Result<(), String> {
         let path = file.canonicalize().unwrap_or_else(|_| file.to_owned());
+        let path = name.map_or(path.clone(), |it| path.join(it));
         self.take(
             path.as_os_str().as_encoded_bytes(),
             &file.display().to_string(),

@@ -14,6 +14,8 @@ pub struct Trial {
     pub branch: Option<(u64, u64)>,
     /// Whether all faults end where it branches.
     pub heals_at_branch: bool,
+    /// How long its main phase took, if it has been run. Chains make that longer than planned.
+    pub lasted_ms: u64,
 }
 
 impl Trial {
@@ -24,7 +26,19 @@ impl Trial {
             seed,
             branch: None,
             heals_at_branch: false,
+            lasted_ms: 0,
         }
+    }
+
+    /// Its plan, which stays as long as this run whichever faults are removed. Otherwise a fault
+    /// would seem to matter that only gives the failure more time.
+    #[must_use]
+    pub fn at_full_length(&self) -> Plan {
+        let mut plan = self.plan.clone();
+        if !plan.chains.is_empty() {
+            plan.time_ms = plan.time_ms.max(self.lasted_ms);
+        }
+        plan
     }
 }
 

@@ -73,12 +73,15 @@ pub fn shrink(
     effort: Effort,
     experiments: &mut dyn Experiments,
 ) -> Shrunk {
+    let whole = original.at_full_length();
+    let without_faults = whole.without(&whole.episodes().concat());
     let mut shrinker = Shrinker {
         rate: Rate::new(0, 0),
         best: original,
         effort,
         experiments,
     };
+    shrinker.accept_one_of(&|_| vec![without_faults.clone()], (effort.tries / 3).max(2));
     if effort.is_repeatable {
         // A simulation repeats itself up to the first change, so one run decides each beginning.
         shrinker.accept_one_of(&beginnings, 1);
@@ -172,11 +175,11 @@ impl Shrinker<'_> {
     }
 }
 
-/// The plan up to each of its episodes, beginning with no fault at all.
+/// The plan up to each of its episodes.
 fn beginnings(plan: &Plan) -> Vec<Plan> {
     let episodes = plan.episodes();
     let until = |end| plan.without(&episodes[end..].concat());
-    (0..episodes.len()).map(until).collect()
+    (1..episodes.len()).map(until).collect()
 }
 
 fn last_episode(plan: &Plan) -> Vec<Plan> {
@@ -335,9 +338,24 @@ mod tests {
     #[test]
     fn the_best_plan_so_far_is_kept_when_time_runs_out() {
         let mut experiments = model(flaky);
-        experiments.runs_left = 8;
+        experiments.runs_left = 20;
         let shrunk = shrink(large(), FLAGS, Effort::SIMULATED, &mut experiments);
         assert!(!shrunk.finished && flaky(&shrunk.best));
         assert!(shrunk.best.plan.faults.len() < large().plan.faults.len());
+    }
+
+    #[test]
+    fn faults_that_only_make_the_run_longer_are_all_removed() {
+        let needs_time = |it: &Trial| it.plan.time_ms >= 30_000 || it.plan.chains.len() == 2;
+        let original = Trial {
+            lasted_ms: 40_000,
+            ..large()
+        };
+        for effort in [Effort::SIMULATED, Effort::REAL] {
+            let shrunk = shrink(original.clone(), FLAGS, effort, &mut model(needs_time));
+            assert_eq!(shrunk.best.plan.faults, []);
+        }
+        let changes = crate::cause::changes(&original.at_full_length());
+        assert!(changes.iter().all(|(_, plan)| plan.time_ms == 40_000));
     }
 }

@@ -44,11 +44,12 @@ type Files = Vec<(String, Vec<u8>)>;
 
 pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
     let (dir, shown) = (&args.dir, args.dir.display());
-    let verdict = failed_verdict(dir)?;
+    let shrunk = ShrinkFile::read(dir).filter(|_| dir.join(SHRUNK).is_dir());
+    let smallest = shrunk.as_ref().map_or(dir.clone(), |_| dir.join(SHRUNK));
+    let verdict = failed_verdict(&smallest)?;
     let output = args.output.clone();
     let output = output.unwrap_or_else(|| dir.join(format!("{NAME}.tar.gz")));
-    let shrunk = ShrinkFile::read(dir).filter(|_| dir.join(SHRUNK).is_dir());
-    let files = collect(dir, &verdict, shrunk.as_ref());
+    let files = collect(&smallest, &verdict, shrunk.as_ref());
     let files = files.map_err(|error| (Exit::BadInput, format!("{shown}: {error:#}")))?;
     let unwritable = |error| {
         let why = format!(
@@ -121,8 +122,7 @@ fn collect(dir: &Path, verdict: &Verdict, shrunk: Option<&ShrinkFile>) -> anyhow
     let read = |path: PathBuf| std::fs::read(path).ok();
     let run = read(dir.join("run.json")).and_then(|it| serde_json::from_slice(&it).ok());
     let (run, mut files): (Json, Files) = (run.unwrap_or_default(), Vec::new());
-    let of_schedule = shrunk.map_or(dir.to_owned(), |_| dir.join(SHRUNK));
-    let schedule = read(of_schedule.join("schedule.toml"));
+    let schedule = read(dir.join("schedule.toml"));
     files.extend(schedule.map(|bytes| ("schedule.toml".to_owned(), bytes)));
     let settings = json!({"settings": run["config"], "environment": run["environment"]});
     let settings = format!("{:#}\n", excerpts::without_secrets(settings));
@@ -160,6 +160,7 @@ fn explained(dir: &Path, verdict: &Verdict) -> anyhow::Result<Files> {
     let path = |name: &str| scratch.path().join(name);
     let mut explain = Flags::try_parse_from(["explain", "."])?.explain;
     dir.clone_into(&mut explain.path);
+    explain.all = true;
     explain.finding = verdict.incidents[0]
         .findings
         .first()

@@ -100,10 +100,14 @@ pub(super) fn report(
             parts.push(hint.to_owned());
         }
         parts.push(match shrunk {
+            Some(it) if it.faults.is_empty() => prose(&format!(
+                "It needs no fault. The schedule is shrunk: {}.",
+                it.sentence()
+            )),
             Some(it) => {
                 let faults = block("text", &it.faults.join("\n"));
                 let sentence = prose(&format!("The schedule is shrunk: {}.", it.sentence()));
-                format!("{sentence} Its faults are numbered anew.\n\n{faults}")
+                format!("{sentence}\n\n{faults}")
             }
             None => "The failure depends on timing, and may need several attempts.".to_owned(),
         });

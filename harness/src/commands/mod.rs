@@ -126,6 +126,14 @@ fn explain(args: &Explain) -> Result<Exit, (Exit, String)> {
         _ => (Exit::BadInput, format!("{error:#}")),
     })?;
     to_stdout_raw!("{text}");
+    let shrunk = args.path.join(search::SHRUNK);
+    if shrunk.is_dir() {
+        let shrunk = harness_base::program::quoted(&shrunk.to_string_lossy());
+        to_stderr!(
+            "This run was shrunk: {} explain {shrunk}",
+            harness_base::invocation::called()
+        );
+    }
     Ok(Exit::Valid)
 }
 

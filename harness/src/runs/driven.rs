@@ -22,6 +22,13 @@ pub fn open(args: &mut RunOptions) -> Result<Option<OpenDriver>, (Exit, String)>
 
 /// [`open`]. With `lock`, no other run can use the cluster meanwhile.
 pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>, (Exit, String)> {
+    // As a flag it is stored, so that a replay from another shell kills no other project's brokers.
+    if !args.is_given(&flags::COMPOSE_PROJECT)
+        && let Some(file) = args.get(&flags::COMPOSE)
+        && let Some(name) = ComposeDriver::project_of_environment(&file)
+    {
+        args.set(&flags::COMPOSE_PROJECT, name);
+    }
     let Some(open) = args.resolve(0).open_driver(lock)? else {
         // A request fault may be aimed at any broker, so the schedule needs their number.
         if !args.is_given(&flags::BROKERS) && kinds(args).iter().any(|kind| kind.is_of_the_wire()) {

@@ -73,7 +73,7 @@ pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
     let mut investigation =
         Investigation::new(&mut executor, (&trial, &anomaly), (time, true), &mut ignore);
     investigation.skip_seeds();
-    let conditions = cause::conditions(&trial.plan, runs, &mut investigation);
+    let conditions = cause::conditions(&trial.at_full_length(), runs, &mut investigation);
     let timeline = replayed.map(|replayed| {
         let found = cause::timeline(&trial, replayed.end_ms, &mut investigation);
         let mut timeline = json!(found);

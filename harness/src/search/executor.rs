@@ -39,7 +39,7 @@ pub struct Ran {
 
 impl Subject {
     /// Checks the flags, and opens the driver. `kinds` are the faults that the user has named.
-    pub fn open(given: Settings, out: &Path, kinds: &[FaultKind]) -> Result<Self, Refusal> {
+    pub fn open(mut given: Settings, out: &Path, kinds: &[FaultKind]) -> Result<Self, Refusal> {
         let usage = |why| (Exit::Usage, why);
         let unsized_args = RunOptions::new(given.clone());
         let target = unsized_args.read_target();
@@ -49,6 +49,9 @@ impl Subject {
         args.derive(&flags::OUT, out.to_owned());
         args.read_secrets().map_err(usage)?;
         let driver = driven::open_with(&mut args, true)?;
+        if let Some(project) = args.get(&flags::COMPOSE_PROJECT) {
+            given.set(&flags::COMPOSE_PROJECT, project);
+        }
         if args.get(&flags::BOOTSTRAP).is_some() {
             let brokers = args.resolve(0).count_brokers();
             let brokers = brokers.unwrap_or(args.get(&flags::BROKERS));
@@ -121,7 +124,7 @@ impl Subject {
     /// Runs a trial with `run`.
     pub fn execute(
         &self,
-        trial: Trial,
+        mut trial: Trial,
         run: impl FnOnce(&Config, &Schedule) -> anyhow::Result<Outcome>,
     ) -> anyhow::Result<Ran> {
         let prepared = self
@@ -137,6 +140,10 @@ impl Subject {
             branch
         });
         let outcome = run(&config, &schedule)?;
+        trial.lasted_ms = outcome
+            .history
+            .as_ref()
+            .map_or(0, |it| main_phase_ms(&it.parsed));
         Ok(Ran {
             trial,
             args,
@@ -145,6 +152,11 @@ impl Subject {
             outcome,
         })
     }
+}
+
+pub(super) fn main_phase_ms(history: &checker_history::History) -> u64 {
+    let (from, to) = checker_report::digest::main_phase(history);
+    to.abs_diff(from) / 1_000_000
 }
 
 impl Validator for Subject {

@@ -8,8 +8,8 @@ use harness_base::folder::Folder;
 use harness_search::statistics::Rate;
 use serde::{Deserialize, Serialize};
 
-/// The folder of the smallest failing run.
-pub const SHRUNK: &str = "shrunk";
+pub use harness_results::stored::SHRUNK;
+
 pub const CAUSE_FILE: &str = "cause.json";
 pub const SHRINK_FILE: &str = "shrink.json";
 
@@ -72,4 +72,9 @@ pub fn publish(dir: &Path, name: &str, result: &impl Serialize) -> anyhow::Resul
         checker_report::render(dir)?;
     }
     Ok(())
+}
+
+/// The verdict of the run to which the run in `dir` was shrunk.
+pub fn shrunk_verdict(dir: &Path) -> Option<checker_verdict::Verdict> {
+    serde_json::from_slice(&std::fs::read(dir.join(SHRUNK).join("verdict.json")).ok()?).ok()
 }

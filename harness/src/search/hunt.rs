@@ -359,7 +359,11 @@ impl Hunt<'_> {
             time,
             is_verbose,
         )?;
-        let line = format!("shrunk: {}", file.sentence());
+        let mut line = format!("shrunk: {}", file.sentence());
+        if let Some(verdict) = super::files::shrunk_verdict(&group.folder) {
+            group.sentence = verdict.headline();
+            line += &format!("\n         {}", group.sentence);
+        }
         // Faults that were merely not removed yet would split the group.
         group.faults = if file.finished || plan.faults.len() <= 2 {
             plan.kinds()

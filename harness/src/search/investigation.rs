@@ -11,7 +11,7 @@ use harness_search::draw::Validator as _;
 use harness_search::{Experiments, Plan, Trial};
 
 use super::args::shown_time;
-use super::executor::{Executor, Ran, Subject};
+use super::executor::{Executor, Ran, Subject, main_phase_ms};
 use super::{Refusal, files, findings, infrastructure};
 use crate::options::{RunOptions, chains_of, flags, schedule_of};
 use crate::runs::{ReplayArgs, ReplayTargets, ReplayTimes, repeat, replay};
@@ -69,7 +69,8 @@ impl Failure {
             json: false,
             out: PathBuf::new(),
         });
-        let (cluster, trial) = split(&args.map_err(usage)?).map_err(usage)?;
+        let (cluster, mut trial) = split(&args.map_err(usage)?).map_err(usage)?;
+        trial.lasted_ms = checker_history::read::read_path(dir).map_or(0, |it| main_phase_ms(&it));
         let kinds = trial.plan.kinds();
         // `harness heal` looks for journals where the runs are.
         let absolute = run.canonicalize().unwrap_or_else(|_| run.to_owned());

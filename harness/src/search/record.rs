@@ -145,6 +145,7 @@ impl Record {
             (run.digest, run.slight) = (digest, false);
         }
         self.write_newest(is_complete)?;
+        self.runs.iter_mut().for_each(Run::tell_shrunk);
         index::refresh(&self.out);
         Ok(self.out.join("index.html"))
     }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use checker::command_line::print;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
@@ -13,7 +14,7 @@ use harness_search::{Plan, Trial};
 
 use super::args::{OnRunArgs, shown_time};
 use super::executor::{Executor, Ran};
-use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish};
+use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish, shrunk_verdict};
 use super::investigation::{Failure, Investigation};
 use super::{Refusal, infrastructure};
 use crate::options::flags;
@@ -24,6 +25,9 @@ pub fn usual_time(is_simulated: bool) -> Duration {
 
 pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
     let file = shrink_run(&args.dir, args.anomaly.as_deref(), args.time, true)?;
+    if let Some(verdict) = shrunk_verdict(&args.dir).filter(|_| !args.json) {
+        to_stdout_raw!("{}", print::incidents(&verdict, print::INCIDENTS_SHOWN));
+    }
     match args.json {
         true => to_stdout!("{}", serde_json::json!(file)),
         false => file.lines().iter().for_each(|line| to_stdout!("{line}")),
@@ -74,6 +78,13 @@ pub fn shrink_run(
         );
     }
     let shrunk = shrink(&mut executor, (dir, trial), &anomaly, time, is_verbose);
+    let absolute = dir.canonicalize().unwrap_or_default();
+    if let Some(out) = absolute
+        .parent()
+        .filter(|it| it.join("index.html").exists())
+    {
+        harness_results::index::refresh(out);
+    }
     Ok(shrunk.map_err(infrastructure)?.0)
 }
 

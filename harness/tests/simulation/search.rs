@@ -93,6 +93,10 @@ fn shrinking_removes_faults_that_the_bug_does_not_need() {
     assert_eq!(shrunk["finished"], true);
     assert!(shrunk["rate"]["failed"].as_u64() > Some(20), "{shrunk}");
     ok(dir, "replay bad/latest/shrunk --out again", 1);
+    ok(dir, "index bad", 0);
+    assert!(read(dir, "bad/index.html").contains("shrunk/report.html"));
+    assert!(read(dir, "bad/latest/summary.md").contains("fault"));
+    assert!(read(dir, "bad/summary.md").contains("excluded acknowledged messages."));
 
     step(dir, &format!("{run} --out good"));
     let (code, _, errors) = step(dir, "shrink good/latest");

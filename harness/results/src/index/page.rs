@@ -234,7 +234,10 @@ fn settings<'a>(setup: &Setup<'a>) -> Vec<(&'a String, String)> {
 impl Page<'_> {
     /// The URL of a run's report. It is relative, so that the folder can be moved.
     fn link(&self, run: &Run) -> Option<String> {
-        let report = Some(run.folder.as_ref()?.join("report.html")).filter(|path| path.exists())?;
+        let folder = run.folder.as_ref()?;
+        let reports =
+            [&folder.join(crate::stored::SHRUNK), folder].map(|it| it.join("report.html"));
+        let report = reports.into_iter().find(|path| path.exists())?;
         let mut address = String::new();
         for byte in report.strip_prefix(self.dir).ok()?.as_os_str().as_bytes() {
             match byte.is_ascii_alphanumeric() || b"/-._".contains(byte) {

@@ -22,12 +22,15 @@ pub struct Found {
 
 /// How the sentence of a run begins that counts as valid because its findings were accepted.
 pub const ACCEPTED: &str = "Accepted";
+/// The folder, in that of a run, of the smallest run that is known to fail like it.
+pub const SHRUNK: &str = "shrunk";
 
 /// The runs of a folder, and of folders up to `depth` levels below it.
 #[must_use]
 pub fn find(dir: &Path, depth: usize) -> Found {
     let mut found = Found::default();
     found.search(dir, depth);
+    found.runs.iter_mut().for_each(Run::tell_shrunk);
     found
 }
 

@@ -108,6 +108,24 @@ impl Run {
         })
     }
 
+    /// Takes the story from the shrunk run, if there is one: it has no faults that do not matter.
+    /// The verdict and the types of findings stay, because they decide whether a job fails.
+    pub fn tell_shrunk(&mut self) {
+        let own = &mut self.digest;
+        let folder = self.folder.as_ref().filter(|_| !own.findings.is_empty());
+        let shrunk = folder.and_then(|it| parsed::<Digest>(&it.join(super::SHRUNK), digest::FILE));
+        let Some(shrunk) = shrunk.filter(|it| it.verdict == own.verdict) else {
+            return;
+        };
+        for finding in shrunk.findings {
+            if let Some(same) = own.findings.iter_mut().find(|it| it.name == finding.name) {
+                *same = finding;
+            }
+        }
+        (own.sentence, own.incidents) = (shrunk.sentence, shrunk.incidents);
+        (own.notes, own.command) = (shrunk.notes, shrunk.command);
+    }
+
     /// The UTC date on which the run started.
     #[must_use]
     pub fn night(&self) -> &str {

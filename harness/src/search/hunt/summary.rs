@@ -17,6 +17,7 @@ use serde::Serialize;
 use crate::search::accepted::{self, Accepted};
 use crate::search::args::shown_time;
 use crate::search::executor::Ran;
+use crate::search::files::SHRUNK;
 use crate::search::findings::Group;
 
 #[derive(Default, Serialize)]
@@ -132,10 +133,14 @@ impl fmt::Display for Summary {
                     .try_for_each(|line| writeln!(f, "  {line}"))?;
                 next = if shrunk.finished { "cause" } else { next };
             }
-            let folder = quoted(group.report.trim_end_matches("/report.html"));
-            writeln!(f, "  report: {}", group.report)?;
-            for command in ["explain", next, "bundle"] {
-                writeln!(f, "  next: {} {command} {folder}", called())?;
+            let folder = group.report.trim_end_matches("/report.html");
+            let smallest = match group.folder.join(SHRUNK).is_dir() {
+                true => &format!("{folder}/{SHRUNK}"),
+                false => folder,
+            };
+            writeln!(f, "  report: {smallest}/report.html")?;
+            for (command, run) in [("explain", smallest), (next, folder), ("bundle", folder)] {
+                writeln!(f, "  next: {} {command} {}", called(), quoted(run))?;
             }
             let entry =
                 accepted::entry(&group.anomalies, group.known_kinds()).replace('\n', "\n    ");

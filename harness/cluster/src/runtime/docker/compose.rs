@@ -157,6 +157,12 @@ impl ComposeDriver {
         Ok(driver)
     }
 
+    /// The project that `COMPOSE_PROJECT_NAME` names, in the environment or in `.env`.
+    #[must_use]
+    pub fn project_of_environment(file: &Path) -> Option<String> {
+        selection::project_name(file, None).ok()?
+    }
+
     /// The name and log of each container of a Compose file, also of those that have exited.
     pub async fn logs(file: &Path) -> Result<Vec<(String, Vec<u8>)>, String> {
         Self::project_logs(file, None).await
