@@ -1,6 +1,8 @@
 //! The situations that a run's faults reached, as far as Metadata responses show them. A hunt that
 //! never reached one says nothing about bugs that need it.
 
+use std::collections::BTreeSet;
+
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{FaultKind, NodeId};
 use serde::Deserialize;
@@ -18,6 +20,7 @@ struct Run<'a> {
     faults: Vec<&'a ExecutedFault>,
     /// The states of each chain.
     chains: Vec<Vec<State>>,
+    facts: &'a crate::Facts,
     min_isr: usize,
     brokers: usize,
     failover_ms: u64,
@@ -86,9 +89,12 @@ const SITUATIONS: [(&str, Test); 18] = [
         let down = |it: &&ExecutedFault| run.targets_at(start(it), FaultKind::stops_brokers).len();
         run.faults.iter().any(|it| down(it) * 2 > run.brokers)
     }),
-    ("the controller failed", |run| run.role_failed("controller")),
+    ("the controller failed", |run| {
+        run.role_failed("controller", true)
+    }),
     ("a coordinator failed", |run| {
-        run.role_failed("group-coordinator") || run.role_failed("transaction-coordinator")
+        run.role_failed("group-coordinator", run.facts.has_group)
+            || run.role_failed("transaction-coordinator", run.facts.transactions)
     }),
     ("a response was lost", |run| {
         run.hit(FaultKind::DropResponse)
@@ -120,6 +126,7 @@ pub fn reached(
     let run = Run {
         faults: Vec::from_iter(faults.iter().filter(|it| it.effective_ms.is_some())),
         chains: faults.iter().filter_map(states).collect(),
+        facts,
         min_isr: facts.min_isr as usize,
         brokers: facts.brokers as usize,
         failover_ms,
@@ -189,9 +196,14 @@ impl Run<'_> {
         })
     }
 
-    fn role_failed(&self, role: &str) -> bool {
+    fn role_failed(&self, role: &str, exists: bool) -> bool {
         let mut faults = self.of_kind(FaultKind::stops_brokers);
-        faults.any(|it| it.measured["about"]["role"] == role)
+        faults.any(|it| {
+            let down = BTreeSet::from_iter(self.targets_at(start(it), FaultKind::stops_brokers));
+            // A rolling restart and a blackout hit every role, whoever has it.
+            let hits_all = down.len().max(it.targets.len()) >= self.brokers;
+            it.measured["about"]["role"] == role || hits_all && exists
+        })
     }
 
     /// Whether a request fault of this kind affected a request.

@@ -1,5 +1,6 @@
 //! Shows the events of a run on the terminal.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -219,7 +220,7 @@ pub fn print_next_steps(verdict: &Verdict, folder: &Folder) {
     let folder = quoted(report.trim_end_matches("/report.html"));
     to_stdout!("next:");
     for (command, purpose) in [
-        ("explain", "every incident, step by step"),
+        ("explain", "the first incident, step by step"),
         ("shrink", "the fewest faults that cause it"),
         ("bundle", "an archive for a bug report"),
     ] {
@@ -231,9 +232,12 @@ pub fn print_next_steps(verdict: &Verdict, folder: &Folder) {
 
 /// Prints the checks that could not have failed, with the reasons.
 pub fn print_not_checked(verdict: &Verdict) {
-    if verdict.counts.acknowledged > 0 {
-        for line in verdict.not_checked_lines() {
-            to_stdout!("not checked: {line}");
-        }
+    if verdict.counts.acknowledged > 0 && !verdict.not_checked.is_empty() {
+        let count = plural(verdict.not_checked.len() as u64, "anomaly", "anomalies");
+        let reasons = BTreeSet::from_iter(verdict.not_checked.values().map(String::as_str));
+        to_stdout!(
+            "not checked: {count}, because {}",
+            Vec::from_iter(reasons).join("; ")
+        );
     }
 }

@@ -66,8 +66,10 @@ const TWO_KILLS: [(&str, u64, u64); 2] = [
 #[test]
 fn a_service_that_commits_first_is_blamed_for_lost_records() {
     let (python, dir) = (python(), tempdir().unwrap());
-    let faults = faults(dir.path(), &TWO_KILLS);
-    let flags = format!("{faults} --guarantee at-least-once --input-rate 300 --recovery-limit 8");
+    // On a busy machine the service may not have resumed by the second kill.
+    let third = [("application-kill", 13_000, 500)];
+    let faults = faults(dir.path(), &[&TWO_KILLS[..], &third].concat());
+    let flags = format!("{faults} --guarantee at-least-once --input-rate 250 --recovery-limit 8");
     let service = format!("{EXAMPLES}/commits_first.py");
     let output = run(&flags, dir.path(), &[&python, &service]);
     assert_exit(&output, 1, "Invalid: the application lost ");

@@ -75,7 +75,7 @@ async fn until_listening(cluster: &dyn Runtime, id: NodeId, port: u16) -> Result
         }
         let what = || {
             let name = name(cluster, id);
-            format!("{name} has not opened port {port} on 0.0.0.0 or on `{{{{ ip }}}}`")
+            format!("{name} has not opened port {port} on 0.0.0.0 or on its own address")
         };
         let seconds = limit.as_secs();
         if began.elapsed() > limit {
