@@ -21,6 +21,7 @@ use crate::kind::Kind;
 use crate::list_append::models;
 use crate::promise::{ProfileId, source};
 
+pub use crate::evidence::restarts::elects_uncleanly;
 pub use crate::promise::Allowed;
 
 /// Every profile.
@@ -395,19 +396,6 @@ pub fn before_kip_890(history: &History) -> bool {
     version
         .and_then(serde_json::Value::as_u64)
         .is_some_and(|version| version < 2)
-}
-
-/// Whether the settings let a replica outside the ISR become the leader.
-#[must_use]
-pub fn elects_uncleanly(history: &History) -> bool {
-    let of = |field: &str| {
-        history
-            .config
-            .get(field)?
-            .get("unclean.leader.election.enable")
-    };
-    let setting = of("topic-config").or_else(|| of("broker-config"));
-    setting.is_some_and(|it| *it == true || it == "true")
 }
 
 /// Whether consumers used subscribe, judging by the options, the settings, or their operations.

@@ -46,7 +46,7 @@ impl Committed {
             .config
             .get("durability")
             .is_some_and(|it| it == "fsync");
-        let safe_from = match crate::profile::elects_uncleanly(history) {
+        let safe_from = match super::restarts::elects_uncleanly(history) {
             true => u32::MAX,
             false => super::restarts::last_disk_fault(history)
                 .filter(|_| !syncs)

@@ -169,3 +169,16 @@ pub(crate) fn last_disk_fault(history: &History) -> Option<u32> {
             .seq,
     )
 }
+
+/// Whether the settings let a replica outside the ISR become the leader.
+#[must_use]
+pub fn elects_uncleanly(history: &History) -> bool {
+    let of = |field: &str| {
+        history
+            .config
+            .get(field)?
+            .get("unclean.leader.election.enable")
+    };
+    let setting = of("topic-config").or_else(|| of("broker-config"));
+    setting.is_some_and(|it| *it == true || it == "true")
+}

@@ -119,11 +119,9 @@ impl Group {
 }
 
 /// Groups the forbidden findings, the most severe group first.
-pub(super) fn of(sources: &Sources) -> Vec<Group> {
+pub(super) fn of(sources: &Sources, all: Vec<(Option<KeyId>, Member)>) -> Vec<Group> {
     let mut by_key: BTreeMap<Option<KeyId>, Vec<Member>> = BTreeMap::new();
     let mut of_application = Vec::new();
-    let mut all = members(sources);
-    super::effects::mark(sources, &mut all);
     for (key, member) in all {
         if member.kind.is_of_application() {
             of_application.push(member)
@@ -238,7 +236,7 @@ fn by_subject(members: Vec<Member>) -> Vec<Group> {
     subjects.into_values().map(group).collect()
 }
 
-fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
+pub(super) fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
     let (facts, findings) = (sources.facts, sources.findings);
     let listed = findings.forbidden().flat_map(|(kind, found)| {
         let numbered = (1..).zip(&found.listed);

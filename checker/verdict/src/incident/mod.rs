@@ -133,7 +133,9 @@ pub(crate) struct Sources<'a> {
 
 /// Tells the incidents, the most severe first, and the earlier of two that are equally severe.
 pub(crate) fn incidents(sources: &Sources) -> Vec<Incident> {
-    let mut groups = groups::of(sources);
+    let mut members = groups::members(sources);
+    effects::mark(sources, &mut members);
+    let mut groups = groups::of(sources, members);
     groups.truncate(GROUPS_MAX);
     let sightings = records::Sightings::collect(sources.facts, &groups);
     let tell = |group| {
