@@ -15,6 +15,16 @@ fn ok(dir: &Path, line: &str, code: i32) -> Json {
 }
 
 #[test]
+fn a_final_read_outlasts_stale_and_late_responses() {
+    // A leader is learned during a long fetch; a late response follows a stale high watermark.
+    for seed in [6_000_643, 6_000_721] {
+        let dir = tempfile::tempdir().expect("a folder");
+        let hunt = format!("hunt --runtime sim --odd all --seed {seed} --runs 1 --no-shrink");
+        assert_eq!(ok(dir.path(), &hunt, 0)["groups"], json!([]));
+    }
+}
+
+#[test]
 fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();

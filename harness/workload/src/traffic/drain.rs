@@ -58,9 +58,10 @@ impl Drained {
 /// How long a consumer waits without progress.
 #[derive(Clone, Copy, Debug)]
 pub struct Waits {
-    /// Below the reported high watermark.
+    /// Below the reported high watermark, or below an acknowledged record until a broker signals
+    /// the end: giving up there makes the read incomplete.
     pub named: Duration,
-    /// At or past it, while acknowledged records are missing or the end is unconfirmed.
+    /// Elsewhere, while acknowledged records are missing or the end is unconfirmed.
     pub acknowledged: Duration,
 }
 
@@ -149,7 +150,7 @@ impl Position {
     fn wanted(&self) -> Wanted {
         if self.is_refused() || self.is_past_the_run() {
             Wanted::Nothing
-        } else if self.is_short() {
+        } else if self.is_incomplete() {
             Wanted::Named
         } else if !self.at_end || self.at < self.acknowledged {
             Wanted::Acknowledged

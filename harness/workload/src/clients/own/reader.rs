@@ -109,6 +109,9 @@ impl OwnReader {
 
     pub(in crate::clients) fn await_slow_responses(&mut self) {
         self.fetch_timeout = FINAL_READ_TIMEOUT;
+        // A partition whose leader is learned late waits for that broker's fetch in flight.
+        let usual = ClientOptions::default().fetch_wait;
+        self.options.fetch_wait = self.options.fetch_wait.min(usual);
     }
 
     pub(in crate::clients) fn retried_problem(&self, partition: i32) -> Option<ReadProblem> {
@@ -195,6 +198,7 @@ impl OwnReader {
         let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         for (partition, position) in &mut self.positions {
             let Some(leader) = self.metadata.leader(*partition) else {
+                self.metadata.mark_stale();
                 continue;
             };
             let waits = position.ended || position.in_flight || position.lookup.is_some();
