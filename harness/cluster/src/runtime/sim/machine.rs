@@ -353,7 +353,8 @@ fn at_rate(rate: f64, config: BrokerConfig) -> BrokerConfig {
         replica_fetch_wait_max: scaled(config.replica_fetch_wait_max),
         broker_session_timeout: scaled(config.broker_session_timeout),
         broker_heartbeat_interval: scaled(config.broker_heartbeat_interval),
-        raft_heartbeat_interval: scaled(config.raft_heartbeat_interval),
+        // Rounded down: the broker refuses an election timeout below two heartbeats.
+        raft_heartbeat_interval: scaled(config.raft_heartbeat_interval).min(scaled(least) / 2),
         raft_election_timeout: (scaled(least), scaled(most)),
         ..config
     }
