@@ -7,6 +7,7 @@ use checker_history::History;
 use serde_json::{Map, Value as Json};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::presence::known_since;
 use crate::facts::Message;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -81,6 +82,12 @@ fn find(context: &Context, findings: &mut Findings) {
             let here =
                 |message: &&Message| message.read() && key.first(message) == key.last(message);
             let delivered = messages.clone().filter(here).count();
+            // A message with several offsets may have reached this one at any time.
+            let known = |message: &Message| match key.first(message) == key.last(message) {
+                true => known_since(facts, message),
+                false => u32::MAX,
+            };
+            let replaced = messages.clone().map(known).max().unwrap_or(u32::MAX);
             let stored = messages.filter_map(|message| Some(facts.history.op(message.writer()?)));
             let sent = stored.clone().map(|writer| writer.invoked.seq).min();
             let sent = sent
@@ -88,7 +95,8 @@ fn find(context: &Context, findings: &mut Findings) {
                 .unwrap_or(0);
             let stored = stored.map(|writer| writer.completed.seq).min();
             let about = About::message(key.key, delivered > 1).stored(stored.unwrap_or(u32::MAX));
-            findings.add(Kind::InconsistentOffsets, About { sent, ..about }, || {
+            let about = About { sent, ..about }.missed(replaced);
+            findings.add(Kind::InconsistentOffsets, about, || {
                 Details::new(facts.history)
                     .key(key.key)
                     .json("offset", key.log.offsets.at(index))

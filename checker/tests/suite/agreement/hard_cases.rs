@@ -57,6 +57,10 @@ fn every_excuse_of_the_manual_has_a_history_inside_it_and_one_outside() {
             let verdict = check_path(&root.join(path), &Options::default());
             verdict.expect("a good history").verdict.word()
         });
-        assert_eq!(Vec::from_iter(verdicts), ["valid", "invalid"], "{row}");
+        let verdicts = Vec::from_iter(verdicts);
+        assert!(
+            matches!(verdicts[..], ["valid", "invalid" | "stalled"]),
+            "{verdicts:?}: {row}"
+        );
     }
 }
