@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
-use checker_history::{KeyId, Outcome};
+use checker_history::{KeyId, OpId, Outcome};
 
 use super::Sources;
 use super::groups::Member;
@@ -31,6 +31,7 @@ pub(super) fn mark(sources: &Sources, members: &mut [(Option<KeyId>, Member)]) {
     let shows_aborted = [Kind::G1a, Kind::ReadPastLso]
         .iter()
         .any(|it| findings.get(*it).is_some());
+    let is_torn = |op: &OpId| torn.contains(&facts.history.op(*op).index);
     for (key, member) in members {
         let has = |kind| found.contains(&(*key, kind));
         let is_truncated = TRUNCATION.into_iter().any(has);
@@ -44,10 +45,12 @@ pub(super) fn mark(sources: &Sources, members: &mut [(Option<KeyId>, Member)]) {
         let is_in_doubt = writer.is_some_and(|it| it.transactional && it.outcome != Outcome::Ok);
         let is_corrupt = corrupt.contains(&(*key, member.offsets)) || more_corrupt && !is_truncated;
         member.is_effect = match member.kind {
-            Kind::ResurrectedKey => has(Kind::UnwrittenRead) || more_corrupt,
+            Kind::ResurrectedKey => {
+                has(Kind::UnwrittenRead) || more_corrupt || member.ops.iter().any(is_torn)
+            }
             Kind::InconsistentOffsets | Kind::ReplicaDivergence => is_corrupt,
             kind if kind.is(Tag::Loss) && kind != Kind::LostPartition => {
-                let is_torn = writer.is_some_and(|it| torn.contains(&it.index));
+                let is_torn = message.and_then(|it| it.writer()).iter().any(is_torn);
                 is_corrupt || !is_truncated && (is_torn || is_in_doubt && shows_aborted)
             }
             _ => false,

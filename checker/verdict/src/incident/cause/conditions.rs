@@ -118,6 +118,9 @@ pub const CORRUPT: Condition = Condition("a record differs from what was sent", 
 
 // Faults.
 
+pub const REPLICAS_DIVERGE: Condition = Condition("the replicas hold different records", |it| {
+    it.in_incident(Kind::ReplicaDivergence)
+});
 pub const AFTER_RESTART: Condition =
     Condition("it showed only after all brokers were restarted", |it| {
         it.draft.scope.follows_restart
@@ -224,20 +227,19 @@ pub const NEW_WAS_CUT_OFF: Condition = Condition(
         let mut sends = Vec::from_iter(
             displaced
                 .filter(|one| one.acknowledged)
-                .map(|one| (one.invoked.seq, one.first.seq)),
+                .map(|one| (one.invoked, one.first.seq)),
         );
         if sends.is_empty() {
-            sends.push((
-                it.writer().map_or(it.draft.scope.from, |op| op.invoked).seq,
-                it.committed().seq,
-            ));
+            sends.extend(it.writer().map(|op| (op.invoked, it.committed().seq)));
         }
-        sends.dedup();
+        sends.dedup_by_key(|(sent, done)| (sent.seq, *done));
         let (old, new) = it.leaders().unzip();
         new.is_some()
             && sends.iter().any(|&(sent, done)| {
+                // A fetch that was waiting when the link was cut can still get its response.
+                let by = sent.time.saturating_sub(100_000_000);
                 it.faults(done, done)
-                    .any(|fault| fault.separates(old, new) && fault.fault.asked < sent)
+                    .any(|fault| fault.separates(old, new) && fault.began().time < by)
             })
     },
 );

@@ -139,6 +139,12 @@ const RECORDS: &[Rule] = &[
     ),
     cause(
         REWRITE,
+        &[AFTER_RESTART, OTHER_LEADER, REPLICAS_DIVERGE],
+        "Broker {new} was elected with a log that had diverged, as when a follower does not \
+         truncate (KIP-101).",
+    ),
+    cause(
+        REWRITE,
         &[AFTER_RESTART, WAS_POLLED],
         "The brokers do not keep the records across a restart: they had not written them, or \
          dropped them at startup.",
@@ -287,7 +293,8 @@ const RESPONSES: &[Rule] = &[
     cause(
         WATERMARK,
         &[OTHER_LEADER, NOT_YET_ACKNOWLEDGED],
-        "Broker {old} let consumers read past what the ISR had.",
+        "Broker {old} let consumers read records before every replica that could be elected had \
+         them.",
     ),
     candidates(
         WATERMARK,
