@@ -19,11 +19,20 @@ fn story(verdict: &Verdict) -> Vec<&str> {
 }
 
 fn lost_after_an_election() -> String {
+    lost_after_isolation(101)
+}
+
+/// The lost messages are sent `ms` after the isolation began.
+fn lost_after_isolation(ms: i64) -> String {
+    let isolation = ISOLATION.replacen('{', r#"{"time":0,"#, 1);
+    let send = serde_json::json!({"process": 0, "type": "invoke", "f": "send",
+        "time": ms * 1_000_000, "value": [["send", "t-0", 2], ["send", "t-0", 3]]});
     format!(
         "sample t-0 hw=0 epoch=1 leader=2 asked=2
          0 ok send t-0=1@0
-         {ISOLATION}
-         0 ok send t-0=2@1 t-0=3@2
+         {isolation}
+         {send}
+         0< ok send t-0=2@1 t-0=3@2
          sample t-0 hw=3 epoch=1 leader=2 asked=2
          sample t-0 hw=1 epoch=2 leader=1 asked=1
          0 ok send t-0=4@1 t-0=5@2 t-0=6@3
@@ -240,6 +249,13 @@ fn an_election_is_told_and_blamed_only_where_there_are_replicas() {
         assert_eq!(incident.likely_cause.contains("be elected"), is_told);
         assert_eq!(incident.undecided.is_empty(), is_told);
     }
+}
+
+#[test]
+fn a_link_that_was_only_just_cut_decides_no_cause() {
+    let verdict = checked(&lost_after_isolation(99), &Options::default());
+    assert_eq!(verdict.incidents[0].likely_cause, "");
+    assert!(verdict.incidents[0].undecided.contains("truncated"));
 }
 
 #[test]
