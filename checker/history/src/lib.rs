@@ -18,6 +18,7 @@ mod key;
 pub mod named;
 pub mod observation;
 mod op;
+pub mod random_reads;
 pub mod read;
 pub mod record_keys;
 pub mod script;

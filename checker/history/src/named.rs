@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use crate::deletion::{self, DELETE_RECORDS};
 use crate::record_keys::{RECORD_KEYS, TOMBSTONES};
 use crate::transactions::{UNANSWERED, UNANSWERED_COUNTS};
-use crate::{Detail, History, KeyId, Value};
+use crate::{Detail, History, KeyId, Value, random_reads};
 
 /// An operation of [`crate::Function::Other`] that keeps its value: see [`History::observed`].
 pub struct Operation {
@@ -19,10 +19,24 @@ pub struct Operation {
     pub(crate) accepts: fn(&Json) -> bool,
 }
 
-const OPERATIONS: &[Operation] = &[Operation {
-    name: DELETE_RECORDS,
-    accepts: |value| deletion::request(value).is_some(),
-}];
+const OPERATIONS: &[Operation] = &[
+    Operation {
+        name: DELETE_RECORDS,
+        accepts: |value| deletion::request(value).is_some(),
+    },
+    Operation {
+        name: random_reads::FETCH_AT,
+        accepts: random_reads::accepts,
+    },
+    Operation {
+        name: random_reads::OFFSET_FOR_TIME,
+        accepts: random_reads::accepts,
+    },
+    Operation {
+        name: random_reads::OFFSET_FOR_EPOCH,
+        accepts: random_reads::accepts,
+    },
+];
 
 /// The operation with this `f`.
 #[must_use]

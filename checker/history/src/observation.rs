@@ -21,6 +21,8 @@ pub const BROKER_UNAVAILABLE: &str = "broker-unavailable";
 pub const WRITES_BLOCKED: &str = "writes-blocked";
 /// A response had the correlation id of another request.
 pub const ANSWERS_MIXED_UP: &str = "answers-mixed-up";
+/// A response could not be decoded in a version that its broker advertises.
+pub const MALFORMED_RESPONSE: &str = "malformed-response";
 /// A broker rejected a valid producer sequence number.
 pub const SEQUENCE_REFUSED: &str = "sequence-refused";
 /// A waiting fetch did not return an acknowledged record in time.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
-use crate::{Audit, Detail, History, KeyId, Op, Value};
+use crate::{Audit, AuditRecord, Detail, History, KeyId, Op, Value};
 
 /// The field of a `send` or `txn` with the record key of each message.
 pub const RECORD_KEYS: &str = "record-keys";
@@ -73,6 +73,15 @@ impl History {
             .or_else(|| of("broker-config", "log.cleaner.delete.retention.ms"))?;
         let text = || value.as_str()?.trim().parse().ok();
         value.as_u64().or_else(text).map(Duration::from_millis)
+    }
+
+    /// Whether a replica's record may be this message. With `random-records`, some messages have
+    /// their identity in a header, and a disk shows them as null.
+    #[must_use]
+    pub fn may_be(&self, record: &AuditRecord, message: Value) -> bool {
+        record.value == message
+            || self.config.get("random-records") == Some(&Json::Bool(true))
+                && self.values().json(record.value).is_null()
     }
 
     /// How long it took to read a replica. A disk is read as of one instant.
