@@ -74,6 +74,7 @@ fn find(
     findings: &mut Findings,
 ) {
     let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
+    let expires = facts.history.expires_records();
     for key in &facts.keys {
         let final_end = final_end(key.key, full_reads, watermarks);
         let Some(((response, end), full_read)) = final_end.zip(last_full_read(key.key, full_reads))
@@ -95,7 +96,13 @@ fn find(
                 continue;
             }
             let was_fetched = full_read.asked_on || !ends.lag(key.key);
-            if !was_fetched || ends.delivered_since(full_read.invoked, key.key, number) {
+            // Retention may overtake a high watermark that lags. `wrong-log-start` judges that.
+            let has_expired =
+                expires && watermarks.of(key.key).log_start > Some(offset) && ends.lag(key.key);
+            if has_expired
+                || !was_fetched
+                || ends.delivered_since(full_read.invoked, key.key, number)
+            {
                 continue;
             }
             losses.add(key.key, number);
@@ -277,5 +284,27 @@ mod tests {
             ));
             assert_eq!(names(&findings), ["unseen"], "{samples}");
         }
+    }
+
+    #[test]
+    fn retention_may_overtake_a_high_watermark_that_lags() {
+        let is_lost = |start: i64| {
+            let config = json!({"process": "sampler", "type": "ok", "f": "config",
+                "value": {"topic-config": {"retention.ms": "1"}}});
+            let findings = own(&format!(
+                "
+                {config}
+                0 ok send x=1@0 x=2@1 x=3@2
+                1 ok poll x:1@0,2@1,3@2
+                sample x hw=1 start=0 epoch=1 leader=1 asked=1
+                2> drain
+                2 ok poll x:3@2
+                2 ok poll
+                2< ok drain x=0..3
+                sample x hw=1 start={start} epoch=1 leader=1 asked=1"
+            ));
+            findings.total(Kind::LostTail) > 0
+        };
+        assert_eq!([is_lost(1), is_lost(2)], [true, false]);
     }
 }

@@ -13,6 +13,7 @@
 //! is the very last ok operation, and to which no ok operation sent. The Jepsen dialect keeps this
 //! quirk.)
 
+use std::cell::{Cell, LazyCell};
 use std::collections::BTreeMap;
 
 use checker_base::text::in_words;
@@ -22,8 +23,9 @@ use serde_json::{Map, Value as Json};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
+use crate::evidence::watermarks::KeyResponses;
 use crate::facts::compaction::END;
-use crate::facts::{Dialect, Facts, Message, NONE};
+use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, unseen_messages};
@@ -117,12 +119,19 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         let responses = watermarks.of(key.key);
         let requested = responses.requested_below(u32::MAX);
         let log_start = responses.log_start.filter(|_| deletes).max(requested);
+        let expired = LazyCell::new(|| last_expiry(facts, key, responses));
+        let expired_so_far = Cell::new(0);
         let deleted = |message: &Message| match key.last(message) {
-            // Without an offset, it may have been deleted unless it was sent after every request.
-            NONE => last_deletions.get(&key.key).is_some_and(|&end| {
-                let writer = message.writer();
-                writer.is_none_or(|id| facts.history.op(id).invoked.seq < end)
-            }),
+            // Without an offset, it may have been deleted unless it was sent too late for that.
+            NONE => {
+                let sent = message
+                    .writer()
+                    .map_or(0, |id| facts.history.op(id).invoked.seq);
+                last_deletions.get(&key.key).is_some_and(|&end| sent < end)
+                    || expired.is_some_and(|(end, vacant)| {
+                        sent < end && expired_so_far.replace(expired_so_far.get() + 1) < vacant
+                    })
+            }
             last => log_start.is_some_and(|start| key.log.offsets.at(last) < start),
         };
         let start = key
@@ -180,6 +189,21 @@ fn last_deletions(facts: &Facts) -> BTreeMap<KeyId, u32> {
         }
     }
     ends
+}
+
+/// The event from which on no message can have got an offset that retention has deleted, and at
+/// which no other message is known; and the number of such offsets.
+fn last_expiry(facts: &Facts, key: &KeyFacts, responses: &KeyResponses) -> Option<(u32, i64)> {
+    let start = responses
+        .log_start
+        .filter(|_| facts.history.expires_records())?;
+    let vacant = (0..start).rfind(|it| key.log.index_of(*it).is_none())?;
+    let passed = responses
+        .answers
+        .iter()
+        .find(|it| it.sample.high_watermark.max(it.sample.log_start) > Some(vacant));
+    let known = key.log.offsets.iter().take_while(|it| *it < start).count();
+    passed.map(|it| (it.completed, start - known as i64))
 }
 
 fn detail(

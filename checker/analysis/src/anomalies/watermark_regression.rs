@@ -12,7 +12,7 @@ use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::facts::Facts;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -72,12 +72,16 @@ const FIELDS: [Field; 2] = [
 /// Finds watermarks that went back.
 fn find(context: &Context, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
+    let expires = facts.history.expires_records();
     for (key, responses) in watermarks.iter() {
         for field in FIELDS {
             let mut highest = Highest::default();
             responses.after_settled(|response, settled| {
                 highest.take_in(settled, field);
-                let earlier = highest.above(response, field);
+                let earlier = highest.above(response, field).and_then(|it| match field.0 {
+                    "lso" if expires => unless_log_start(responses, (it, response), settled),
+                    _ => Some(it),
+                });
                 if let Some(earlier) = earlier.filter(|_| !response.is_of_follower()) {
                     findings.add(Kind::WatermarkRegression, key, || {
                         detail(facts, key, field, earlier, response)
@@ -86,6 +90,34 @@ fn find(context: &Context, findings: &mut Findings) {
             });
         }
     }
+}
+
+/// When retention deletes the start of an open transaction, Kafka reports the log start offset as
+/// the last stable one (`UnifiedLog.maybeIncrementFirstUnstableOffset`), and the next leader's log
+/// may start lower. The last response with a stable record in its log counts instead.
+fn unless_log_start<'a>(
+    responses: &KeyResponses,
+    (earlier, later): (&'a ListOffsetsResponse, &ListOffsetsResponse),
+    settled: &[&'a ListOffsetsResponse],
+) -> Option<&'a ListOffsetsResponse> {
+    // A sample's log start offset is requested first, so a deletion may show only in the next.
+    let is_log_start = |it: &ListOffsetsResponse| {
+        let rest = &responses.answers[responses
+            .answers
+            .partition_point(|one| one.completed < it.completed)..];
+        let mut two = rest.iter().filter(|one| one.term == it.term).take(2);
+        it.term < later.term && two.any(|one| one.sample.log_start == it.sample.last_stable)
+    };
+    if !is_log_start(earlier) {
+        return Some(earlier);
+    }
+    let mut settled = settled
+        .iter()
+        .copied()
+        .filter(|it| it.term.is_some() && it.term <= later.term);
+    settled
+        .rfind(|it| !is_log_start(it))
+        .filter(|it| it.sample.last_stable > later.sample.last_stable)
 }
 
 /// The highest response so far per epoch. Only responses above those of all earlier epochs are
