@@ -89,6 +89,14 @@ macro_rules! every_anomaly {
             unexpected_output: UnexpectedOutput;
             application_failed: ApplicationFailed;
             application_stalled: ApplicationStalled;
+            wrong_fetch: WrongFetch;
+            fetch_skip: FetchSkip;
+            fetch_stuck: FetchStuck;
+            search_skip: SearchSkip;
+            search_too_early: SearchTooEarly;
+            wrong_epoch_end: WrongEpochEnd;
+            malformed_response: MalformedResponse;
+            stale_committed_offset: StaleCommittedOffset;
         }
     };
 }

@@ -31,6 +31,7 @@ use rustc_hash::FxHashMap;
 
 use crate::evidence::committed::Committed;
 use crate::evidence::late_end_txn::{End, LateEndTxn};
+use crate::evidence::random_reads::RandomReads;
 use log::LogBuilder;
 use numbering::Span;
 
@@ -208,6 +209,7 @@ pub struct Facts<'h> {
     /// By key, see [`Facts::last_read`].
     last_read: OnceLock<Vec<Option<u32>>>,
     compaction: OnceLock<Compaction>,
+    random_reads: OnceLock<RandomReads>,
 }
 
 impl<'h> Facts<'h> {
@@ -244,6 +246,7 @@ impl<'h> Facts<'h> {
             replicated: OnceLock::new(),
             last_read: OnceLock::new(),
             compaction: OnceLock::new(),
+            random_reads: OnceLock::new(),
         };
         facts.committed = facts.judge_all(shards);
         facts.build_logs(shards, &offsets);
@@ -318,6 +321,11 @@ impl<'h> Facts<'h> {
             .last_read
             .get_or_init(|| self.keys.iter().map(last).collect());
         all[key.at()]
+    }
+
+    pub(crate) fn random_reads(&self) -> &RandomReads {
+        self.random_reads
+            .get_or_init(|| RandomReads::of(self.history))
     }
 
     /// What compaction may have removed.

@@ -189,7 +189,9 @@ impl Rewrite {
                     && audits.iter().all(|audit| {
                         let at = audit.records.binary_search_by_key(&offset, |it| it.offset);
                         let is_tombstone = facts.compaction().is_tombstone(key, it.message);
-                        at.is_ok_and(|at| is_tombstone || audit.records[at].value == message.value)
+                        at.is_ok_and(|at| {
+                            is_tombstone || facts.history.may_be(&audit.records[at], message.value)
+                        })
                     });
                 let was_taken = survivor.is_some_and(|kept| {
                     kept.first.seq < it.invoked.seq && kept.last_polled > Some(it.first.seq)

@@ -66,7 +66,7 @@ fn held<'a>(facts: &Facts, audit: &'a Audit, subject: &Subject) -> Held<'a> {
             .ok()?;
         Some(&audit.records[at])
     });
-    if let Some(record) = at_offset.filter(|record| record.value == value) {
+    if let Some(record) = at_offset.filter(|record| facts.history.may_be(record, value)) {
         return Held::It(record);
     }
     match (

@@ -75,7 +75,8 @@ pub(super) fn find(
 }
 
 /// Properties of the whole run.
-struct Run {
+struct Run<'h> {
+    history: &'h History,
     /// Records may have been deleted.
     deletes: bool,
     /// The replication factor, if recorded.
@@ -84,10 +85,11 @@ struct Run {
     brokers: BTreeSet<i64>,
 }
 
-impl Run {
-    fn of(history: &History) -> Run {
+impl Run<'_> {
+    fn of(history: &History) -> Run<'_> {
         let samples = history.samples.iter();
         Run {
+            history,
             deletes: history.deletes_records(),
             replicas: history.replication_factor(),
             brokers: samples
@@ -128,7 +130,7 @@ fn is_missing(
             .partition_point(|record| record.offset < offset);
         let records = audit.records[at..].iter();
         let mut there = records.take_while(|record| record.offset == offset);
-        there.any(|record| record.value == message.value)
+        there.any(|record| run.history.may_be(record, message.value))
     };
     let deleted = run.deletes && deleted || responses.was_requested(offset, u32::MAX);
     let may_hold = |it: &&Audit| holds(it) || it.is_incomplete() && it.log_end <= Some(offset);

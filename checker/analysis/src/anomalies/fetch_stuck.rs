@@ -1,0 +1,144 @@
+//! `fetch-stuck`: with no fault in effect, fetches of one offset made no progress.
+//!
+//! One process repeated the request for at least five seconds, and every response was empty, out of
+//! range, or an error that no change of leader explains. The offset is not below the log start
+//! offset, and a message at or after it had been polled, and must still be there. The first batch
+//! is due even if it exceeds the byte limits (KIP-74).
+
+use std::collections::BTreeMap;
+
+use checker_base::text::duration;
+use checker_history::{FaultStage, History};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::random_reads::Read;
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_polled};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, rule};
+use crate::wording::{field, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "fetch-stuck",
+    title: "Fetches without progress",
+    meaning: "After the last fault, fetches of one offset stayed empty or failed, although \
+              committed messages follow it.",
+    cause: "A batch that exceeds the byte limit is not returned, or an offset inside a batch, in \
+            a gap or at the log start is not found.",
+    sketch: "fetch from 5: nothing  ·  polled 5 6",
+    rank: 634,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a fetch below the last stable offset makes progress",
+        "Kafka protocol guide, Fetch; KIP-74",
+    ),
+    exceptions: EXCEPTIONS,
+    tags: &[Tag::Liveness, Tag::Compaction],
+    counted: Counted::Each(
+        "offset could not be fetched",
+        "offsets could not be fetched",
+    ),
+    ..InLogs::found_by(Search::Alone(find), recheck)
+};
+
+const LASTS_NS: i64 = 5_000_000_000;
+const ATTEMPTS: usize = 3;
+/// The errors that are about the request, and not about which broker leads.
+const ERRORS: [&str; 6] = [
+    "OFFSET_OUT_OF_RANGE",
+    "UNKNOWN_SERVER_ERROR",
+    "CORRUPT_MESSAGE",
+    "INVALID_REQUEST",
+    "MALFORMED",
+    "DISCONNECTED",
+];
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    let steps = BTreeMap::from_iter(
+        history
+            .nemesis
+            .iter()
+            .map(|it| ((&it.fault, &it.id), it.step)),
+    );
+    if steps.values().any(|it| *it < FaultStage::Healed) {
+        return;
+    }
+    let calm = history.nemesis.last().map_or(0, |it| it.at.seq);
+    let mut series: BTreeMap<_, Vec<&Read>> = BTreeMap::new();
+    for fetch in &context.facts.random_reads().fetches {
+        let op = history.op(fetch.op);
+        let attempts = series
+            .entry((op.process, fetch.key, fetch.value.at))
+            .or_default();
+        match op.invoked.seq > calm && response(history, fetch).is_some() {
+            true => attempts.push(fetch),
+            false => attempts.clear(),
+        }
+    }
+    for attempts in series.values().filter(|it| it.len() >= ATTEMPTS) {
+        let (first, last) = (history.op(attempts[0].op), attempts[attempts.len() - 1]);
+        let waited = history
+            .op(last.op)
+            .invoked
+            .time
+            .saturating_sub(first.completed.time);
+        if waited < LASTS_NS || last.value.at < context.log_start_at(last) {
+            continue;
+        }
+        let mut due = context.retained(last, last.value.at..i64::MAX);
+        let due = due.find(|it| {
+            it.1.first_reader()
+                .is_some_and(|it| history.op(it).precedes(first))
+        });
+        if let Some((offset, _)) = due {
+            findings.add(Kind::FetchStuck, last.key, || {
+                let details = context
+                    .read_details(last, offset)
+                    .ops("ops", &[attempts[0].op]);
+                details
+                    .json("waited", waited)
+                    .json("response", response(history, last))
+                    .finish()
+            });
+        }
+    }
+}
+
+/// What a fetch got in place of records.
+fn response<'h>(history: &'h History, fetch: &Read) -> Option<&'h str> {
+    if fetch.is_ok {
+        return (fetch.value.offset <= Some(fetch.value.at)).then_some("no records");
+    }
+    let error = history.detail(history.op(fetch.op))?.error.as_ref()?;
+    error["code"].as_str().filter(|it| ERRORS.contains(it))
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let first = raw_read(raw, raw.ops(finding, "ops").pop())?;
+    let last = raw_read(raw, raw.op(finding, "op"))?;
+    claim(
+        first.at == last.at && first.offset.max(last.offset) <= Some(last.at),
+        "neither fetch made progress",
+    )?;
+    was_polled(raw, finding)
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "for {}, fetches from offset {} got {}, although {} had been polled ({}).",
+        duration(witness["waited"].as_i64().unwrap_or(0)),
+        is("requested"),
+        is("response"),
+        message(witness),
+        request("Fetch", witness)
+    )
+}

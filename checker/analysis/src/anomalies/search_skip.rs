@@ -1,0 +1,115 @@
+//! `search-skip`: a search by time passed a committed message whose timestamp is high enough.
+//!
+//! The result must be the lowest offset with at least that timestamp, which need not be the nearest
+//! time. A search that finds nothing has passed all that the same broker had reported as readable,
+//! and so has one for the highest timestamp. Timestamps are known from fetches.
+
+use checker_history::random_reads::MAX_TIMESTAMP;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_polled};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, rule};
+use crate::wording::{field, has, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "search-skip",
+    title: "Messages passed by a search by time",
+    meaning: "A search by time returned a later offset, or none, although a committed message has \
+              a timestamp that is high enough.",
+    cause: "The search assumes ordered timestamps, compares only one timestamp of each batch, or \
+            uses a stale index.",
+    sketch: "time 20 at 5  ·  search 20: 8",
+    rank: 294,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a search finds the first record with at least that timestamp",
+        "KIP-79 (search by time); KIP-734",
+    ),
+    exceptions: EXCEPTIONS,
+    tags: &[Tag::Compaction],
+    counted: Counted::Each(
+        "search by time passed a message",
+        "searches by time passed a message",
+    ),
+    ..InLogs::found_by(Search::Alone(find), recheck)
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    let reads = context.facts.random_reads();
+    for search in reads.searches.iter().filter(|it| it.is_ok) {
+        let result = &search.value;
+        let passed = match result.at {
+            MAX_TIMESTAMP => result
+                .timestamp
+                .map(|it| it.saturating_add(1))
+                .zip(result.end),
+            time => Some(time)
+                .filter(|it| *it >= 0)
+                .zip(result.offset.or(result.end)),
+        };
+        let Some((time, below)) = passed else {
+            continue;
+        };
+        let (records, start) = (
+            reads.split(search.key, below).0,
+            context.log_start_at(search),
+        );
+        let first = records.partition_point(|it| it.max_timestamp < time || it.offset < start);
+        let mut due = records[first..].iter().filter(|it| it.timestamp >= time);
+        if let Some(record) = due.find(|it| context.is_retained(search, it)) {
+            findings.add(Kind::SearchSkip, search.key, || {
+                let details = context
+                    .read_details(search, record.offset)
+                    .ops("ops", &[record.op]);
+                details
+                    .json("timestamp", record.timestamp)
+                    .json("returned-timestamp", result.timestamp)
+                    .finish()
+            });
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let search = raw_read(raw, raw.op(finding, "op"))?;
+    let (offset, timestamp, _) = raw_record(raw, finding)?;
+    let was_due = match search.at {
+        MAX_TIMESTAMP => Some(timestamp) > search.timestamp && Some(offset) < search.end,
+        time => timestamp >= time && Some(offset) < search.offset.or(search.end),
+    };
+    claim(was_due, "the search passed it")?;
+    was_polled(raw, finding)
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let result = if witness["requested"] == MAX_TIMESTAMP {
+        format!(
+            "the highest timestamp returned {}",
+            is("returned-timestamp")
+        )
+    } else if has(witness, "returned") {
+        format!(
+            "timestamp {} returned offset {}",
+            is("requested"),
+            is("returned")
+        )
+    } else {
+        format!("timestamp {} found nothing", is("requested"))
+    };
+    format!(
+        "a search for {result}, although {} has timestamp {} ({}).",
+        message(witness),
+        is("timestamp"),
+        request("ListOffsets", witness)
+    )
+}

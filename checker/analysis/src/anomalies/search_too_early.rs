@@ -1,0 +1,97 @@
+//! `search-too-early`: a search by time returned a message with a lower timestamp.
+//!
+//! A consumer that seeks there reads more than it asked for, but misses nothing. Some brokers
+//! return the end of the log when no record is new enough, so only an offset counts that was
+//! readable before the search.
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_polled};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, rule};
+use crate::wording::{field, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "search-too-early",
+    title: "Search by time too early",
+    meaning: "A search by time returned a message whose timestamp is below the requested one. \
+              Consumers read too much, but miss nothing.",
+    cause: "The search returns the first offset of a batch or a segment, or the record before the \
+            right one.",
+    sketch: "time 10 at 5  ·  search 20: 5",
+    rank: 296,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a search finds the first record with at least that timestamp",
+        "KIP-79 (search by time); KIP-734",
+    ),
+    exceptions: EXCEPTIONS,
+    counted: Counted::Each(
+        "search by time returned too old a message",
+        "searches by time returned too old a message",
+    ),
+    ..InLogs::found_by(Search::Alone(find), recheck)
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    let reads = context.facts.random_reads();
+    for search in reads.searches.iter().filter(|it| it.is_ok) {
+        let result = &search.value;
+        let found = result.offset.filter(|it| Some(*it) < result.end);
+        let found = found.and_then(|it| reads.at(search.key, it));
+        // For the highest timestamp, the offset must be that of the timestamp in the response.
+        let least = if result.at < 0 {
+            result.timestamp
+        } else {
+            Some(result.at)
+        };
+        if let Some(record) =
+            found.filter(|it| Some(it.timestamp) < least && context.is_retained(search, it))
+        {
+            findings.add(Kind::SearchTooEarly, search.key, || {
+                let details = context
+                    .read_details(search, record.offset)
+                    .ops("ops", &[record.op]);
+                details
+                    .json("timestamp", record.timestamp)
+                    .json("least", least)
+                    .finish()
+            });
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let search = raw_read(raw, raw.op(finding, "op"))?;
+    let (offset, timestamp, _) = raw_record(raw, finding)?;
+    claim(search.offset == Some(offset), "the search returned it")?;
+    claim(
+        timestamp < search.at || search.at < 0 && Some(timestamp) < search.timestamp,
+        "its timestamp is too low",
+    )?;
+    was_polled(raw, finding)
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let highest = if witness["requested"] == witness["least"] {
+        ""
+    } else {
+        "the highest "
+    };
+    format!(
+        "a search for {highest}timestamp {} returned {}, whose timestamp is {} ({}).",
+        is("least"),
+        message(witness),
+        is("timestamp"),
+        request("ListOffsets", witness)
+    )
+}
