@@ -273,6 +273,9 @@ pub(super) fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
         };
         let named = Vec::from_iter(named.filter(is_timely).filter(is_cause));
         let mut member = member(facts, (kind, details), key.zip(message), named);
+        if kind == Kind::WatermarkRegression {
+            member.message = key.and_then(|key| last_excluded(facts, key, &member));
+        }
         (member.number, member.ops, member.shown) = (Some(number), ids, shown);
         members.push((key, member));
     }
@@ -361,6 +364,17 @@ fn offsets(kind: Kind, details: &Json, of_message: Option<i64>) -> Option<(i64, 
         Kind::CommittedOffsetOverrun | Kind::ZombieCommit => None,
         _ => field("offset").or(of_message).map(|it| (it, it)),
     }
+}
+
+/// The last message that a high watermark covered before it decreased. One that was sent later has
+/// only taken that offset.
+fn last_excluded(facts: &Facts, key: KeyId, regression: &Member) -> Option<u32> {
+    let (key, (low, high)) = (facts.key(key), regression.offsets?);
+    let offset = key.log.offsets.before(high.saturating_add(1));
+    let index = key.log.index_of(offset.filter(|it| *it >= low)?)?;
+    let sent = facts.history.op(key.at_index(index).writer()?).invoked;
+    let covered = facts.history.op(*regression.ops.first()?).completed;
+    (sent.seq < covered.seq).then(|| key.log.order[index as usize])
 }
 
 fn message_of(facts: &Facts, key: KeyId, finding: &Finding) -> Option<u32> {

@@ -33,8 +33,9 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
     let change = leader
         .filter(|_| leaders.is_replicated(history))
         .and_then(|new| {
-            let old = leaders.before(&new).filter(|_| from.seq < new.first.seq)?;
-            Some(Change { old, new })
+            // An isolated leader may go on responding after its successor has been elected.
+            let old = leaders.before(&new)?;
+            (from.seq < new.first.seq.max(old.last.seq)).then_some(Change { old, new })
         });
     let mut steps = Vec::from_iter(change.map(|it| (it.new.first, it.sentence() + ".")));
     steps.extend(writer.and_then(|it| actors::transaction(history, history.op(it))));

@@ -177,6 +177,13 @@ pub const OTHER_LEADER: Condition =
     Condition("broker {new} replaced broker {old} as the leader", |it| {
         it.leaders().is_some_and(|(old, new)| old != new)
     });
+pub const SAME_EPOCH: Condition =
+    Condition("the leader epoch was the same before and after", |it| {
+        let (terms, scope) = (it.terms(), &it.draft.scope);
+        terms.at(scope.from.seq).is_some_and(|term| {
+            term.epoch.is_some() && term.first.seq < scope.from.seq && scope.to.seq <= term.last.seq
+        })
+    });
 pub const ELECTION: Condition = Condition("broker {new} was elected in between", |it| {
     it.leaders().is_some()
 });
@@ -336,7 +343,11 @@ pub const NOT_YET_POLLED: Condition = Condition("no consumer had polled that off
 pub const KEPT: Condition = Condition(
     "an excluded record had been acknowledged, and was polled afterwards",
     |it| {
-        it.in_incident(Kind::StaleWatermark)
+        // One that was still being sent may have been lost, and stored again by a retry.
+        let was_acknowledged = it
+            .writer()
+            .is_some_and(|op| op.outcome == Outcome::Ok && op.completed.seq < it.lead.to.seq);
+        (was_acknowledged || it.in_incident(Kind::StaleWatermark))
             && it.completed(it.polls.returned.last()) > Some(it.lead.to.seq)
     },
 );
@@ -360,6 +371,16 @@ pub const CONSUMERS_SKIP: Condition = Condition(
             .any(|one| one.key == it.group.key)
     },
 );
+pub const EQUAL_TIMESTAMP: Condition = Condition(
+    "the record that it passed has exactly the requested timestamp, and the result has not",
+    |it| {
+        it.lead.field("timestamp") == it.lead.field("requested")
+            && it.lead.field("returned-timestamp") != it.lead.field("requested")
+    },
+);
+pub const POLLED_LATER: Condition = Condition("a consumer polled that record afterwards", |it| {
+    it.completed(it.polls.returned.last()) > Some(it.lead.to.seq)
+});
 pub const BACK_TO_START: Condition = Condition(
     "the consumer went back to the first offset, and nothing was lost",
     |it| {
@@ -375,6 +396,18 @@ pub const BACK_TO_START: Condition = Condition(
                             .is_some_and(|first| first.offset == 0)
                     })
             })
+    },
+);
+pub const FIRST_ATTEMPT: Condition = Condition("the batch had not been sent before", |it| {
+    !it.lead.details["message"]
+        .as_str()
+        .is_some_and(|text| text.ends_with("in a retry"))
+});
+pub const NO_ERROR_INJECTED: Condition = Condition(
+    "no error code was injected, by which a later batch could have overtaken it",
+    |it| {
+        !it.faults(0, it.lead.to.seq)
+            .any(|fault| fault.is(&["error-code"]))
     },
 );
 pub const BOTH_POLLED: Condition = Condition("one consumer polled both copies", |it| {

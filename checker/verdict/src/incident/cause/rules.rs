@@ -182,6 +182,18 @@ const RECORDS: &[Rule] = &[
     ),
     cause(
         REWRITE,
+        &[
+            REPLICATED,
+            NO_FSYNC,
+            TRUNCATED,
+            LEADER_LOST_POWER,
+            SAME_EPOCH,
+        ],
+        "The leader lost unsynced writes with its power, and went on leading in the same epoch \
+         (KAFKA-18106).",
+    ),
+    cause(
+        REWRITE,
         &[OTHER_LEADER, UNCLEAN_ELECTIONS, NEW_WAS_CUT_OFF],
         "An unclean election: broker {new} was not in the ISR.",
     ),
@@ -336,26 +348,42 @@ const RESPONSES: &[Rule] = &[
         "A search by time returns an offset after the first record with that timestamp.",
     ),
     cause(
+        &[SearchSkip],
+        &[EQUAL_TIMESTAMP, NOT_COMPACTED],
+        "A search by time returns an offset after the first record with that timestamp.",
+    ),
+    cause(
+        &[FetchSkip],
+        &[PLAIN_SEND, POLLED_LATER],
+        "A Fetch response left out records that the log holds.",
+    ),
+    cause(
         &[IntPollSkip],
         &[NOT_COMPACTED, PLAIN_SEND, WAS_POLLED],
         "A Fetch response left out a batch that the log holds.",
     ),
     cause(
         &[SequenceRefused],
-        &[BEFORE_ANY_FAULT],
+        &[BEFORE_ANY_FAULT, FIRST_ATTEMPT],
         "The broker checks a batch's sequence number against a state that lacks the producer's \
          previous batch.",
     ),
     cause(
         &[SequenceRefused],
-        &[FIRST_LEADER, DURING_FAULT, NOTHING_DELETED],
+        &[
+            FIRST_LEADER,
+            DURING_FAULT,
+            NOTHING_DELETED,
+            NO_ERROR_INJECTED,
+        ],
         "The broker does not recognise the retry of one of the producer's last five batches.",
     ),
     candidates(
         &[SequenceRefused],
         &[],
-        "The broker remembers too few batches to recognise a retry, or had lost the producer's \
-         state. A run with only --nemesis drop-response tells which.",
+        "The broker remembers too few batches to recognise a retry, had lost the producer's \
+         state, or let its first batch be overtaken (KAFKA-15591). The sequence numbers in the \
+         broker's log tell which.",
     ),
     cause(
         &[AnswersMixedUp],
@@ -445,6 +473,12 @@ const TRANSACTIONS: &[Rule] = &[
         &[],
         "The transaction's records were ended by different markers, or some are not served. The \
          markers after them in each log tell which.",
+    ),
+    cause(
+        &[WronglyFenced],
+        &[RESTART_BETWEEN],
+        "A coordinator that takes over loads a state that lacks the epoch with which the producer \
+         retries.",
     ),
     cause(
         &[ZombieWrite],
