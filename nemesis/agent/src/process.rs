@@ -37,7 +37,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(invocation) => run(invocation).unwrap_or_else(|error| reply(Err(error))),
         Err(error) => return usage(&error),
     };
-    println!("{}", serde_json::json!(reply));
+    // A caller that has timed out no longer reads it.
+    let _ = writeln!(io::stdout(), "{}", serde_json::json!(reply));
     ExitCode::from(u8::from(!reply.ok))
 }
 
