@@ -34,6 +34,7 @@ pub struct TargetFile {
     pub(crate) start_timeout: Duration,
     pub(crate) restart_delay: Duration,
     pub(super) timers: Vec<(String, RangeInclusive<u64>)>,
+    pub(super) aging: Vec<(String, String)>,
 }
 
 /// How to run the broker, or one supporting service.
@@ -77,6 +78,12 @@ impl TargetFile {
     #[must_use]
     pub fn timers(&self) -> &[(String, RangeInclusive<u64>)] {
         &self.timers
+    }
+
+    /// The broker settings of `--fast-aging`.
+    #[must_use]
+    pub fn aging(&self) -> &[(String, String)] {
+        &self.aging
     }
 
     /// The default number of brokers, if the file has one.

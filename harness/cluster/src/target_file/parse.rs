@@ -30,7 +30,7 @@ const PROCESS_KEYS: [&str; 8] = [
     "data",
     "user",
 ];
-const CLUSTER_KEYS: [&str; 10] = [
+const CLUSTER_KEYS: [&str; 11] = [
     "name",
     "ports",
     "brokers",
@@ -41,6 +41,7 @@ const CLUSTER_KEYS: [&str; 10] = [
     "restart-delay-seconds",
     "service",
     "timers",
+    "aging",
 ];
 const SERVICE_KEYS: [&str; 3] = ["name", "count", "port"];
 const ROLES: [&str; 4] = ["client", "replication", "controller", "admin"];
@@ -100,6 +101,7 @@ impl TargetFile {
                 .unwrap_or(START_TIMEOUT),
             restart_delay: top.seconds("restart-delay-seconds")?.unwrap_or_default(),
             timers: top.timers()?,
+            aging: top.aging()?,
             shown: shown.clone(),
             text: text.clone(),
         })
@@ -212,6 +214,17 @@ impl<'a> Table<'a> {
         entries.into_iter().flatten().map(timer).collect()
     }
 
+    fn aging(&self) -> Parsed<Vec<(String, String)>> {
+        let example = r#"[aging] with lines of `"SETTING" = VALUE`"#;
+        let entries = self.get("aging", |value| self.table(value, example))?;
+        let settings = entries.into_iter().flatten().map(|(name, value)| {
+            let text = source::word(value)
+                .ok_or_else(|| self.expected(value, "one value, after a name in quotes"))?;
+            Ok((name.get_ref().to_string(), text))
+        });
+        settings.collect()
+    }
+
     /// Numbers and switches are accepted too, as in `["--port", 9092]`.
     fn template(&self, value: &Value<'_>) -> Parsed<Template> {
         let text = source::word(value).ok_or_else(|| self.expected(value, "a string"))?;
@@ -237,7 +250,9 @@ impl<'a> Table<'a> {
         let entry = |(name, value): (&Spanned<std::borrow::Cow<'_, str>>, &Value<'_>)| {
             let text: &str = name.get_ref();
             let why = match value.get_ref() {
-                _ if PROCESS_KEYS.contains(&text) || CLUSTER_KEYS.contains(&text) => {
+                _ if PROCESS_KEYS.contains(&text)
+                    || CLUSTER_KEYS.contains(&text) && text != "aging" =>
+                {
                     Some("this key is inside a table here; move it above the table's header")
                 }
                 DeValue::Table(_) => Some("a name with a dot needs quotes: \"a.b\" = ..."),
