@@ -7,6 +7,8 @@ mod agreement;
 mod chains;
 #[path = "simulation/ci.rs"]
 mod ci;
+#[path = "simulation/clients.rs"]
+mod clients;
 #[path = "simulation/compaction.rs"]
 mod compaction;
 #[path = "simulation/faults.rs"]

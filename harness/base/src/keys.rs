@@ -9,6 +9,7 @@
 //! A tombstone has no value, so its identity is in a header. That header also repeats the key.
 
 use crate::payload::{self, Identity};
+use crate::seed::mix;
 
 /// The name of the header of every record with a key.
 pub const HEADER: &std::ffi::CStr = c"harness";
@@ -37,13 +38,6 @@ pub struct Parts {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     pub header: Option<Vec<u8>>,
-}
-
-/// The finalizer of SplitMix64.
-fn mix(number: u64) -> u64 {
-    let number = (number ^ number >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    let number = (number ^ number >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-    number ^ number >> 31
 }
 
 impl Keys {

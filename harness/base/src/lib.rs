@@ -23,6 +23,7 @@ pub mod keys;
 pub mod payload;
 pub mod process;
 pub mod program;
+pub mod record;
 pub mod rng;
 pub mod seed;
 pub mod signals;

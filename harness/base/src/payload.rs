@@ -12,6 +12,8 @@
 use std::fmt;
 
 const MAGIC: [u8; 4] = *b"KVH1";
+/// A payload of [`crate::record`] whose filler begins with its record's timestamp.
+const TIMED_MAGIC: [u8; 4] = *b"KVH2";
 /// The size of the header, and so of the smallest message.
 pub const MIN_BYTES: usize = 32;
 const CHECKED_FROM: usize = 8;
@@ -115,8 +117,39 @@ pub fn encode(into: &mut Vec<u8>, identity: Identity, bytes: usize) {
         let take = word.len().min(bytes - into.len());
         into.extend_from_slice(&word[..take]);
     }
-    let crc = crc32c::crc32c(&into[CHECKED_FROM..]);
-    into[4..8].copy_from_slice(&crc.to_be_bytes());
+    write_checksum(into);
+}
+
+fn write_checksum(payload: &mut [u8]) {
+    let crc = crc32c::crc32c(&payload[CHECKED_FROM..]);
+    payload[4..8].copy_from_slice(&crc.to_be_bytes());
+}
+
+/// Like [`encode`], with a timestamp. Every second filler is compressible.
+pub(crate) fn encode_timed(identity: Identity, bytes: usize, timestamp: i64) -> Vec<u8> {
+    let (mut payload, end) = (Vec::new(), MIN_BYTES + size_of::<i64>());
+    encode(&mut payload, identity, bytes.max(end));
+    payload[..4].copy_from_slice(&TIMED_MAGIC);
+    payload[MIN_BYTES..end].copy_from_slice(&timestamp.to_be_bytes());
+    if payload[4] % 2 == 0 {
+        payload[end..].fill(b'x');
+    }
+    write_checksum(&mut payload);
+    payload
+}
+
+/// The timestamp in a payload of [`encode_timed`].
+pub(crate) fn timestamp_of(payload: &[u8]) -> Option<i64> {
+    let filler = payload
+        .get(MIN_BYTES..)
+        .filter(|_| payload.starts_with(&TIMED_MAGIC))?;
+    filler.first_chunk().copied().map(i64::from_be_bytes)
+}
+
+/// In place of a run's identity, for the messages of a topic that the run is going to delete.
+#[must_use]
+pub fn of_deleted_topic(run: u64) -> u64 {
+    !run
 }
 
 /// Whether a payload carries the identity of `run`, even if it is otherwise damaged.
@@ -138,7 +171,7 @@ pub fn decode(payload: &[u8], run: u64, partition: i32) -> Result<i64, Corrupt> 
             got: payload.len(),
         });
     }
-    if payload[..4] != MAGIC {
+    if payload[..4] != MAGIC && payload[..4] != TIMED_MAGIC {
         return Err(Corrupt::Magic);
     }
     let word = |at: usize| -> u32 {

@@ -40,6 +40,22 @@ pub fn plan_stream(seed: u64, number: u32) -> ChaCha8Rng {
     rng
 }
 
+/// The finalizer of SplitMix64, for draws that must be a function of a number.
+#[must_use]
+pub fn mix(number: u64) -> u64 {
+    let number = (number ^ number >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    let number = (number ^ number >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
+    number ^ number >> 31
+}
+
+/// The generator of a workload's activity, by the name of its flag.
+#[must_use]
+pub fn activity_stream(seed: u64, flag: &str) -> ChaCha8Rng {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    rng.set_stream(9 << 32 | u64::from(crc32c::crc32c(flag.as_bytes())));
+    rng
+}
+
 /// A seed from the clock, short enough to type, for a run that was given none.
 #[must_use]
 pub fn fresh() -> u64 {

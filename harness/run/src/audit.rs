@@ -123,8 +123,8 @@ pub fn encode(
             first_record = false;
             let _ = match payload::decode(payload, run, partition) {
                 Ok(value) => write!(text, "{comma}[{offset},{epoch},{value}]"),
-                // A tombstone's identity is in a header. The checker knows it by its offset.
-                Err(_) if value.is_none() => write!(text, "{comma}[{offset},{epoch},null]"),
+                // Its identity is in a header. The checker knows it by its offset.
+                Err(_) if payload.is_empty() => write!(text, "{comma}[{offset},{epoch},null]"),
                 Err(why) => {
                     let why = Json::from(why.to_string());
                     write!(

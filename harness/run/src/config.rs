@@ -173,6 +173,12 @@ impl Default for TopicConfig {
     }
 }
 
+impl TopicConfig {
+    pub(crate) fn expires(&self) -> bool {
+        harness_workload::workloads::has_retention(&self.settings)
+    }
+}
+
 impl Config {
     /// Whether the cluster and its clients run in simulated time.
     #[must_use]
@@ -248,6 +254,9 @@ impl Config {
             let plans = self.workload.plan_spec(self.seed, self.topic.partitions);
             settings = settings.with_record_keys(plans.writers);
         }
+        let of_topic = [&self.topic.settings[..], &self.cluster.broker_config].concat();
+        self.workload
+            .set_formats(&mut settings, self.seed, &of_topic);
         match self.is_simulated() {
             true => settings,
             false => settings.for_real_cluster(),

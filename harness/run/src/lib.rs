@@ -29,6 +29,7 @@ mod reuse;
 pub mod roles;
 mod settings;
 mod setup;
+mod sharing;
 mod shutdown;
 mod simulated;
 mod source;

@@ -50,6 +50,10 @@ pub struct Summary {
     /// The faults as they were executed; `None` if the run ended before the nemesis started.
     pub executed: Option<Vec<ExecutedFault>>,
     pub testbed_failures: Vec<String>,
+    /// The cluster's reason, if it did not accept the topic's settings.
+    pub settings_refused: Option<String>,
+    /// Whether it responded with UNSUPPORTED_COMPRESSION_TYPE.
+    pub codec_refused: bool,
     /// Brokers that exited although no fault stopped them.
     pub exits: Vec<String>,
     /// Assertions that failed in simulated brokers.

@@ -36,6 +36,7 @@ use crate::event::{Event, Observer};
 use crate::outcome::{self, Outcome, Summary};
 use crate::phases::Session;
 use crate::settings::{self, ConfigEvent};
+use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::source::{ClusterSource, journal_dir};
 use crate::testbed::{self, Testbed, Topic};
@@ -47,7 +48,14 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     let tokio = runtime()?;
     let outcome = tokio.block_on(async {
         let shutdown = listen(observer.clone()).await?;
-        run_on(config, schedule, (&source, None), observer, shutdown).await
+        run_on(
+            config,
+            schedule,
+            (&source, None),
+            observer,
+            (shutdown, Sharing::default()),
+        )
+        .await
     });
     // A request to a broker that never responds must not keep the process alive.
     tokio.shutdown_background();
@@ -71,7 +79,7 @@ pub async fn run_on(
     schedule: &Schedule,
     (source, reused): (&ClusterSource, Option<&RealCluster>),
     observer: Observer,
-    shutdown: ShutdownSignal,
+    (shutdown, sharing): (ShutdownSignal, Sharing),
 ) -> anyhow::Result<Outcome> {
     let (folder, began) = (config.open_folder()?, Instant::now());
     let reason = match source {
@@ -102,6 +110,7 @@ pub async fn run_on(
         config_event: ConfigEvent::new(recorder.clone(), planned),
         recorder,
         shutdown,
+        sharing,
     };
     let (mut summary, mut cluster) = (Summary::default(), None);
     let work = async {
@@ -109,8 +118,9 @@ pub async fn run_on(
             Some(reused) => reused,
             None => cluster.insert(RealCluster::start(config, schedule, source, &folder).await?),
         };
-        let run = RealRun::new(config, schedule, cluster, &folder);
+        let run = RealRun::new(config, schedule, cluster, (&folder, &session.sharing));
         summary = session.run(&cluster.testbed, &run, began).await;
+        session.sharing.await_secondaries().await;
         run.tidy_up(&mut summary).await;
         anyhow::Ok(())
     };
@@ -168,6 +178,7 @@ struct RealRun<'a> {
     testbed: &'a Testbed,
     journal: Option<Arc<Journal>>,
     identity: u64,
+    sharing: &'a Sharing,
     /// A note for each kind of fault that was named, but is not in the schedule.
     unscheduled: Vec<String>,
 }
@@ -282,13 +293,14 @@ impl<'a> RealRun<'a> {
         config: &'a Config,
         schedule: &Schedule,
         on: &'a RealCluster,
-        folder: &'a Folder,
+        (folder, sharing): (&'a Folder, &'a Sharing),
     ) -> Self {
         // Not from the seed alone: a replay on a kept cluster must not accept old messages.
         let drawn: u64 = rand::Rng::random(&mut seed::stream(config.seed, Use::Identity, 0));
         Self {
             config,
             folder,
+            sharing,
             testbed: &on.testbed,
             journal: on.journal.clone(),
             unscheduled: unscheduled(config, schedule),
@@ -298,7 +310,7 @@ impl<'a> RealRun<'a> {
 
     /// On an external cluster, stores the brokers' logs and removes the run's topics and groups.
     async fn tidy_up(&self, summary: &mut Summary) {
-        let Some(claim) = &self.testbed.claim else {
+        let (Some(claim), true) = (&self.testbed.claim, self.sharing.is_primary()) else {
             return;
         };
         if let Some(driven) = &self.testbed.driven {
@@ -344,7 +356,12 @@ fn close(journal: Option<Arc<Journal>>) -> anyhow::Result<()> {
 #[async_trait(?Send)]
 impl Backend for RealRun<'_> {
     fn cluster(&self) -> Option<Arc<dyn Cluster>> {
-        Some(self.testbed.runtime.clone()?)
+        Some(
+            self.testbed
+                .runtime
+                .clone()
+                .filter(|_| self.sharing.is_primary())?,
+        )
     }
 
     fn journal(&self) -> Option<Arc<Journal>> {
@@ -365,6 +382,9 @@ impl Backend for RealRun<'_> {
     fn claim_topics(&self) -> anyhow::Result<Vec<String>> {
         let claim = self.testbed.claim.as_ref();
         let names = footprint::main_topics(self.config, |word| match claim {
+            Some(claim) if !self.sharing.is_primary() => {
+                format!("{}{word}{}", claim.stem(), self.sharing.number)
+            }
             Some(claim) => format!("{}{word}", claim.stem()),
             None => format!("{word}-{:06x}", self.identity & 0xFF_FFFF),
         });
@@ -387,7 +407,7 @@ impl Backend for RealRun<'_> {
     }
 
     fn can_restart(&self) -> bool {
-        self.testbed.runtime.iter().any(|it| it.restarts())
+        self.sharing.is_primary() && self.testbed.runtime.iter().any(|it| it.restarts())
     }
 
     async fn restart_all(&self) -> anyhow::Result<()> {
@@ -396,7 +416,7 @@ impl Backend for RealRun<'_> {
     }
 
     fn can_audit(&self) -> bool {
-        let is_readable = self.config.cluster.target == Target::Broker;
+        let is_readable = self.config.cluster.target == Target::Broker && self.sharing.is_primary();
         is_readable && self.testbed.runtime.iter().any(|it| it.copies_data())
     }
 

@@ -12,6 +12,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use checker_analysis::Kind;
 use checker_verdict::Conclusion;
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use harness_base::folder::Folder;
 use harness_base::notice::{self, Scope};
 use harness_kafka::secure::concealed;
@@ -25,6 +27,7 @@ use crate::config::Config;
 use crate::event::{Event, Observer};
 use crate::outcome::Outcome;
 use crate::real::{self, RealCluster};
+use crate::sharing::Sharing;
 use crate::shutdown::ShutdownSignal;
 use crate::source::ClusterSource;
 
@@ -34,6 +37,7 @@ const WITHIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Features {
+    pub record_batches: bool,
     pub idempotence: bool,
     pub transactions: bool,
     pub transaction_version_2: bool,
@@ -98,6 +102,8 @@ impl ReusedCluster {
             let transactions = conn.version_of::<api::EndTxnRequest>(any).is_ok();
             let heartbeat = conn.version_of::<api::ConsumerGroupHeartbeatRequest>(any);
             Ok(Features {
+                record_batches: conn.version_of::<api::ProduceRequest>(any).is_ok()
+                    && conn.version_of::<api::FetchRequest>(any).is_ok(),
                 idempotence: conn.version_of::<api::InitProducerIdRequest>(any).is_ok(),
                 transactions,
                 transaction_version_2: transactions
@@ -123,6 +129,14 @@ impl ReusedCluster {
 
     /// Like [`crate::run`]. The outcome's folder is a temporary one, which the next call removes.
     pub fn run(&mut self, config: &Config, schedule: &Schedule) -> anyhow::Result<Outcome> {
+        Ok(self
+            .run_together(&[(config.clone(), schedule.clone())])?
+            .remove(0))
+    }
+
+    /// Several such runs at once, which all have the brokers and the faults of the first.
+    pub fn run_together(&mut self, all: &[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>> {
+        let (config, schedule) = all.first().context("no run")?;
         let (forward, observer) = (self.observer.clone(), self.observer.clone());
         let notices = std::sync::Arc::new(move |text: &str| forward(Event::Notice(text)));
         let _redirection = notice::redirect(Scope::Process, notices);
@@ -130,31 +144,33 @@ impl ReusedCluster {
         let runs = running.folder.path().with_extension("runs");
         // Whoever wanted the last run's folder has moved it.
         let _ = std::fs::remove_dir_all(&runs);
-        let mut config = config.clone();
-        config.folder = Some(Folder::create(&runs, config.seed)?.path().to_owned());
+        let mut all = all.to_vec();
+        for (config, _) in &mut all {
+            config.folder = Some(Folder::create(&runs, config.seed)?.path().to_owned());
+        }
         let logs = log_lengths(&running.folder);
         running.cluster.testbed.renew_claim(&config.clients)?;
         let (source, cluster) = (&running.source, Some(&running.cluster));
-        let run = real::run_on(
-            &config,
-            schedule,
-            (source, cluster),
-            observer,
-            shutdown.clone(),
-        );
-        let outcome = tokio.block_on(run);
-        let is_healthy = outcome.as_ref().is_ok_and(|outcome| {
-            let verdict = outcome.verdict.verdict;
-            !matches!(verdict, Conclusion::Stalled | Conclusion::Infrastructure)
-                // An invalid run may not have recovered either.
-                && !outcome.verdict.anomalies.contains_key(Kind::NotWhole.name())
-                && outcome.summary.exits.is_empty()
-                && outcome.summary.testbed_failures.is_empty()
-                && tokio
-                    .block_on(running.reset(&outcome.summary.topics))
-                    .is_ok()
+        let each =
+            all.iter()
+                .zip(Sharing::among(all.len()))
+                .map(|((config, schedule), sharing)| {
+                    let signals = (shutdown.clone(), sharing.clone());
+                    let run = real::run_on(
+                        config,
+                        schedule,
+                        (source, cluster),
+                        observer.clone(),
+                        signals,
+                    );
+                    run.inspect(move |_| sharing.leave())
+                });
+        let outcome: anyhow::Result<Vec<_>> = tokio.block_on(join_all(each)).into_iter().collect();
+        let is_healthy = outcome.as_ref().is_ok_and(|all| {
+            let topics = Vec::from_iter(all.iter().flat_map(|it| it.summary.topics.clone()));
+            all.iter().all(has_recovered) && tokio.block_on(running.reset(&topics)).is_ok()
         });
-        if let Some(folder) = outcome.iter().find_map(|it| it.folder.as_ref()) {
+        for folder in outcome.iter().flatten().filter_map(|it| it.folder.as_ref()) {
             copy_logs(&running.folder, &logs, folder).context("the brokers' logs")?;
             concealed::wipe_logs(folder.path());
         }
@@ -256,6 +272,14 @@ impl Running {
         let _ = testbed.direct.delete_topics(topics, WITHIN).await;
         Ok(())
     }
+}
+
+fn has_recovered(outcome: &Outcome) -> bool {
+    !matches!(outcome.verdict.verdict, Conclusion::Stalled | Conclusion::Infrastructure)
+        // An invalid run may not have recovered either.
+        && !outcome.verdict.anomalies.contains_key(Kind::NotWhole.name())
+        && outcome.summary.exits.is_empty()
+        && outcome.summary.testbed_failures.is_empty()
 }
 
 /// Hidden, so that the index does not take its contents for runs.

@@ -1,5 +1,6 @@
 //! Finds leaders, controller and coordinators over the Kafka protocol, afresh for each fault.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,8 +24,8 @@ pub struct MetadataRoles {
     partitions: Option<u32>,
     /// The driver of an external cluster, which takes precedence over the metadata.
     driven: Option<Arc<Driven>>,
-    /// The brokers' own topics that hold data of the run.
-    internal: Vec<&'static str>,
+    /// The other topics that hold data, such as the brokers' own.
+    others: BTreeSet<Arc<str>>,
     /// What chains watch: the clients, and the brokers over connections that nobody else waits for.
     watched: Option<(Clients, Brokers)>,
 }
@@ -38,7 +39,7 @@ impl MetadataRoles {
             partitions: None,
             topic,
             driven: None,
-            internal: Vec::new(),
+            others: BTreeSet::new(),
             watched: None,
         }
     }
@@ -66,12 +67,9 @@ impl MetadataRoles {
         Self { driven, ..self }
     }
 
-    /// Includes the topics of group offsets and of transactions in the replica sets.
-    pub(crate) fn with_internal_topics(self, groups: bool, transactions: bool) -> Self {
-        let groups = groups.then_some("__consumer_offsets");
-        let transactions = transactions.then_some("__transaction_state");
-        let internal = groups.into_iter().chain(transactions).collect();
-        Self { internal, ..self }
+    /// Includes these topics in the replica sets.
+    pub(crate) fn with_topics(self, others: BTreeSet<Arc<str>>) -> Self {
+        Self { others, ..self }
     }
 
     /// A replica counts as in sync only if every broker that knows the newest leader epoch says so.
@@ -151,7 +149,7 @@ impl Roles for MetadataRoles {
         if sets.is_empty() {
             return None;
         }
-        for topic in &self.internal {
+        for topic in &self.others {
             sets.extend(self.replica_sets_of(topic).await);
         }
         Some(sets)

@@ -16,6 +16,8 @@ pub struct Trial {
     pub heals_at_branch: bool,
     /// How long its main phase took, if it has been run. Chains make that longer than planned.
     pub lasted_ms: u64,
+    /// Runs with other settings and topics, which share its faults on a real cluster.
+    pub secondaries: Vec<Trial>,
 }
 
 impl Trial {
@@ -27,6 +29,7 @@ impl Trial {
             branch: None,
             heals_at_branch: false,
             lasted_ms: 0,
+            secondaries: Vec::new(),
         }
     }
 

@@ -1,47 +1,49 @@
-//! The settings that `--compaction` stands for, and what it excludes.
+//! The settings that `--compaction` and `--fast-aging` stand for, and what they exclude.
 
 use harness_base::flag::Setting;
 use harness_cluster::artifacts::lacks_flag;
 use harness_run::Config;
 use harness_workload::workloads::COMPACTION;
 
-use super::{RunOptions, RuntimeName, Target, Workload, flags};
+use super::{RunOptions, Workload, flags};
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const OF_REFERENCE_BROKER: [(&str, &str); 1] = [("log-cleaner-backoff-ms", "200")];
-/// Kafka clears its whole buffer for each cleaning, which is slow at the default of 128 MiB.
-const OF_KAFKA: [(&str, &str); 2] = [
-    ("log.cleaner.backoff.ms", "200"),
-    ("log.cleaner.dedupe.buffer.size", "8388608"),
+const AGING_OF_REFERENCE_BROKER: [(&str, &str); 5] = [
+    OF_REFERENCE_BROKER[0],
+    ("log-retention-check-interval-ms", "300"),
+    ("log-cache-bytes", "65536"),
+    ("offsets-topic-num-partitions", "2"),
+    ("transaction-state-partitions", "2"),
 ];
 
-pub(super) fn add_missing(settings: &mut Vec<(String, String)>, defaults: &[(&str, &str)]) {
+pub(super) fn add_missing(
+    settings: &mut Vec<(String, String)>,
+    defaults: &[(impl AsRef<str>, impl AsRef<str>)],
+) {
     for (name, value) in defaults {
+        let (name, value) = (name.as_ref(), value.as_ref());
         if settings.iter().all(|(given, _)| given != name) {
-            settings.push(((*name).to_owned(), (*value).to_owned()));
+            settings.push((name.to_owned(), value.to_owned()));
         }
     }
 }
 
 impl RunOptions {
-    /// The broker settings that make the cleaner run often; none if the broker is not known.
-    pub(crate) fn cleaner_settings(&self) -> &'static [(&'static str, &'static str)] {
-        let is_kafka = self.target() == Target::Kafka
-            && self.runtime() != RuntimeName::External
-            && self.target_path().is_none();
-        let lacks_cleaner = |path| lacks_flag(path, "--log-cleaner-");
-        match () {
-            () if self
-                .get(&flags::BROKER_BINARY)
-                .as_deref()
-                .is_some_and(lacks_cleaner) =>
-            {
-                &[]
-            }
-            () if self.is_our_broker() => &OF_REFERENCE_BROKER,
-            () if is_kafka => &OF_KAFKA,
-            () => &[],
+    /// Whether `--broker-binary` is a build from before the log cleaner.
+    pub(crate) fn lacks_cleaner(&self) -> bool {
+        self.get(&flags::BROKER_BINARY)
+            .is_some_and(|path| lacks_flag(&path, "--log-cleaner-"))
+    }
+
+    /// The broker settings of `--fast-aging`; none if they are not known.
+    pub(crate) fn aging_settings(&self) -> Vec<(String, String)> {
+        let mut settings = Vec::new();
+        if self.is_our_broker() && !self.lacks_cleaner() {
+            add_missing(&mut settings, &AGING_OF_REFERENCE_BROKER);
         }
+        settings.extend(self.target_file().iter().flat_map(|it| it.aging()).cloned());
+        settings
     }
 
     /// Whether `--topic-config` makes the topic compacted; `None` if it names no policy.
@@ -59,7 +61,7 @@ impl RunOptions {
         is_implied || self.protocols().compacts()
     }
 
-    /// Adds the settings of `--compaction` that the user has not given.
+    /// Adds the settings of both flags that the user has not given.
     pub(super) fn resolve_compaction(&self, config: &mut Config) {
         if self.compacts() {
             config
@@ -70,7 +72,12 @@ impl RunOptions {
                 &mut config.topic.settings,
                 &config.workload.compaction_settings(),
             );
-            add_missing(&mut config.cluster.broker_config, self.cleaner_settings());
+        }
+        let brokers = &mut config.cluster.broker_config;
+        if self.get(&flags::FAST_AGING) || self.compacts() && !self.is_our_broker() {
+            add_missing(brokers, &self.aging_settings());
+        } else if self.compacts() && !self.lacks_cleaner() {
+            add_missing(brokers, &OF_REFERENCE_BROKER);
         }
     }
 

@@ -10,6 +10,8 @@ use super::flags;
 use super::resolve::is_recorded_by_name;
 use super::settings::Origin;
 
+const OF_MAIN_PHASE: [&str; 4] = ["random-reads", "idle-clients", "administer", "group-churn"];
+
 impl RunOptions {
     fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
         let external = self.runtime() == RuntimeName::External;
@@ -20,6 +22,7 @@ impl RunOptions {
         let comparison = values.text(&harness_run::COMPARE_REPLICAS);
         let has_command = self.protocols().command().is_some();
         let has_pipeline = has_command && values.text(&GUARANTEE).is_some();
+        let needs_own_records = OF_MAIN_PHASE.contains(&flag) || flag == "random-records";
         Some(match flag {
             "durability" if external => {
                 "the brokers of an external cluster are configured by whoever runs them"
@@ -41,6 +44,23 @@ impl RunOptions {
             "batch" | "producers" | "trickles" | "rate" | "slow-consumers" if large_batch => {
                 "--workload large-batch sends one batch of --messages, and reads it at once"
             }
+            "fast-aging" if external => "only a cluster that the harness starts can be aged",
+            "fast-aging" if self.aging_settings().is_empty() => {
+                "its settings are not known for this broker ([aging] in a target file)"
+            }
+            "group-churn" if !self.has_group() => {
+                "it needs a consumer group (--members or --sub-via subscribe)"
+            }
+            _ if OF_MAIN_PHASE.contains(&flag) && large_batch => {
+                "--workload large-batch only sends one batch, and reads it"
+            }
+            _ if needs_own_records && self.has_existing_topic() => {
+                "it needs a topic that the run creates, not --topic"
+            }
+            _ if needs_own_records && self.protocols().has_verifiable_clients() => {
+                "verifiable clients have their own records and offsets"
+            }
+            "random-records" if has_pipeline => "the inputs of a pipeline are plain text",
             "delete-records" if large_batch => "--workload large-batch reads every record back",
             "delete-records" if self.has_existing_topic() => {
                 "the records of an existing topic (--topic) are left alone"

@@ -32,10 +32,18 @@ impl RunOptions {
         let spec = self.protocols();
         let is_librdkafka = spec.flags.text(&CLIENT_LIBRARY) == Some("librdkafka");
         let (is_own, processes) = (self.has_own_client_on_real_cluster(), spec.processors() > 0);
-        let own = "the harness's own client (--client-library own, --transaction-version 2)";
+        let own = "the harness's own client (--client-library own, --transaction-version 2, \
+                   --random-versions)";
+        let options = self.own_client_only();
         let why = match () {
             () if is_librdkafka && self.runtime() == RuntimeName::Sim => {
                 "--client-library librdkafka cannot run in --runtime sim; leave it out".to_owned()
+            }
+            () if !is_own && self.runtime() != RuntimeName::Sim && !options.is_empty() => {
+                format!("{options} needs --runtime sim, or --client-library own")
+            }
+            () if is_librdkafka && self.get(&flags::RANDOM_VERSIONS) => {
+                "--random-versions needs --client-library own".to_owned()
             }
             () if is_librdkafka && is_own => {
                 "--transaction-version 2 needs --client-library own: librdkafka has only version 1"

@@ -62,6 +62,18 @@ impl RunOptions {
         self.spelled_out(all.filter(|flag| flag.section == Section::Simulation))
     }
 
+    /// The flags that only the harness's own client takes.
+    pub(super) fn own_client_only(&self) -> String {
+        let flags: [&dyn AnyFlag; _] = [
+            &ZOMBIES,
+            &REQUEST_TIMEOUT,
+            &SEEK_BY_TIME,
+            &OFFSET_RESET,
+            &FETCH_WAIT,
+        ];
+        self.spelled_out(flags.into_iter())
+    }
+
     /// The field `simulation` of a history's settings.
     pub fn simulation_flags(&self) -> String {
         let flags: [&dyn AnyFlag; _] = [
@@ -85,7 +97,7 @@ impl RunOptions {
         config.clients.options = self.client_options();
         config.chains = super::chains_of(self, seed);
         config.ambush = self.get(&AMBUSH);
-        if self.runtime() == super::RuntimeName::Sim {
+        if self.runtime() == super::RuntimeName::Sim || !self.own_client_only().is_empty() {
             config.simulation = self.simulation_flags();
         }
         config.fail_fast = self.get(&FAIL_FAST);

@@ -18,6 +18,11 @@ pub struct HuntArgs {
     /// Stop after this many runs, if there is time left.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: Option<u64>,
+    /// How many topics, each with its own drawn settings and clients, share the faults of a run on
+    /// a real cluster [default: 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=16))]
+    pub workloads_per_run: Option<u64>,
+
     /// A TOML file of findings that are known, and do not fail the hunt.
     #[arg(long, value_name = "FILE")]
     pub accepted: Option<PathBuf>,

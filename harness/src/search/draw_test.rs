@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use harness_base::flag::{Need, Settings, Shrink, Timer};
 use harness_kafka::wire::odd::Oddity;
-use harness_search::draw::{Capabilities, Validator, draw};
+use harness_search::draw::{Capabilities, Validator, draw, draw_trial};
 use harness_search::{Facts, Plan};
 use harness_workload::clients::Acks;
 use nemesis_core::wire::Request;
@@ -112,7 +112,12 @@ fn consecutive_seeds_share_their_cluster() {
 
 #[test]
 fn some_plans_have_a_compacted_topic_and_all_do_on_request() {
-    let has_timers = |plan: &Plan| plan.settings.is_given(&TOPIC_CONFIG);
+    let has_timers = |plan: &Plan| {
+        plan.settings
+            .get(&TOPIC_CONFIG)
+            .iter()
+            .any(|it| it.0 == "delete.retention.ms")
+    };
     let compacts = |plan: &Plan| plan.settings.get(&COMPACTION);
     let mut cluster = simulated();
     let drawn = plans(&cluster);
@@ -163,4 +168,44 @@ fn an_application_and_its_guarantee_are_not_optional() {
         .settings;
     let changes = harness_search::cause::changes(&plan).into_iter();
     assert_eq!(Vec::from_iter(changes.map(|it| it.0)), ["without --acks=1"]);
+}
+
+#[test]
+fn what_a_cluster_has_refused_is_not_drawn_again() {
+    let count = |cluster: &Capabilities, part: &str| {
+        let words = plans(cluster)
+            .into_iter()
+            .flat_map(|it| it.settings.words());
+        words.filter(|it| it.contains(part)).count()
+    };
+    let mut cluster = simulated();
+    assert!(count(&cluster, "segment.ms") > 0);
+    cluster.refused = vec![(TOPIC_CONFIG.name, "segment.ms".to_owned())];
+    assert_eq!(count(&cluster, "segment.ms"), 0);
+    assert!(count(&cluster, "retention.bytes") > 0);
+}
+
+#[test]
+fn workloads_share_the_brokers_and_faults_of_their_run_and_must_survive_them() {
+    let mut cluster = simulated();
+    (cluster.is_simulated, cluster.secondaries) = (false, 2);
+    let brokers = |it: &Plan| {
+        (
+            it.settings.get(&BROKER_CONFIG),
+            it.settings.get(&DURABILITY),
+        )
+    };
+    for seed in 0..300 {
+        let trial = draw_trial(seed, &cluster, &Cluster).expect("a plan");
+        assert_eq!(trial.secondaries.len(), 2);
+        for other in trial.secondaries.iter().map(|it| &it.plan) {
+            assert_eq!(
+                (&other.faults, brokers(other)),
+                (&trial.plan.faults, brokers(&trial.plan))
+            );
+            assert!(
+                other.settings != trial.plan.settings && facts(&other.settings).promises(other)
+            );
+        }
+    }
 }

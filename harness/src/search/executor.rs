@@ -35,6 +35,8 @@ pub struct Ran {
     pub schedule: Schedule,
     pub start: Start,
     pub outcome: Outcome,
+    /// The runs that shared its faults.
+    pub secondaries: Vec<Ran>,
 }
 
 impl Subject {
@@ -124,33 +126,66 @@ impl Subject {
     /// Runs a trial with `run`.
     pub fn execute(
         &self,
-        mut trial: Trial,
+        trial: Trial,
         run: impl FnOnce(&Config, &Schedule) -> anyhow::Result<Outcome>,
     ) -> anyhow::Result<Ran> {
+        self.execute_together(trial, |all| Ok(vec![run(&all[0].0, &all[0].1)?]))
+    }
+
+    /// The same with its secondaries, which follow it in the list that `run` gets.
+    fn execute_together(
+        &self,
+        mut trial: Trial,
+        run: impl FnOnce(&[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>>,
+    ) -> anyhow::Result<Ran> {
+        let mut trials = std::mem::take(&mut trial.secondaries);
+        trials
+            .iter_mut()
+            .for_each(|it| it.plan.settings.set(&flags::NO_RESTART, true));
+        trials.insert(0, trial);
+        let (starts, runs): (Vec<_>, Vec<_>) = trials
+            .iter()
+            .map(|it| self.configure(it))
+            .map(|it| it.map(|(args, run)| ((args, Start::now()), run)))
+            .collect::<anyhow::Result<_>>()?;
+        let ended = run(&runs)?.into_iter().zip(runs);
+        let mut all = (trials.into_iter().zip(starts).zip(ended)).map(
+            |((mut trial, (args, start)), (outcome, (_, schedule)))| {
+                trial.lasted_ms = outcome
+                    .history
+                    .as_ref()
+                    .map_or(0, |it| main_phase_ms(&it.parsed));
+                Ran {
+                    trial,
+                    args,
+                    schedule,
+                    start,
+                    outcome,
+                    secondaries: Vec::new(),
+                }
+            },
+        );
+        let primary = all.next().context("no run")?;
+        Ok(Ran {
+            secondaries: all.collect(),
+            ..primary
+        })
+    }
+
+    fn configure(&self, trial: &Trial) -> anyhow::Result<(RunOptions, (Config, Schedule))> {
         let prepared = self
             .prepare(&trial.plan, trial.seed)
             .map_err(anyhow::Error::msg);
         let (mut args, schedule) = prepared.with_context(|| format!("seed {}", trial.seed))?;
         args.read_secrets().map_err(anyhow::Error::msg)?;
-        let (start, mut config) = (Start::now(), args.resolve(trial.seed));
+        let mut config = args.resolve(trial.seed);
         config.cluster.open_driver.clone_from(&self.driver);
         config.branch = trial.branch.map(|(at_ms, seed)| {
             let mut branch = Branch::default();
             (branch.at_ms, branch.seed, branch.heals) = (at_ms, seed, trial.heals_at_branch);
             branch
         });
-        let outcome = run(&config, &schedule)?;
-        trial.lasted_ms = outcome
-            .history
-            .as_ref()
-            .map_or(0, |it| main_phase_ms(&it.parsed));
-        Ok(Ran {
-            trial,
-            args,
-            schedule,
-            start,
-            outcome,
-        })
+        Ok((args, (config, schedule)))
     }
 }
 
@@ -236,7 +271,7 @@ impl Executor {
             if cluster.is_interrupted() {
                 break;
             }
-            let ran = subject.execute(trial?, |config, schedule| cluster.run(config, schedule))?;
+            let ran = subject.execute_together(trial?, |all| cluster.run_together(all))?;
             // An interrupted run may still have proven a failure.
             if !each(subject, ran)? {
                 break;

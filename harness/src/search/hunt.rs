@@ -1,5 +1,8 @@
 //! `harness hunt`: runs drawn plans until its time is up, and stores and shrinks what fails.
 
+mod clients;
+mod machine;
+mod refusals;
 mod summary;
 
 use std::time::{Duration, Instant};
@@ -16,7 +19,7 @@ use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
 use harness_results::index;
 use harness_results::stored::ACCEPTED;
-use harness_search::draw::{Capabilities, draw};
+use harness_search::draw::{Capabilities, draw_trial};
 use harness_search::{Trial, situations};
 
 use super::accepted::Accepted;
@@ -26,7 +29,7 @@ use super::findings::{self, Group};
 use super::record::Record;
 use super::{Refusal, infrastructure, shrink, survey};
 use crate::options::settings::Origin;
-use crate::options::{Choice, NemesisList, RunOptions, flags};
+use crate::options::{Choice, NemesisList, RunOptions, RuntimeName, flags};
 pub(crate) use summary::Summary;
 
 /// A hunt gives up after this many runs in a row whose test bed failed.
@@ -35,6 +38,7 @@ const BROKEN_IN_A_ROW: u32 = 5;
 const BROKEN_STORED: u64 = 3;
 /// Shrinking one failure takes at most this share of the time that is left.
 const SHRINK_SHARE: u32 = 3;
+const WORKLOADS_PER_RUN: u64 = 3;
 
 pub fn main(args: &HuntArgs, job: &Settings) -> Result<Exit, Refusal> {
     let (summary, record) = hunt(args, job.clone(), true)?;
@@ -74,8 +78,18 @@ pub(crate) fn hunt(
     let accepted = accepted
         .map_err(|why| (Exit::BadInput, why))?
         .unwrap_or_default();
-    let (mut executor, capabilities) = open(&job, settings.clone())?;
+    let can_share = job.runtime() != RuntimeName::Sim && !job.is_given(&flags::TOPIC);
+    if args.workloads_per_run > Some(1) && !can_share {
+        return Err(usage(
+            "--workloads-per-run needs a real cluster, and no --topic; leave it out".to_owned(),
+        ));
+    }
+    let (mut executor, mut capabilities) = open(&job, settings.clone())?;
     let first = job.get(&flags::SEED).unwrap_or_else(seed::fresh);
+    if can_share {
+        capabilities.first_seed = Some(first);
+        capabilities.secondaries = args.workloads_per_run.unwrap_or(WORKLOADS_PER_RUN) - 1;
+    }
     let time = format!("{}s", args.time.as_secs().max(1));
     let record = Record::begin(
         job.get(&flags::OUT),
@@ -98,7 +112,8 @@ pub(crate) fn hunt(
         began,
         progress_due: is_verbose.then(Instant::now),
         broken_in_a_row: 0,
-        unshrunk: None,
+        unshrunk: Vec::new(),
+        has_warned_of_load: false,
     };
     let searched = hunt.search(&mut executor, first, shard);
     let Hunt {
@@ -108,6 +123,7 @@ pub(crate) fn hunt(
     } = hunt;
     summary.interrupted = executor.is_interrupted();
     drop(executor);
+    summary.clients.list_unused_versions();
     summary.seconds = began.elapsed().as_secs_f64();
     let ended = record.end(searched.is_ok() && !summary.interrupted);
     summary.excused = Excused::of(record.runs.iter().map(|run| &run.digest));
@@ -122,6 +138,10 @@ fn open(job: &RunOptions, mut shared: Settings) -> Result<(Executor, Capabilitie
         _ => None,
     };
     shared.retain(|it| !it.is(&flags::NEMESIS));
+    // Drawing it would cost a real cluster a restart, and no log would age without it.
+    if job.runtime() != RuntimeName::Sim && !job.aging_settings().is_empty() {
+        shared.set(&flags::FAST_AGING, true);
+    }
     let subject = Subject::open(
         shared,
         &job.get(&flags::OUT),
@@ -164,8 +184,9 @@ struct Hunt<'a> {
     /// When to print the next line of progress; `None` if none is printed.
     progress_due: Option<Instant>,
     broken_in_a_row: u32,
-    /// The first failure of the newest group, until it has been shrunk.
-    unshrunk: Option<Trial>,
+    /// The newest groups with their first failures, until those have been shrunk.
+    unshrunk: Vec<(usize, Trial)>,
+    has_warned_of_load: bool,
 }
 
 impl Hunt<'_> {
@@ -179,11 +200,16 @@ impl Hunt<'_> {
         ));
         if !self.capabilities.is_simulated {
             self.calibrate(executor, first)?;
+        } else if let Some(warning) = machine::unoptimised() {
+            self.say(&warning);
         }
         let mut seeds = shard.seeds(first, u64::MAX);
         let mut left = self.args.runs.unwrap_or(u64::MAX);
         loop {
-            self.shrink_newest(executor, deadline)?;
+            for group in std::mem::take(&mut self.unshrunk) {
+                self.shrink(group, executor, deadline)?;
+            }
+            let refused = self.capabilities.refused.len();
             let has_failed = self.args.fail_fast && !self.summary.groups.is_empty();
             if has_failed || left == 0 || Instant::now() >= deadline || executor.is_interrupted() {
                 return Ok(());
@@ -198,8 +224,7 @@ impl Hunt<'_> {
             executor.run_all(
                 |subject| {
                     let trial = move |seed| {
-                        let plan = draw(seed, &capabilities, subject);
-                        Ok(Trial::new(plan.map_err(anyhow::Error::msg)?, seed))
+                        draw_trial(seed, &capabilities, subject).map_err(anyhow::Error::msg)
                     };
                     Box::new(
                         next.take_while(move |_| Instant::now() < deadline)
@@ -209,7 +234,7 @@ impl Hunt<'_> {
                 |subject, ran| {
                     (left, _) = (left - 1, seeds.next());
                     self.add(subject, ran)?;
-                    Ok(self.unshrunk.is_none())
+                    Ok(self.unshrunk.is_empty() && self.capabilities.refused.len() == refused)
                 },
             )?;
         }
@@ -244,8 +269,59 @@ impl Hunt<'_> {
         }
     }
 
+    /// A secondary workload is no independent sample, so it counts as a run only if it has
+    /// something to report.
+    fn add(&mut self, subject: &Subject, mut primary: Ran) -> anyhow::Result<()> {
+        let secondaries = std::mem::take(&mut primary.secondaries);
+        let had_faults = primary.outcome.summary.executed.is_some()
+            && !matches!(
+                primary.outcome.verdict.verdict,
+                Conclusion::Stalled | Conclusion::Infrastructure
+            );
+        for (number, ran) in [primary].into_iter().chain(secondaries).enumerate() {
+            self.summary.clients.count(&ran);
+            let (verdict, is_refused) = (&ran.outcome.verdict, self.note_refusal(&ran));
+            let is_counted = match verdict.verdict {
+                Conclusion::Invalid => true,
+                // Unless it merely follows from a refusal, or from the primary's failure.
+                Conclusion::Stalled | Conclusion::Infrastructure => {
+                    !is_refused && (number == 0 || had_faults)
+                }
+                _ => {
+                    number == 0 || {
+                        let digest = Digest::of("", &serde_json::json!({}), Some(verdict), None);
+                        Excused::of([&digest]).sentence().is_some()
+                    }
+                }
+            };
+            if is_counted {
+                self.add_run(subject, ran)?;
+            }
+        }
+        if let Some(warning) = machine::overloaded().filter(|_| !self.has_warned_of_load) {
+            self.has_warned_of_load = true;
+            self.say(&warning);
+        }
+        Ok(())
+    }
+
+    fn note_refusal(&mut self, ran: &Ran) -> bool {
+        let Some((settings, why)) = refusals::of(ran) else {
+            return false;
+        };
+        for setting in settings {
+            let shown = format!("--{} {}", setting.0, setting.1).trim().to_owned();
+            if !self.capabilities.refused.contains(&setting) {
+                self.say(&format!("{shown} is not drawn again: {why}"));
+                self.summary.clients.refused.insert(shown, why.clone());
+                self.capabilities.refused.push(setting);
+            }
+        }
+        true
+    }
+
     /// Counts a run, and stores it if it is the first of its group.
-    fn add(&mut self, subject: &Subject, mut ran: Ran) -> anyhow::Result<()> {
+    fn add_run(&mut self, subject: &Subject, mut ran: Ran) -> anyhow::Result<()> {
         let (plan, verdict) = (ran.trial.plan.clone(), ran.outcome.verdict.verdict);
         let mut new = findings::anomalies(&ran.outcome.verdict);
         if ran.outcome.summary.interrupted && verdict != Conclusion::Invalid {
@@ -295,7 +371,8 @@ impl Hunt<'_> {
             ));
             if is_first {
                 folder.make_latest()?;
-                self.unshrunk = Some(ran.trial.clone());
+                self.unshrunk
+                    .push((self.summary.groups.len(), ran.trial.clone()));
                 self.summary.groups.push(Group {
                     anomalies: new,
                     verdict,
@@ -341,14 +418,19 @@ impl Hunt<'_> {
         }
     }
 
-    fn shrink_newest(&mut self, executor: &mut Executor, deadline: Instant) -> anyhow::Result<()> {
-        let Some(trial) = self.unshrunk.take().filter(|_| !self.args.no_shrink) else {
-            return Ok(());
-        };
+    fn shrink(
+        &mut self,
+        (group, trial): (usize, Trial),
+        executor: &mut Executor,
+        deadline: Instant,
+    ) -> anyhow::Result<()> {
         let left = deadline.saturating_duration_since(Instant::now());
         let share = if self.args.fail_fast { 1 } else { SHRINK_SHARE };
         let time = (left / share).min(shrink::usual_time(self.capabilities.is_simulated));
-        let (Some(group), false) = (self.summary.groups.last_mut(), time.is_zero()) else {
+        let (Some(group), false) = (
+            self.summary.groups.get_mut(group),
+            time.is_zero() || self.args.no_shrink,
+        ) else {
             return Ok(());
         };
         let is_verbose = self.progress_due.is_some() && !self.capabilities.is_simulated;

@@ -124,7 +124,10 @@ fn is_met(need: Need, args: &RunOptions, features: Option<Features>) -> bool {
     match need {
         Need::ReferenceBroker => args.is_our_broker(),
         Need::OwnTopic => !args.is_given(&flags::TOPIC),
-        Need::FrequentCleaning => !args.cleaner_settings().is_empty(),
+        Need::AgingSettings => !args.aging_settings().is_empty(),
+        Need::Cleaner => !args.lacks_cleaner(),
+        Need::RecordBatches => has(|it| it.record_batches),
+        Need::OwnClient => has(|it| it.record_batches) && args.access.tuning.is_empty(),
         Need::Idempotence => has(|it| it.idempotence),
         Need::Transactions => has(|it| it.transactions) && args.idempotence(),
         Need::TransactionVersion2 => has(|it| it.transaction_version_2),

@@ -14,6 +14,7 @@ fn a_hunt_measures_failover_reuses_its_cluster_and_cleans_up() {
     let summary: Json = serde_json::from_slice(&output.stdout).expect("JSON");
     // The measurement is a run too.
     assert_eq!(summary["runs"], 2, "{progress}");
+    assert_eq!(summary["clients"]["workloads"], 4, "{progress}");
     assert!(summary["speed"]["failover-ms"].as_u64() >= Some(500));
     assert!(summary["situations"]["a leader failed with a full ISR"].as_u64() >= Some(1));
     assert!(!out.path().join(".clusters").exists());

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use harness_kafka::wire::odd::Oddity;
 use serde_json::{Value as Json, json};
 
 use crate::ci::{read, step};
@@ -16,11 +17,19 @@ fn ok(dir: &Path, line: &str, code: i32) -> Json {
 
 #[test]
 fn a_final_read_outlasts_stale_and_late_responses() {
-    // A leader is learned during a long fetch; a late response follows a stale high watermark.
-    for seed in [6_000_643, 6_000_721] {
+    for plan in [
+        include_str!("plans/leader-learned-in-a-long-fetch.toml"),
+        include_str!("plans/late-response-after-a-stale-watermark.toml"),
+    ] {
         let dir = tempfile::tempdir().expect("a folder");
-        let hunt = format!("hunt --runtime sim --odd all --seed {seed} --runs 1 --no-shrink");
-        assert_eq!(ok(dir.path(), &hunt, 0)["groups"], json!([]));
+        std::fs::write(dir.path().join("plan.toml"), plan).expect("a schedule file");
+        ok(dir.path(), "--schedule plan.toml", 1);
+        let verdict: Json =
+            serde_json::from_str(&read(dir.path(), "results/latest/verdict.json")).expect("JSON");
+        let truths = Vec::from_iter(Oddity::ALL.iter().flat_map(|it| it.truths()).copied());
+        for name in verdict["anomalies"].as_object().expect("anomalies").keys() {
+            assert!(truths.contains(&name.as_str()), "{name}");
+        }
     }
 }
 

@@ -12,8 +12,14 @@ pub enum Need {
     ReferenceBroker,
     /// A topic that the run creates, rather than one of `--topic`.
     OwnTopic,
-    /// A log cleaner that can be told to run often. Without it, most runs would be vacuous.
-    FrequentCleaning,
+    /// Brokers that the harness starts, and whose settings for `--fast-aging` it knows.
+    AgingSettings,
+    /// Brokers that may have a log cleaner.
+    Cleaner,
+    /// Message format 2.
+    RecordBatches,
+    /// That, and no client setting that only librdkafka takes.
+    OwnClient,
     Idempotence,
     Transactions,
     TransactionVersion2,
@@ -102,6 +108,8 @@ impl Speed {
 pub struct Draw<'a> {
     pub theme: Theme,
     pub is_simulated: bool,
+    /// It shares the cluster and the faults of another workload, and so must be light.
+    pub is_secondary: bool,
     /// With the timers that have been drawn.
     pub speed: Speed,
     /// The broker settings that may be drawn.

@@ -104,7 +104,7 @@ async fn metadata(
     create: bool,
     within: Duration,
 ) -> Result<MetadataResponse, RequestError> {
-    let version = conn.version_of::<MetadataRequest>(METADATA_VERSION_MAX)?;
+    let version = conn.version_within::<MetadataRequest>(0..=13, METADATA_VERSION_MAX)?;
     let named = topic.map(|name| {
         let name = TopicName(StrBytes::from_string(name.to_owned()));
         MetadataRequestTopic::default().with_name(Some(name))
@@ -203,7 +203,7 @@ pub(super) async fn create(
     good: &[&str],
     within: Duration,
 ) -> Result<(), RequestError> {
-    let version = conn.version_of::<CreateTopicsRequest>(CREATE_TOPICS_VERSION_MAX)?;
+    let version = conn.version_up_to::<CreateTopicsRequest>(CREATE_TOPICS_VERSION_MAX)?;
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(millis(within));
@@ -250,7 +250,7 @@ async fn delete(
     good: &[&str],
     within: Duration,
 ) -> Result<(), RequestError> {
-    let version = conn.version_of::<DeleteTopicsRequest>(DELETE_TOPICS_VERSION_MAX)?;
+    let version = conn.version_up_to::<DeleteTopicsRequest>(DELETE_TOPICS_VERSION_MAX)?;
     let names = topics.iter().cloned().map(StrBytes::from_string);
     let request = DeleteTopicsRequest::default()
         .with_topic_names(names.map(TopicName).collect())
@@ -271,7 +271,7 @@ pub(super) async fn delete_groups(
     groups: &mut Vec<String>,
     within: Duration,
 ) -> Result<(), RequestError> {
-    let version = conn.version_of::<DeleteGroupsRequest>(DELETE_GROUPS_VERSION_MAX)?;
+    let version = conn.version_up_to::<DeleteGroupsRequest>(DELETE_GROUPS_VERSION_MAX)?;
     let names = groups.iter().map(|name| GroupId(name.clone().into()));
     let request = DeleteGroupsRequest::default().with_groups_names(names.collect());
     let mut refusals = Vec::new();

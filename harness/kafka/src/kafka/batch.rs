@@ -1,18 +1,19 @@
-//! Record batches in requests and responses. Only headers are needed, and are parsed by hand.
+//! The headers of record batches in requests and responses.
 
 use bytes::{Bytes, BytesMut};
 
 /// Bytes before the records.
-const HEAD_BYTES: usize = 61;
+pub(super) const HEAD_BYTES: usize = 61;
 /// Bytes that the batch length excludes: the base offset, and the length itself.
-const UNCOUNTED: usize = 12;
+pub(super) const UNCOUNTED: usize = 12;
 /// The position of the checksum, which covers everything after it.
-const CHECKSUM: std::ops::Range<usize> = 17..21;
+pub(super) const CHECKSUM: std::ops::Range<usize> = 17..21;
 /// The only message format still in use.
-const MAGIC: u8 = 2;
-/// The position of the low byte of the attributes, and two of its bits.
-const ATTRIBUTES: usize = 22;
-const TRANSACTIONAL: u8 = 1 << 4;
+pub(super) const MAGIC: u8 = 2;
+/// The position of the low byte of the attributes, and some of its bits.
+pub(super) const ATTRIBUTES: usize = 22;
+pub(super) const TRANSACTIONAL: u8 = 1 << 4;
+pub(super) const CODEC: u8 = 0b111;
 const CONTROL: u8 = 1 << 5;
 
 /// One complete record batch.
@@ -28,6 +29,15 @@ pub struct Sequence {
     pub first: i32,
 }
 
+impl Sequence {
+    /// That of a producer without idempotence.
+    pub const NONE: Self = Self {
+        producer: -1,
+        epoch: -1,
+        first: -1,
+    };
+}
+
 impl Batch {
     /// Splits off the first batch; `None` if there is none, or it is incomplete.
     #[must_use]
@@ -38,7 +48,7 @@ impl Batch {
         sound.then(|| Self(records.split_to(whole)))
     }
 
-    fn at<const N: usize>(&self, at: usize) -> [u8; N] {
+    pub(super) fn at<const N: usize>(&self, at: usize) -> [u8; N] {
         *self.0[at..].first_chunk().expect("it has a head")
     }
 
@@ -93,6 +103,7 @@ impl Batch {
         let length = i32::try_from(HEAD_BYTES - UNCOUNTED).expect("it is small");
         head[8..12].copy_from_slice(&length.to_be_bytes());
         head[57..61].fill(0);
+        head[ATTRIBUTES] &= !CODEC;
         let checksum = crc32c::crc32c(&head[CHECKSUM.end..]);
         head[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
         head.freeze()

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{BrokerId, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use super::admin::{create, millis, topic_config};
-use super::record::batch_of;
+use super::records::batch_of;
 use super::{Conn, RequestError};
 
 const TOPIC: &str = "harness-clocks";

@@ -1,18 +1,24 @@
 //! A connection to one broker: requests and responses, each under a timeout.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use broker::meta::image::Endpoint;
 use broker::net;
 use bytes::{Buf, Bytes, BytesMut};
+use harness_base::seed::mix;
 use harness_security::{Connector, Failure, Session, Stream};
-use kafka_protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
+};
 use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
+
+use super::versions::{ADVERTISED, RandomVersions, USED};
 
 /// Longer responses are rejected; no legitimate one comes close.
 const FRAME_BYTES_MAX: usize = 64 << 20;
@@ -125,6 +131,8 @@ pub struct Conn {
     correlation: i32,
     client_id: StrBytes,
     offered: BTreeMap<i16, VersionRange>,
+    /// With the number from which this connection's versions follow.
+    random_versions: Option<(RandomVersions, u64)>,
     /// Set after a failure in mid-request: the next response may belong to an earlier request.
     broken: bool,
     /// The throttle time of the last response to CreateTopics or DeleteTopics.
@@ -168,6 +176,7 @@ impl Conn {
             correlation: 0,
             client_id: StrBytes::from_static_str(CLIENT_ID),
             offered: BTreeMap::new(),
+            random_versions: None,
             broken: false,
             throttle_time: Duration::ZERO,
         };
@@ -184,9 +193,36 @@ impl Conn {
                 min: api.min_version,
                 max: api.max_version,
             };
+            ADVERTISED.add(api.api_key, range.min..=range.max);
             conn.offered.insert(api.api_key, range);
         }
         Ok(conn)
+    }
+
+    /// Makes [`Conn::version_within`] draw, and repeats ApiVersions in a drawn version.
+    pub async fn with_versions(
+        mut self,
+        versions: Option<&RandomVersions>,
+        within: Duration,
+    ) -> Result<Conn, RequestError> {
+        self.random_versions = versions.map(|it| (it.clone(), it.draw()));
+        if versions.is_some()
+            && let Ok(version @ 1..) = self.version_up_to::<ApiVersionsRequest>(4)
+        {
+            self.api_versions(version, within).await?;
+        }
+        Ok(self)
+    }
+
+    pub(super) async fn api_versions(
+        &mut self,
+        version: i16,
+        within: Duration,
+    ) -> Result<ApiVersionsResponse, RequestError> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(CLIENT_ID.into())
+            .with_client_software_version(env!("CARGO_PKG_VERSION").into());
+        self.request("ApiVersions", &request, version, within).await
     }
 
     /// The broker's address as it was given.
@@ -216,6 +252,30 @@ impl Conn {
                 key: R::KEY,
                 wanted: up_to,
             })
+    }
+
+    /// Like [`Conn::version_of`] the `usual` one, but with random versions, any of `possible` that
+    /// the broker advertises. It stays the same for this connection.
+    pub fn version_within<R: Request>(
+        &self,
+        possible: RangeInclusive<i16>,
+        usual: i16,
+    ) -> Result<i16, RequestError> {
+        let Some((_, seed)) = self.random_versions else {
+            return self.version_of::<R>(usual);
+        };
+        let newest = self.version_of::<R>(*possible.end())?;
+        let oldest = self.offered[&R::KEY]
+            .min
+            .max(R::VERSIONS.min)
+            .max(*possible.start());
+        let count = u64::from(newest.abs_diff(oldest.min(newest))) + 1;
+        Ok(newest - (mix(seed ^ u64::from(R::KEY.unsigned_abs())) % count) as i16)
+    }
+
+    /// The same for a request that means the same in every version up to the usual one.
+    pub fn version_up_to<R: Request>(&self, usual: i16) -> Result<i16, RequestError> {
+        self.version_within::<R>(0..=usual, usual)
     }
 
     /// Sends a request and waits for the response. After an error the connection is no longer
@@ -308,6 +368,7 @@ impl Conn {
     }
 
     fn frame<R: Request>(&self, request: &R, version: i16) -> Result<BytesMut, RequestError> {
+        USED.add(R::KEY, version..=version);
         let mut frame = BytesMut::from(&[0_u8; 4][..]);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
@@ -374,7 +435,13 @@ impl Conn {
             )));
         }
         let response = R::Response::decode(&mut bytes, version)
-            .map_err(|e| self.malformed(format!("body: {e}")))?;
+            .map_err(|e| self.malformed(format!("body: {e}")));
+        if let (Err(error), Some((versions, _)), Ok(api)) =
+            (&response, &self.random_versions, ApiKey::try_from(R::KEY))
+        {
+            (versions.on_malformed)(format!("{api:?} v{version}: {error}"));
+        }
+        let response = response?;
         if bytes.has_remaining() {
             // Some brokers send a trailing byte, which must not keep them from being tested.
             let (left, address) = (bytes.remaining(), &self.address);

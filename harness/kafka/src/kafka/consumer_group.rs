@@ -9,8 +9,8 @@ use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use super::admin::millis;
 use super::group::{Coordinator, GroupError, Membership};
 
-/// In later versions the client makes up its member id, which a simulation could not repeat.
-const VERSION_MAX: i16 = 0;
+/// From this version on the client must name its member id, so the first heartbeat is older.
+const WITH_MEMBER_ID: i16 = 1;
 /// The member epochs with which a member joins and leaves.
 const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
@@ -37,6 +37,15 @@ impl Coordinator {
         owned: &[i32],
         rebalance_timeout: Duration,
     ) -> Result<(), GroupError> {
+        self.is_of_consumer_protocol = true;
+        let newest = if membership.member.is_empty() {
+            0
+        } else {
+            WITH_MEMBER_ID
+        };
+        let version = self
+            .version::<ConsumerGroupHeartbeatRequest>(0..=newest, 0)
+            .await?;
         let epoch = membership.generation.max(JOINING);
         let reports_any = epoch != JOINING && !owned.is_empty();
         let owned = reports_any.then(|| assignment.0.clone().with_partitions(owned.to_vec()));
@@ -47,7 +56,12 @@ impl Coordinator {
             .with_subscribed_topic_names(Some(vec![self.topic.clone()]))
             .with_topic_partitions(Some(Vec::from_iter(owned)));
         let response = self
-            .request("ConsumerGroupHeartbeat", &request, VERSION_MAX, self.within)
+            .request(
+                "ConsumerGroupHeartbeat",
+                &request,
+                version..=version,
+                self.within,
+            )
             .await?;
         let fenced = [
             ResponseError::FencedMemberEpoch,
@@ -77,7 +91,7 @@ impl Coordinator {
     pub async fn consumer_leave(&mut self, membership: &Membership) -> Result<(), GroupError> {
         let request = self.heartbeat_of(membership, LEAVING);
         let response = self
-            .request("ConsumerGroupHeartbeat", &request, VERSION_MAX, self.within)
+            .request("ConsumerGroupHeartbeat", &request, 0..=0, self.within)
             .await?;
         self.accepted(response.error_code)
     }

@@ -35,17 +35,26 @@ pub(super) async fn locate(
     coordinator_key: CoordinatorKey<'_>,
     within: Duration,
 ) -> Result<Option<BrokerView>, RequestError> {
-    let version = conn.version_of::<FindCoordinatorRequest>(VERSION_MAX)?;
     let (key, key_type) = match coordinator_key {
         CoordinatorKey::Group(name) => (name, 0),
         CoordinatorKey::Transactions(id) => (id, 1),
     };
-    let request = FindCoordinatorRequest::default()
-        .with_key(StrBytes::from_string(key.to_owned()))
-        .with_key_type(key_type);
-    let response = conn
+    // Version 0 has no key type.
+    let version =
+        conn.version_within::<FindCoordinatorRequest>(key_type.into()..=6, VERSION_MAX)?;
+    let key = StrBytes::from_string(key.to_owned());
+    let request = FindCoordinatorRequest::default().with_key_type(key_type);
+    let request = match version {
+        ..=VERSION_MAX => request.with_key(key),
+        _ => request.with_coordinator_keys(vec![key]),
+    };
+    let mut response = conn
         .request("FindCoordinator", &request, version, within)
         .await?;
+    if let Some(one) = response.coordinators.pop() {
+        (response.error_code, response.node_id) = (one.error_code, one.node_id);
+        (response.host, response.port) = (one.host, one.port);
+    }
     let refused = |_| conn.refused("FindCoordinator", response.error_code, None);
     let id = named(&response).map_err(refused)?;
     let address = format!("{}:{}", response.host, response.port);

@@ -1,21 +1,25 @@
 //! A client of a group's coordinator, which commits and fetches offsets. It never retries, so an
 //! error describes the only attempt.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
 use kafka_protocol::messages::{
-    EndTxnRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName,
+    DeleteGroupsRequest, EndTxnRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::conn::{Conn, RequestError};
 use super::coordinator::{CoordinatorKey, locate};
 use super::errors::name_of;
+use super::versions::RandomVersions;
 
 const COMMIT_VERSION_MAX: i16 = 9;
 /// Later versions are batched.
@@ -80,6 +84,11 @@ pub struct Coordinator {
     /// `group` is a transactional id, and this is its transaction coordinator.
     pub(super) is_of_transactions: bool,
     requires_stable: bool,
+    /// Members of the consumer protocol must commit in the newest version (KIP-848).
+    pub(super) is_of_consumer_protocol: bool,
+    versions: Option<RandomVersions>,
+    /// The metadata of each committed offset.
+    metadata: StrBytes,
 }
 
 impl Coordinator {
@@ -98,6 +107,9 @@ impl Coordinator {
             within,
             is_of_transactions: false,
             requires_stable: false,
+            is_of_consumer_protocol: false,
+            versions: None,
+            metadata: StrBytes::default(),
         }
     }
 
@@ -107,6 +119,21 @@ impl Coordinator {
     pub fn requiring_stable(mut self, requires_stable: bool) -> Self {
         self.requires_stable = requires_stable;
         self
+    }
+
+    /// See [`Conn::with_versions`].
+    #[must_use]
+    pub fn with_versions(self, versions: Option<RandomVersions>) -> Self {
+        Self { versions, ..self }
+    }
+
+    /// Commits this text with each offset.
+    #[must_use]
+    pub fn with_metadata(self, metadata: String) -> Self {
+        Self {
+            metadata: metadata.into(),
+            ..self
+        }
     }
 
     /// Finds the coordinator and connects to it, unless it is connected. After this, a request
@@ -124,17 +151,27 @@ impl Coordinator {
         }
     }
 
-    /// Whether the coordinator supports this version of `R`.
-    async fn supports<R: Request>(&mut self, version: i16) -> Result<bool, GroupError> {
+    /// See [`Conn::version_within`].
+    pub(super) async fn version<R: Request>(
+        &mut self,
+        possible: RangeInclusive<i16>,
+        usual: i16,
+    ) -> Result<i16, GroupError> {
         let conn = self.take_connection().await?;
-        let newest = self.conn.insert(conn).version_of::<R>(version)?;
-        Ok(newest == version)
+        Ok(self
+            .conn
+            .insert(conn)
+            .version_within::<R>(possible, usual)?)
     }
 
     async fn find(&mut self) -> Result<Conn, GroupError> {
         let address = &self.bootstrap[self.turn % self.bootstrap.len()];
         self.turn += 1;
-        let mut conn = Conn::open(address, self.within).await?;
+        let (versions, within) = (self.versions.as_ref(), self.within);
+        let mut conn = Conn::open(address, within)
+            .await?
+            .with_versions(versions, within)
+            .await?;
         // A broker without such a coordinator may report COORDINATOR_NOT_AVAILABLE forever.
         let key = if self.is_of_transactions {
             conn.version_of::<EndTxnRequest>(i16::MAX)?;
@@ -145,7 +182,10 @@ impl Coordinator {
         };
         match locate(&mut conn, key, self.within).await? {
             Some(found) if found.address == *address => Ok(conn),
-            Some(found) => Ok(Conn::open(&found.address, self.within).await?),
+            Some(found) => Ok(Conn::open(&found.address, within)
+                .await?
+                .with_versions(versions, within)
+                .await?),
             None => Err(GroupError::NoCoordinator),
         }
     }
@@ -154,11 +194,11 @@ impl Coordinator {
         &mut self,
         what: &'static str,
         request: &R,
-        version_max: i16,
+        versions: RangeInclusive<i16>,
         within: Duration,
     ) -> Result<R::Response, GroupError> {
         let mut conn = self.take_connection().await?;
-        let version = conn.version_of::<R>(version_max)?;
+        let version = conn.version_within::<R>(versions.clone(), *versions.end())?;
         let response = conn.request(what, request, version, within).await?;
         self.conn = Some(conn);
         Ok(response)
@@ -188,6 +228,7 @@ impl Coordinator {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(partition)
                 .with_committed_offset(offset)
+                .with_committed_metadata(Some(self.metadata.clone()))
         });
         let topic = OffsetCommitRequestTopic::default()
             .with_name(self.topic.clone())
@@ -197,8 +238,18 @@ impl Coordinator {
             .with_member_id(membership.member.clone())
             .with_generation_id_or_member_epoch(membership.generation)
             .with_topics(vec![topic]);
+        let oldest = if self.is_of_consumer_protocol {
+            COMMIT_VERSION_MAX
+        } else {
+            0
+        };
         let response = self
-            .request("OffsetCommit", &request, COMMIT_VERSION_MAX, self.within)
+            .request(
+                "OffsetCommit",
+                &request,
+                oldest..=COMMIT_VERSION_MAX,
+                self.within,
+            )
             .await?;
         let result = response.topics.iter().flat_map(|topic| &topic.partitions);
         if result.clone().count() != next.len() {
@@ -214,37 +265,85 @@ impl Coordinator {
         &mut self,
         partitions: &[i32],
     ) -> Result<Vec<(i32, Option<i64>)>, GroupError> {
-        let topic = OffsetFetchRequestTopic::default()
-            .with_name(self.topic.clone())
-            .with_partition_indexes(partitions.to_vec());
-        let stable = self.requires_stable
-            && (self.supports::<OffsetFetchRequest>(STABLE_FETCH_VERSION)).await?;
-        let request = OffsetFetchRequest::default()
-            .with_require_stable(stable)
-            .with_group_id(self.group.clone())
-            .with_topics(Some(vec![topic]));
-        let response = self
-            .request("OffsetFetch", &request, FETCH_VERSION_MAX, self.within)
-            .await?;
+        let (code, results) = self.fetch_offsets(partitions.to_vec()).await?;
         // For an unknown group Apache Kafka reports no offsets; other brokers return this error.
         let unknown = ResponseError::GroupIdNotFound.code();
-        if response.error_code == unknown {
+        if code == unknown {
             return Ok(partitions.iter().map(|&one| (one, None)).collect());
         }
-        self.accepted(response.error_code)?;
+        self.accepted(code)?;
         let each = partitions.iter().map(|&partition| {
-            let mut result = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let result = result.find(|result| result.partition_index == partition);
-            let result = result.ok_or(GroupError::Lacks("a partition"))?;
-            if result.error_code == unknown {
+            let result = results.iter().find(|result| result.0 == partition);
+            let &(_, code, offset) = result.ok_or(GroupError::Lacks("a partition"))?;
+            if code == unknown {
                 return Ok((partition, None));
             }
-            self.accepted(result.error_code)?;
-            Ok((
-                partition,
-                Some(result.committed_offset).filter(|offset| *offset >= 0),
-            ))
+            self.accepted(code)?;
+            Ok((partition, (offset >= 0).then_some(offset)))
         });
         each.collect()
+    }
+
+    /// The group's error code, and each partition with its error code and offset.
+    async fn fetch_offsets(
+        &mut self,
+        partitions: Vec<i32>,
+    ) -> Result<(i16, Vec<(i32, i16, i64)>), GroupError> {
+        let oldest = if self.requires_stable {
+            STABLE_FETCH_VERSION
+        } else {
+            0
+        };
+        let version = self
+            .version::<OffsetFetchRequest>(oldest..=9, FETCH_VERSION_MAX)
+            .await?;
+        let (group, name) = (self.group.clone(), self.topic.clone());
+        let request = OffsetFetchRequest::default()
+            .with_require_stable(self.requires_stable && version >= STABLE_FETCH_VERSION);
+        let request = if version > FETCH_VERSION_MAX {
+            let topic = OffsetFetchRequestTopics::default()
+                .with_name(name)
+                .with_partition_indexes(partitions);
+            request.with_groups(vec![
+                OffsetFetchRequestGroup::default()
+                    .with_group_id(group)
+                    .with_topics(Some(vec![topic])),
+            ])
+        } else {
+            let topic = OffsetFetchRequestTopic::default()
+                .with_name(name)
+                .with_partition_indexes(partitions);
+            request.with_group_id(group).with_topics(Some(vec![topic]))
+        };
+        let response = self
+            .request("OffsetFetch", &request, version..=version, self.within)
+            .await?;
+        let group = response.groups.first();
+        let batched = group
+            .iter()
+            .flat_map(|it| &it.topics)
+            .flat_map(|it| &it.partitions);
+        let batched = batched.map(|it| (it.partition_index, it.error_code, it.committed_offset));
+        let single = response.topics.iter().flat_map(|it| &it.partitions);
+        let single = single.map(|it| (it.partition_index, it.error_code, it.committed_offset));
+        Ok((
+            group.map_or(response.error_code, |it| it.error_code),
+            single.chain(batched).collect(),
+        ))
+    }
+
+    /// Deletes the group, which must have no members, with its offsets.
+    pub async fn delete(&mut self) -> Result<(), GroupError> {
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![self.group.clone()]);
+        let response = self
+            .request("DeleteGroups", &request, 0..=2, self.within)
+            .await?;
+        self.accepted(
+            response
+                .results
+                .first()
+                .ok_or(GroupError::Lacks("the group"))?
+                .error_code,
+        )
     }
 }

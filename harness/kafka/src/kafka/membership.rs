@@ -6,6 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest,
@@ -56,14 +57,17 @@ impl Coordinator {
             .with_protocol_type("consumer".into())
             .with_protocols(vec![protocol]);
         let within = session + self.within;
+        let version = self
+            .version::<JoinGroupRequest>(0..=9, JOIN_VERSION_MAX)
+            .await?;
         let mut joined = self
-            .request("JoinGroup", &request, JOIN_VERSION_MAX, within)
+            .request("JoinGroup", &request, version..=version, within)
             .await?;
         if joined.error_code == ResponseError::MemberIdRequired.code() {
             membership.member = joined.member_id.clone();
             request.member_id = joined.member_id;
             joined = self
-                .request("JoinGroup", &request, JOIN_VERSION_MAX, within)
+                .request("JoinGroup", &request, version..=version, within)
                 .await?;
         }
         if joined.error_code == ResponseError::UnknownMemberId.code() {
@@ -76,9 +80,14 @@ impl Coordinator {
             .with_group_id(self.group.clone())
             .with_member_id(membership.member.clone())
             .with_generation_id(membership.generation)
+            .with_protocol_type(Some("consumer".into()))
+            .with_protocol_name(joined.protocol_name.clone())
             .with_assignments(self.assign(&joined, partitions));
+        let version = self
+            .version::<SyncGroupRequest>(0..=5, SYNC_VERSION_MAX)
+            .await?;
         let synced = self
-            .request("SyncGroup", &request, SYNC_VERSION_MAX, within)
+            .request("SyncGroup", &request, version..=version, within)
             .await?;
         self.accepted(synced.error_code)?;
         decode_assignment(synced.assignment)
@@ -120,18 +129,29 @@ impl Coordinator {
             .with_member_id(membership.member.clone())
             .with_generation_id(membership.generation);
         let response = self
-            .request("Heartbeat", &request, HEARTBEAT_VERSION_MAX, self.within)
+            .request(
+                "Heartbeat",
+                &request,
+                0..=HEARTBEAT_VERSION_MAX,
+                self.within,
+            )
             .await?;
         self.accepted(response.error_code)
     }
 
     /// Leaves the group. If that fails, the member's session will expire.
     pub async fn leave(&mut self, membership: &Membership) -> Result<(), GroupError> {
-        let request = LeaveGroupRequest::default()
-            .with_group_id(self.group.clone())
-            .with_member_id(membership.member.clone());
+        let version = self
+            .version::<LeaveGroupRequest>(0..=5, LEAVE_VERSION_MAX)
+            .await?;
+        let member = membership.member.clone();
+        let request = LeaveGroupRequest::default().with_group_id(self.group.clone());
+        let request = match version {
+            ..=LEAVE_VERSION_MAX => request.with_member_id(member),
+            _ => request.with_members(vec![MemberIdentity::default().with_member_id(member)]),
+        };
         let response = self
-            .request("LeaveGroup", &request, LEAVE_VERSION_MAX, self.within)
+            .request("LeaveGroup", &request, version..=version, self.within)
             .await?;
         self.accepted(response.error_code)
     }

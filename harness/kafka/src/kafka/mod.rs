@@ -1,8 +1,7 @@
 //! A small Kafka client for requests that librdkafka cannot send: those to one specific broker,
 //! whether or not it leads the partition.
 //!
-//! It never fetches, and produces only to read a broker's clock; the workload uses librdkafka. A
-//! connection has one request in flight, and every request has a timeout. A connection that timed
+//! A connection has one request in flight, and every request has a timeout. A connection that timed
 //! out is discarded, because its next response would belong to an earlier request.
 
 mod admin;
@@ -19,9 +18,10 @@ mod partitions;
 mod pool;
 mod quorum;
 mod quota;
-mod record;
+mod records;
 mod settings;
 mod transactions;
+mod versions;
 
 pub use admin::{
     BrokerView, ClusterView, CreateTopic, PartitionView, create_topic, delete_topic, delete_topics,
@@ -38,9 +38,10 @@ pub use membership::Assignment;
 pub use offsets::{OffsetSpec, PartitionOffsets, list_offsets, offset_at};
 pub use pool::{Brokers, most_common, newest};
 pub use quorum::{DescribeQuorumUnsupported, QuorumLeader, quorum_leader};
-pub use record::batch_of;
+pub use records::{Codec, Stored, batch_of};
 pub use settings::{alter_setting, setting_of};
 pub use transactions::{TransactionCoordinator, TransactionVersion};
+pub use versions::{RandomVersions, unused_versions};
 
 #[doc(hidden)]
 #[deprecated = "renamed to the name that it stands for"]

@@ -4,7 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use kafka_protocol::messages::{
+    BrokerId, ListOffsetsRequest, OffsetForLeaderEpochRequest, TopicName,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{ClusterView, Conn, RequestError, describe_cluster, name_of};
@@ -113,17 +118,67 @@ pub async fn offset_at(
         OffsetSpec::Latest => LATEST,
         OffsetSpec::Time(millis) => millis,
     };
-    let isolation = match version {
-        WITH_ISOLATION.. => READ_COMMITTED,
-        _ => READ_UNCOMMITTED,
-    };
-    let request = request(topic, partition..partition + 1, timestamp, isolation);
-    let response = conn
-        .request("ListOffsets", &request, version, within)
+    let lookup = (timestamp, version >= WITH_ISOLATION);
+    let found = conn
+        .list_offset((topic, partition), lookup, version, within)
         .await?;
-    match response.topics.iter().flat_map(|t| &t.partitions).next() {
-        Some(one) if one.error_code != 0 => Err(conn.refused("ListOffsets", one.error_code, None)),
-        result => Ok(result.map(|one| one.offset).filter(|offset| *offset >= 0)),
+    Ok(found.map(|(offset, _)| offset))
+}
+
+impl Conn {
+    /// Sends ListOffsets for one partition. Returns the offset and its timestamp, if there is one.
+    pub async fn list_offset(
+        &mut self,
+        (topic, partition): (&str, i32),
+        (timestamp, is_read_committed): (i64, bool),
+        version: i16,
+        within: Duration,
+    ) -> Result<Option<(i64, i64)>, RequestError> {
+        let request = request(
+            topic,
+            partition..partition + 1,
+            timestamp,
+            is_read_committed.into(),
+        );
+        let request = request.with_timeout_ms(super::admin::millis(within));
+        let response = self
+            .request("ListOffsets", &request, version, within)
+            .await?;
+        match response.topics.iter().flat_map(|it| &it.partitions).next() {
+            Some(one) if one.error_code != 0 => {
+                Err(self.refused("ListOffsets", one.error_code, None))
+            }
+            result => Ok(result
+                .map(|it| (it.offset, it.timestamp))
+                .filter(|it| it.0 >= 0)),
+        }
+    }
+
+    /// Sends OffsetForLeaderEpoch as a consumer does after an election (KIP-320). Returns the end
+    /// offset of `epoch`, if the leader of the `current` one knows it.
+    pub async fn end_of_epoch(
+        &mut self,
+        (topic, partition): (&str, i32),
+        (epoch, current): (i32, i32),
+        version: i16,
+        within: Duration,
+    ) -> Result<Option<i64>, RequestError> {
+        let what = "OffsetForLeaderEpoch";
+        let partition = OffsetForLeaderPartition::default()
+            .with_partition(partition)
+            .with_current_leader_epoch(current)
+            .with_leader_epoch(epoch);
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(TopicName(topic.to_owned().into()))
+            .with_partitions(vec![partition]);
+        let request = OffsetForLeaderEpochRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_topics(vec![topic]);
+        let response = self.request(what, &request, version, within).await?;
+        match response.topics.iter().flat_map(|it| &it.partitions).next() {
+            Some(one) if one.error_code != 0 => Err(self.refused(what, one.error_code, None)),
+            result => Ok(result.map(|it| it.end_offset).filter(|it| *it >= 0)),
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Administrative requests about single partitions: deleting records, and moving leadership.
+//! Administrative requests about partitions: adding them, deleting records, and moving leadership.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,18 +7,20 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, ElectLeadersRequest,
-    TopicName,
+    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, DeleteRecordsRequest,
+    ElectLeadersRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Conn, RequestError};
 
+const CREATE_VERSION_MAX: i16 = 3;
 const DELETE_VERSION_MAX: i16 = 2;
 const REASSIGN_VERSION_MAX: i16 = 0;
 const ELECT_VERSION_MAX: i16 = 2;
@@ -33,6 +35,34 @@ fn timeout_ms(within: Duration) -> i32 {
 }
 
 impl Conn {
+    /// Raises the number of a topic's partitions to `count`.
+    pub async fn create_partitions(
+        &mut self,
+        topic: &str,
+        count: i32,
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let what = "CreatePartitions";
+        let version = self.version_up_to::<CreatePartitionsRequest>(CREATE_VERSION_MAX)?;
+        let one = CreatePartitionsTopic::default()
+            .with_name(name(topic))
+            .with_count(count)
+            .with_assignments(None);
+        let request = CreatePartitionsRequest::default()
+            .with_topics(vec![one])
+            .with_timeout_ms(timeout_ms(within));
+        match self
+            .request(what, &request, version, within)
+            .await?
+            .results
+            .pop()
+        {
+            Some(one) if one.error_code == 0 => Ok(()),
+            Some(one) => Err(self.refused(what, one.error_code, one.error_message)),
+            None => Err(self.malformed(format!("the response lacks topic {topic}"))),
+        }
+    }
+
     /// Deletes the records below the offset `before`, and returns the low watermark.
     pub async fn delete_records(
         &mut self,
@@ -41,7 +71,7 @@ impl Conn {
         within: Duration,
     ) -> Result<i64, RequestError> {
         let what = "DeleteRecords";
-        let version = self.version_of::<DeleteRecordsRequest>(DELETE_VERSION_MAX)?;
+        let version = self.version_up_to::<DeleteRecordsRequest>(DELETE_VERSION_MAX)?;
         let one = DeleteRecordsPartition::default()
             .with_partition_index(partition)
             .with_offset(before);
@@ -68,7 +98,7 @@ impl Conn {
     ) -> Result<(), RequestError> {
         let what = "AlterPartitionReassignments";
         let version =
-            self.version_of::<AlterPartitionReassignmentsRequest>(REASSIGN_VERSION_MAX)?;
+            self.version_up_to::<AlterPartitionReassignmentsRequest>(REASSIGN_VERSION_MAX)?;
         let partitions = replicas.iter().map(|(partition, replicas)| {
             ReassignablePartition::default()
                 .with_partition_index(*partition)
@@ -100,7 +130,7 @@ impl Conn {
         within: Duration,
     ) -> Result<(), RequestError> {
         let what = "ElectLeaders";
-        let version = self.version_of::<ElectLeadersRequest>(ELECT_VERSION_MAX)?;
+        let version = self.version_up_to::<ElectLeadersRequest>(ELECT_VERSION_MAX)?;
         let topic = TopicPartitions::default()
             .with_topic(name(topic))
             .with_partitions(partitions.to_vec());

@@ -24,7 +24,7 @@ pub async fn alter_setting(
     within: Duration,
 ) -> Result<(), RequestError> {
     let what = "IncrementalAlterConfigs";
-    let version = conn.version_of::<IncrementalAlterConfigsRequest>(ALTER_VERSION_MAX)?;
+    let version = conn.version_up_to::<IncrementalAlterConfigsRequest>(ALTER_VERSION_MAX)?;
     let setting = AlterableConfig::default()
         .with_name(name.to_owned().into())
         .with_value(Some(value.to_owned().into()));
@@ -61,7 +61,7 @@ pub(super) async fn settings_of(
     within: Duration,
 ) -> Result<BTreeMap<String, String>, RequestError> {
     let keys = names.iter().map(|&name| name.to_owned().into());
-    let version = conn.version_of::<DescribeConfigsRequest>(DESCRIBE_VERSION_MAX)?;
+    let version = conn.version_up_to::<DescribeConfigsRequest>(DESCRIBE_VERSION_MAX)?;
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC)
         .with_resource_name(topic.to_owned().into())

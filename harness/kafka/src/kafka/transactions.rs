@@ -1,6 +1,7 @@
 //! The requests of a transactional producer to its coordinators, in both versions of the protocol
 //! (KIP-890). Nothing is retried, so an error describes the only attempt.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -14,13 +15,16 @@ use kafka_protocol::messages::{
 };
 
 use super::admin::millis;
-use super::{Conn, Coordinator, GroupError, Membership, RequestError};
+use super::{Conn, Coordinator, GroupError, Membership, RandomVersions, RequestError};
 
 /// Later versions are those of brokers.
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
 const ADD_OFFSETS_VERSION_MAX: i16 = 4;
 /// The first version of ApiVersions that reports features.
 const FEATURES_VERSION: i16 = 3;
+/// The first version in which InitProducerId names the current producer (KIP-360), and
+/// TxnOffsetCommit the member (KIP-447).
+const WITH_FENCING: i16 = 3;
 const FEATURE: &str = "transaction.version";
 
 /// A producer id and its epoch.
@@ -52,9 +56,12 @@ impl TransactionVersion {
         10 + i16::from(self.level())
     }
 
-    /// The same for InitProducerId, TxnOffsetCommit and EndTxn.
-    fn coordinator_version(self) -> i16 {
-        3 + i16::from(self.level())
+    /// The versions of InitProducerId, TxnOffsetCommit and EndTxn that do, from `oldest` on.
+    fn coordinator_versions(self, oldest: i16) -> RangeInclusive<i16> {
+        match self {
+            Self::V1 => oldest..=4,
+            Self::V2 => 5..=5,
+        }
     }
 }
 
@@ -68,12 +75,7 @@ impl Conn {
         if !matches!(version, Ok(FEATURES_VERSION)) {
             return Ok(TransactionVersion::V1);
         }
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name("harness".into())
-            .with_client_software_version(env!("CARGO_PKG_VERSION").into());
-        let response = self
-            .request("ApiVersions", &request, FEATURES_VERSION, within)
-            .await?;
+        let response = self.api_versions(FEATURES_VERSION, within).await?;
         let mut features = response.finalized_features.iter();
         let is_on = features.any(|it| it.name.as_str() == FEATURE && it.max_version_level >= 2);
         Ok(match is_on && response.finalized_features_epoch >= 0 {
@@ -105,6 +107,15 @@ impl TransactionCoordinator {
         Self { inner, id, version }
     }
 
+    /// See [`Conn::with_versions`].
+    #[must_use]
+    pub fn with_versions(self, versions: Option<RandomVersions>) -> Self {
+        Self {
+            inner: self.inner.with_versions(versions),
+            ..self
+        }
+    }
+
     /// See [`Coordinator::connect`].
     pub async fn connect(&mut self) -> Result<(), GroupError> {
         self.inner.connect().await
@@ -123,7 +134,11 @@ impl TransactionCoordinator {
             .with_transaction_timeout_ms(millis(timeout))
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch);
-        let (version, within) = (self.version.coordinator_version(), self.inner.within);
+        let (version, within) = (
+            self.version
+                .coordinator_versions(current.map_or(0, |_| WITH_FENCING)),
+            self.inner.within,
+        );
         let sending = (self.inner).request("InitProducerId", &request, version, within);
         let response = sending.await?;
         self.inner.accepted(response.error_code)?;
@@ -144,7 +159,7 @@ impl TransactionCoordinator {
             .with_v3_and_below_producer_id(ProducerId(id))
             .with_v3_and_below_producer_epoch(epoch)
             .with_v3_and_below_topics(vec![topic]);
-        let (version, within) = (ADD_PARTITIONS_VERSION_MAX, self.inner.within);
+        let (version, within) = (0..=ADD_PARTITIONS_VERSION_MAX, self.inner.within);
         let sending = (self.inner).request("AddPartitionsToTxn", &request, version, within);
         let topics = sending.await?.results_by_topic_v3_and_below.into_iter();
         let results = topics.flat_map(|topic| topic.results_by_partition);
@@ -163,7 +178,7 @@ impl TransactionCoordinator {
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch)
             .with_group_id(group.group.clone());
-        let (version, within) = (ADD_OFFSETS_VERSION_MAX, self.inner.within);
+        let (version, within) = (0..=ADD_OFFSETS_VERSION_MAX, self.inner.within);
         let sending = (self.inner).request("AddOffsetsToTxn", &request, version, within);
         let response = sending.await?;
         self.inner.accepted(response.error_code)
@@ -193,7 +208,10 @@ impl TransactionCoordinator {
             .with_member_id(membership.member.clone())
             .with_generation_id(membership.generation)
             .with_topics(vec![topic]);
-        let (version, within) = (self.version.coordinator_version(), self.inner.within);
+        let (version, within) = (
+            self.version.coordinator_versions(WITH_FENCING),
+            self.inner.within,
+        );
         let sending = group.request("TxnOffsetCommit", &request, version, within);
         let results = sending.await?.topics.into_iter();
         let results = results.flat_map(|topic| topic.partitions);
@@ -211,7 +229,7 @@ impl TransactionCoordinator {
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch)
             .with_committed(commit);
-        let (version, within) = (self.version.coordinator_version(), self.inner.within);
+        let (version, within) = (self.version.coordinator_versions(0), self.inner.within);
         let sending = self.inner.request("EndTxn", &request, version, within);
         let response = sending.await?;
         self.inner.accepted(response.error_code)?;

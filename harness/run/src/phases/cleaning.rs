@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use harness_base::payload::Identity;
 use harness_workload::clients::{Library, run_concurrently};
 use harness_workload::traffic::producers::send;
 use tokio::time::{Instant, sleep};
@@ -60,20 +59,7 @@ impl Run<'_> {
         let Some(keys) = clients.settings.record_keys() else {
             return false;
         };
-        let (plan, run) = (&mut self.probes[topic], clients.run);
-        let tombstone = |partition| {
-            let mut messages = std::iter::repeat_with(|| plan.message(partition));
-            messages.find(|it| {
-                let value = it.value;
-                keys.update(Identity {
-                    run,
-                    partition,
-                    value,
-                })
-                .is_tombstone
-            })
-        };
-        let batch = Vec::from_iter((0..clients.partitions).filter_map(tombstone));
+        let batch = self.probes[topic].tombstones(keys, clients.run);
         let library = clients.settings.library;
         let work = async move { send(&clients, clients.new_process(), &mut None, &batch).await };
         run_concurrently(library, "tombstones", work).await == harness_base::history::Kind::Ok

@@ -8,7 +8,7 @@ use harness_base::threads::lock;
 use harness_cluster::runtime::NoCluster;
 use harness_workload::traffic::Clients;
 use nemesis_core::executor::ExecutedFault;
-use nemesis_core::{ClientControl, Execution, Executor, FaultKind, Journal, NemesisError, Step};
+use nemesis_core::{ClientControl, Executor, FaultKind, Journal, NemesisError, Step};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -18,16 +18,27 @@ use super::Run;
 use super::failover::FailoverWatch;
 use crate::event::{Event, Observer};
 use crate::roles::MetadataRoles;
+use crate::sharing::Secondary;
 
 /// Records each step of a fault as it happens.
-struct StepRecorder(Recorder, Observer, Arc<Mutex<FailoverWatch>>);
+struct StepRecorder(
+    Recorder,
+    Observer,
+    Arc<Mutex<FailoverWatch>>,
+    Vec<Secondary>,
+);
 
 impl nemesis_core::Observer for StepRecorder {
     fn step(&self, step: &Step) {
         let name = step.fault.action.kind().name();
-        let value = Value::Json(step.value.clone());
-        let event = history::Event::new(Process::Nemesis, Kind::Info, name, value);
-        self.0.record(event);
+        let event = |it| history::Event::new(Process::Nemesis, Kind::Info, name, Value::Json(it));
+        self.0.record(event(step.value.clone()));
+        for secondary in &self.3 {
+            // The fault was aimed at a role in another topic.
+            let mut value = step.value.clone();
+            (value["role"], value["requires"]) = (json!("node"), json!("nothing"));
+            secondary.recorder.record(event(value));
+        }
         self.1(Event::Fault(step));
         lock(&self.2).step(step);
     }
@@ -35,7 +46,8 @@ impl nemesis_core::Observer for StepRecorder {
 
 /// A running nemesis.
 pub(super) struct Nemesis {
-    executor: JoinHandle<Execution>,
+    /// Returns nothing to a secondary run if the primary's nemesis failed.
+    executor: JoinHandle<Option<(Vec<ExecutedFault>, Option<NemesisError>)>>,
     ambush: Option<JoinHandle<()>>,
     stop: watch::Sender<bool>,
     failover: Arc<Mutex<FailoverWatch>>,
@@ -68,18 +80,41 @@ impl Nemesis {
 }
 
 impl Run<'_> {
+    /// The topics beside the workload's that hold data of this run.
+    fn topics_in_use(&self) -> Vec<Arc<str>> {
+        let workload = &self.config.workload;
+        let groups = workload.commits_offsets().then_some("__consumer_offsets");
+        let transactions = workload.transactions.then_some("__transaction_state");
+        let internal = groups.into_iter().chain(transactions).map(Arc::from);
+        let others = self.activities.iter().flat_map(|it| it.checked_topics());
+        internal.chain(others.map(|it| it.topic)).collect()
+    }
+
+    pub(super) async fn await_other_runs(&self) -> Vec<Secondary> {
+        let (recorder, mut topics) = (self.session.recorder.clone(), self.topics_in_use());
+        topics.extend(self.topics.iter().map(|it| it.topic.clone()));
+        self.session
+            .sharing
+            .ready(Secondary { recorder, topics })
+            .await
+    }
+
     /// Starts the schedule, whose times count from `start`.
-    pub(super) fn start_nemesis(&self, clients: &Clients, start: Instant) -> Nemesis {
+    pub(super) fn start_nemesis(
+        &self,
+        clients: &Clients,
+        start: Instant,
+        secondaries: Vec<Secondary>,
+    ) -> Nemesis {
         let (session, testbed, backend) = (self.session, self.testbed, self.backend);
         let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone());
-        let workload = &self.config.workload;
-        let has_group = workload.has_group() || workload.processors() > 0;
-        let roles = roles.with_internal_topics(has_group, workload.transactions);
+        let of_others = secondaries.iter().flat_map(|it| it.topics.clone());
+        let roles = roles.with_topics(of_others.chain(self.topics_in_use()).collect());
         let roles = roles.of(clients, testbed.client_access.access.connector.clone());
         let failover = FailoverWatch::new(self.config, session.config_event.recorded());
         let failover = Arc::new(Mutex::new(failover));
         let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
-        let steps = StepRecorder(recorder, observer, failover.clone());
+        let steps = StepRecorder(recorder, observer, failover.clone(), secondaries);
         let mut slots = clients.places.clone();
         if let Some(application) = self.activities.iter().find_map(|it| it.application()) {
             slots
@@ -100,9 +135,15 @@ impl Run<'_> {
             self.config.chains.clone(),
             !self.config.is_reference_broker(),
         );
+        let sharing = session.sharing.clone();
         let execution = async move {
+            if !sharing.is_primary() {
+                return Some((sharing.executed().await?, None));
+            }
             let execution = executor.run_chains(&schedule, &chains, start, stopping, foreign);
-            execution.await
+            let execution = execution.await;
+            sharing.nemesis_ended(execution.error.is_none().then(|| execution.faults.clone()));
+            Some((execution.faults, execution.error))
         };
         Nemesis {
             executor: tokio::spawn(execution),
@@ -122,8 +163,12 @@ impl Run<'_> {
         if let Some(ambush) = nemesis.ambush {
             execution = ambush.await.and(execution);
         }
-        let Execution { faults, error, .. } = match execution {
-            Ok(execution) => execution,
+        let (faults, error) = match execution {
+            Ok(Some(execution)) => execution,
+            Ok(None) => {
+                self.unavailable = true;
+                return self.testbed_failed("the run whose faults it shares has failed".to_owned());
+            }
             Err(error) => return self.testbed_failed(format!("the nemesis panicked: {error}")),
         };
         if let Some(error) = error {

@@ -41,6 +41,7 @@ impl Run<'_> {
         self.drain("drain", workload).await?;
         let restarts = !self.config.workload.flags.get(&NO_RESTART);
         if restarts && self.backend.can_restart() && self.is_healthy() {
+            self.session.sharing.await_secondaries().await;
             self.restart().await?;
             if !self.nothing_to_read {
                 self.drain("drain-again", workload).await?;

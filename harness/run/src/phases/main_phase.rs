@@ -50,9 +50,10 @@ impl Run<'_> {
             self.join(consumers, &workload.consumers).await;
             return Ok(());
         }
+        let secondaries = self.await_other_runs().await;
         let start = Instant::now();
         self.reach(Stage::Start, workload).await?;
-        let nemesis = self.start_nemesis(clients, start);
+        let nemesis = self.start_nemesis(clients, start, secondaries);
         self.await_end_of_main(clients, &nemesis, start).await;
         workload.producers.stop();
         self.end_nemesis(nemesis).await;
@@ -200,7 +201,7 @@ impl Run<'_> {
     /// The main phase of `large-batch`: one batch into each topic, read at once.
     pub(super) async fn large_batches(&mut self, workload: &Context) -> anyhow::Result<()> {
         self.enter("main")?;
-        let nemesis = self.start_nemesis(&workload.clients, Instant::now());
+        let nemesis = self.start_nemesis(&workload.clients, Instant::now(), Vec::new());
         let without_faults = self.session.schedule.faults.is_empty();
         let mut results = Vec::new();
         for (number, clients) in self.topics.iter().cloned().enumerate() {

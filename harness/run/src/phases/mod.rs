@@ -33,8 +33,9 @@ use crate::config::Config;
 use crate::event::{Event, Observer};
 use crate::outcome::Summary;
 use crate::settings::ConfigEvent;
+use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
-use crate::testbed::Testbed;
+use crate::testbed::{SettingsRefused, Testbed};
 
 pub use failover::FAILOVER_LIMIT;
 
@@ -52,6 +53,7 @@ pub(crate) struct Session<'a> {
     pub recorder: Recorder,
     pub config_event: ConfigEvent,
     pub shutdown: ShutdownSignal,
+    pub sharing: Sharing,
 }
 
 impl Session<'_> {
@@ -101,6 +103,7 @@ impl Session<'_> {
         };
         backend.add_activities(&mut run.activities);
         if let Err(error) = run.phases(began).await {
+            run.summary.settings_refused = error.downcast_ref().map(SettingsRefused::to_string);
             run.testbed_failed(format!("{error:#}"));
         }
         run.record_crashes();
@@ -108,8 +111,10 @@ impl Session<'_> {
         summary.violations.extend(run.violations.take());
         let topics = run.topics.iter().map(|clients| clients.topic.to_string());
         let created = run.activities.iter().flat_map(|it| it.created());
+        let created = created.filter(|name| run.topics.iter().all(|it| *it.topic != **name));
         summary.topics = topics.chain(created).collect();
         if let Some(clients) = run.topics.first() {
+            summary.codec_refused = clients.was_codec_refused.load(Ordering::Relaxed);
             summary.acknowledged = clients.stats.acknowledged.load(Ordering::Relaxed);
         }
         summary
@@ -122,7 +127,7 @@ struct Run<'a> {
     config: &'a Config,
     testbed: &'a Testbed,
     backend: &'a dyn Backend,
-    /// The clients of each topic. Only `large-batch` and processors have more than one.
+    /// The clients of each topic.
     topics: Vec<Clients>,
     /// For each topic, the writes that test whether it has recovered.
     probes: Vec<Plan>,
@@ -168,6 +173,7 @@ impl Run<'_> {
                 "clients could not authenticate during the run: {why}"
             ));
         }
+        self.session.sharing.await_secondaries().await;
         match result? {
             Some(topics) => self.audit(&topics).await,
             None => self.compare_replicas().await,
@@ -185,6 +191,13 @@ impl Run<'_> {
         if workload.spec.processors() > 0 && !self.nothing_to_read && self.recover(OUTPUT).await {
             self.await_end_of_transactions(OUTPUT).await;
         }
+        for clients in Vec::from_iter(self.activities.iter().flat_map(|it| it.checked_topics())) {
+            self.add_probes(clients.partitions);
+            self.topics.push(clients);
+            if self.is_healthy() {
+                self.recover(self.topics.len() - 1).await;
+            }
+        }
         self.await_cleaning().await;
         self.final_reads(workload).await?;
         let topics = self.topics_to_audit().await;
@@ -196,13 +209,14 @@ impl Run<'_> {
     async fn create_topics(&mut self) -> anyhow::Result<Context> {
         let (config, session) = (self.config, self.session);
         let spec = self.settle_protocols().await?;
+        let (mut replicas, mut accepted) = Default::default();
         for name in self.backend.claim_topics()? {
             let topic = self
                 .testbed
                 .provide_topic(&name, config, &session.shutdown)
                 .await?;
-            let plans = self.plan_spec(self.topics.len(), topic.partitions);
-            self.probes.push(Plan::new(&plans, plans.writers - 1));
+            self.add_probes(topic.partitions);
+            (replicas, accepted) = topic.created_with.clone();
             if let Some(first) = self.topics.first() {
                 self.topics.push(first.on_topic(topic.name));
                 continue;
@@ -239,7 +253,14 @@ impl Run<'_> {
         let context = Context::new(&spec, config.seed, clients, brokers, interrupted);
         Ok(context
             .with_output(output.cloned())
+            .created_with(replicas, accepted)
             .in_folder(self.backend.folder()))
+    }
+
+    /// Prepares the probes of the next topic.
+    fn add_probes(&mut self, partitions: i32) {
+        let plans = self.plan_spec(self.topics.len(), partitions);
+        self.probes.push(Plan::new(&plans, plans.writers - 1));
     }
 
     /// Calls every activity.

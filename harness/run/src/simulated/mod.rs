@@ -1,11 +1,10 @@
 //! A run in simulated time: brokers, clients and nemesis on one thread, a function of the seed.
 
-mod activities;
 mod ambush;
 mod churn;
+mod elections;
 mod lateness;
 pub(crate) mod settings;
-mod zombies;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,9 +22,8 @@ use harness_cluster::target::DurabilityName;
 use harness_kafka::kafka::Brokers;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::odd::Odd;
-use harness_workload::clients::Acks;
 use harness_workload::traffic::Clients;
-use harness_workload::workloads::{Activity, SubVia};
+use harness_workload::workloads::{ADMINISTER, Activity, SubVia};
 use nemesis_core::{Cluster, NodeId, Ports, Schedule};
 use rand::Rng as _;
 use serde_json::json;
@@ -81,6 +79,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
             config_event: ConfigEvent::new(recorder.clone(), settings.clone()),
             recorder,
             shutdown: ShutdownSignal::default(),
+            sharing: Default::default(),
         };
         session.config_event.recorded();
         if schedule.needs_peer_proxy() {
@@ -171,11 +170,13 @@ impl<'a> Simulation<'a> {
         cluster.set_proxies(proxies);
         cluster.start_all();
         // Members of a group are late whenever it rebalances, and open transactions hold back
-        // everyone.
+        // everyone, as do elections. Retention may overtake a consumer.
         let is_calm = schedule.faults.is_empty()
             && config.ambush.is_none()
             && odd.is_empty()
             && !config.workload.transactions
+            && !config.workload.flags.get(&ADMINISTER)
+            && !config.topic.expires()
             && config.workload.sub_via == SubVia::Assign;
         Ok(Self {
             config,
@@ -212,17 +213,13 @@ impl Backend for Simulation<'_> {
 
     fn add_activities(&self, all: &mut Vec<Box<dyn Activity>>) {
         let (brokers, total) = (self.testbed.direct.clone(), self.elections.clone());
-        all.insert(0, Box::new(activities::Elections { brokers, total }));
-        let spec = &self.config.workload;
-        if spec.zombies {
-            all.insert(0, Box::<zombies::Zombies>::default());
-        }
+        // A seed's history depends on the zombie producer starting first.
+        all.insert(
+            self.config.workload.zombies.into(),
+            Box::new(elections::Elections { brokers, total }),
+        );
         if let Some(bound) = self.delivery_bound {
             all.push(Box::new(lateness::Lateness(bound)));
-        }
-        // With weaker acks, an acknowledged probe need not be readable.
-        if spec.has_group() && spec.acks == Acks::All {
-            all.push(Box::<activities::GroupProgress>::default());
         }
     }
 

@@ -31,7 +31,7 @@ pub use access::ClientAccess;
 use access::without_protocols;
 pub use broker_args::durability_args;
 pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
-pub(crate) use topic::Topic;
+pub(crate) use topic::{SettingsRefused, Topic};
 
 pub const UP_WITHIN: Duration = Duration::from_secs(120);
 /// A starting broker has loaded its users within this time.

@@ -112,7 +112,7 @@ pub(super) async fn missing(
             _ => {}
         }
     }
-    if spec.has_group() {
+    if spec.has_group() || spec.has_idle_clients() {
         let group = committed::group_of(stem);
         if is_denied(join_code(conn, &group).await) {
             missing.require(READ.0, format!("group {group}"));

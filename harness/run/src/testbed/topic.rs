@@ -16,6 +16,16 @@ use crate::shutdown::{Shutdown, ShutdownSignal};
 /// The errors with which clusters refuse a setting of a topic.
 const REFUSED_SETTING: [&str; 3] = ["POLICY_VIOLATION", "INVALID_CONFIG", "INVALID_REQUEST"];
 
+/// The cluster does not accept a topic's settings.
+#[derive(Debug)]
+pub(crate) struct SettingsRefused(pub String);
+
+impl std::fmt::Display for SettingsRefused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 /// A topic as the cluster reports it at the start of a run.
 #[derive(Default)]
 pub(crate) struct Topic {
@@ -25,6 +35,8 @@ pub(crate) struct Topic {
     pub replicas: Option<i64>,
     /// The cluster lacks CreateTopics, and auto-created the topic with its own defaults.
     pub auto_created: bool,
+    /// The replication factor and the settings that the cluster accepted.
+    pub created_with: (i16, Vec<(String, String)>),
     /// Set if the topic existed before the run.
     pub shared: Option<SharedTopic>,
     /// What the verdict is to mention.
@@ -87,7 +99,7 @@ impl Testbed {
                 "--min-insync-replicas {asked} can never be met: the cluster has {brokers} brokers"
             );
         }
-        let topic = CreateTopic {
+        let mut topic = CreateTopic {
             name,
             partitions: config.topic.partitions,
             replication_factor: factor,
@@ -100,7 +112,7 @@ impl Testbed {
         let mut created = self.brokers.create_topic(&topic, WITHIN * 5).await;
         if config.is_external() {
             if !is_explicit("min-insync-replicas") {
-                notes.extend(self.retry_without_min_isr(topic, &mut created).await);
+                notes.extend(self.retry_without_min_isr(&mut topic, &mut created).await);
             }
             let mut missing = rights::missing(&self.direct, config, name, name).await;
             if created
@@ -119,10 +131,16 @@ impl Testbed {
             Ok(()) => false,
             // A broker without CreateTopics may auto-create a topic on request.
             Err(RequestError::Unsupported { .. }) => true,
-            Err(error) => bail!(
-                "topic {name} cannot be created: {error}{}",
-                advice(&error, config)
-            ),
+            Err(error) => {
+                let why = format!(
+                    "topic {name} cannot be created: {error}{}",
+                    advice(&error, config)
+                );
+                match REFUSED_SETTING.contains(&error.code()) {
+                    true => bail!(SettingsRefused(why)),
+                    false => bail!(why),
+                }
+            }
         };
         let wanted = (!auto_create).then_some(config.topic.partitions);
         let deadline = Instant::now() + UP_WITHIN;
@@ -132,7 +150,14 @@ impl Testbed {
             }
             let views = self.brokers.views(Some(name), WITHIN).await;
             if let Some(partitions) = served(&views, self.brokers.ids().len(), wanted) {
+                let min_isr = topic
+                    .min_insync_replicas
+                    .map(|it| (MIN_ISR.to_owned(), it.to_string()));
                 return Ok(Topic {
+                    created_with: (
+                        factor,
+                        topic.settings.iter().cloned().chain(min_isr).collect(),
+                    ),
                     auto_created: auto_create,
                     notes,
                     ..Topic::of(name, partitions, &views)
@@ -150,7 +175,7 @@ impl Testbed {
     /// setting. Returns a note if it did.
     async fn retry_without_min_isr(
         &self,
-        mut topic: CreateTopic<'_>,
+        topic: &mut CreateTopic<'_>,
         created: &mut Result<(), RequestError>,
     ) -> Option<String> {
         let refusal = created.as_ref().err();
@@ -159,7 +184,7 @@ impl Testbed {
         let note = format!(
             "The cluster refused {MIN_ISR}={min}, so the topic has the cluster's default ({refusal})."
         );
-        *created = self.brokers.create_topic(&topic, WITHIN * 5).await;
+        *created = self.brokers.create_topic(topic, WITHIN * 5).await;
         created.is_ok().then_some(note)
     }
 }

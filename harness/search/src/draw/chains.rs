@@ -76,6 +76,10 @@ impl<'a> Chains<'a> {
         kind.draw_action(seed, facts.brokers, facts.partitions.max(1))
     }
 
+    pub fn has_coordinator(&self) -> bool {
+        self.facts.has_group || self.facts.transactions
+    }
+
     fn leader(&self) -> Target {
         let partition = self.partition;
         Target::Leader { partition }
@@ -206,11 +210,15 @@ impl<'a> Chains<'a> {
     /// A chain around one of the transitions.
     pub fn around_replication(&mut self) -> Vec<Step> {
         let has_followers = u32::from(self.facts.replicas > 1);
-        let draws: [(u32, Draw<'a>); 5] = [
+        let draws: [(u32, Draw<'a>); 6] = [
             (30, Self::failovers),
             (25 * has_followers, Self::shrink),
             (45 * has_followers, Self::expansion),
-            (5, Self::coordination),
+            (20 * has_followers, Self::recovery),
+            (
+                if self.has_coordinator() { 70 } else { 5 },
+                Self::coordination,
+            ),
             (10, Self::random),
         ];
         let steps = self.rng.weighted(&draws)(self);
@@ -368,16 +376,47 @@ impl<'a> Chains<'a> {
         steps
     }
 
+    /// A replica restarts, truncates or catches up from far behind, and is then elected, so that
+    /// clients meet the state that it has rebuilt.
+    fn recovery(&mut self) -> Vec<Step> {
+        let (leader, mut steps) = (self.leader(), Vec::new());
+        let away_ms = self.rng.log_uniform(300, self.speed.failover_ms * 3);
+        if self.rng.percent(50) {
+            let stop = self.stop(&Target::Replica {
+                which: Replica::FirstFollower,
+            });
+            steps.extend(stop.map(|it| Step::new(it, away_ms).until(IsrShrunk)));
+        } else {
+            // It takes writes that no follower has. As a rule, it is the next leader but one.
+            steps.extend(
+                self.cut_replication(&leader)
+                    .map(|it| Step::new(it, 1).until(NewLeader)),
+            );
+            let (fault, wait_ms) = (self.depose(&leader), self.short_delay_ms());
+            steps.extend(fault.map(|it| {
+                Step::new(it, away_ms)
+                    .until(NewLeader)
+                    .when(PreviousFault, wait_ms)
+            }));
+        }
+        let (fault, for_ms) = (self.depose(&leader), self.long_delay_ms());
+        steps.extend(fault.map(|it| Step::new(it, for_ms).until(NewLeader).when(IsrExpanded, 0)));
+        steps
+    }
+
     /// Deposes controllers or a coordinator, several times.
-    fn coordination(&mut self) -> Vec<Step> {
-        let mut targets = vec![Target::Controller];
-        targets.extend(self.facts.has_group.then_some(Target::GroupCoordinator));
-        targets.extend(
-            self.facts
-                .transactions
-                .then_some(Target::TransactionCoordinator),
-        );
-        let target = self.rng.pick(&targets);
+    pub fn coordination(&mut self) -> Vec<Step> {
+        let target = self.rng.weighted(&[
+            (1, Target::Controller),
+            (
+                8 * u32::from(self.facts.has_group),
+                Target::GroupCoordinator,
+            ),
+            (
+                8 * u32::from(self.facts.transactions),
+                Target::TransactionCoordinator,
+            ),
+        ]);
         let (mut steps, mut when) = (Vec::new(), PreviousFault);
         for _ in 0..self.rng.0.random_range(1..=3) {
             let (wait_ms, for_ms) = (
@@ -386,9 +425,10 @@ impl<'a> Chains<'a> {
             );
             let step = self.depose(&target).map(|it| Step::new(it, for_ms));
             steps.extend(step.map(|it| it.when(when, wait_ms)));
+            let of_controller = u32::from(target == Target::Controller);
             when = self
                 .rng
-                .pick(&[PreviousHealed, PreviousHealed, NewController]);
+                .weighted(&[(2, PreviousHealed), (of_controller, NewController)]);
         }
         steps
     }

@@ -51,6 +51,10 @@ pub(super) fn draw(
                     .map(|it| it.until(Trigger::LastFault));
                 let steps = during.chain(chains.failovers()).collect();
                 push(&mut plan, &mut chains, steps);
+                if chains.has_coordinator() {
+                    let steps = chains.coordination();
+                    push(&mut plan, &mut chains, steps);
+                }
             }
         }
         Theme::Mixed => {

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use harness_base::flag::{Draw, Registry, Settings, Speed, Theme, Timer};
 use harness_base::rng::Rng;
-use harness_base::seed::plan_stream;
+use harness_base::seed::{mix, plan_stream};
 use nemesis_core::{FaultKind, Target};
 
-use crate::{Facts, Plan};
+use crate::{Facts, Plan, Trial};
 
 /// A few draws of settings are enough to find some that fit the user's own flags.
 const ATTEMPTS: u32 = 50;
@@ -37,6 +37,13 @@ pub struct Capabilities {
     pub seeds_per_cluster: u64,
     /// How fast the cluster is with its default timers.
     pub speed: Speed,
+    /// The seeds that share a cluster with this one keep the brokers' defaults, with which that
+    /// cluster is running already.
+    pub first_seed: Option<u64>,
+    /// What the cluster has refused: a flag, and a part of its value.
+    pub refused: Vec<(&'static str, String)>,
+    /// The number of further workloads under each plan's faults.
+    pub secondaries: u64,
 }
 
 /// The numbered streams of random numbers of one seed.
@@ -69,8 +76,21 @@ pub trait Validator {
 /// # Errors
 /// The validator's last objection, if it accepts no drawn plan.
 pub fn draw(seed: u64, cluster: &Capabilities, validator: &dyn Validator) -> Result<Plan, String> {
+    draw_trial(seed, cluster, validator).map(|it| it.plan)
+}
+
+/// Like [`draw`], with the workloads that share the plan's faults.
+///
+/// # Errors
+/// As [`draw`].
+pub fn draw_trial(
+    seed: u64,
+    cluster: &Capabilities,
+    validator: &dyn Validator,
+) -> Result<Trial, String> {
+    let cluster_of = |seed| seed / cluster.seeds_per_cluster.max(1);
     let mut of_run = Streams(seed, BTreeMap::new());
-    let mut of_cluster = Streams(seed / cluster.seeds_per_cluster.max(1), BTreeMap::new());
+    let mut of_cluster = Streams(cluster_of(seed), BTreeMap::new());
     let has = |wanted: fn(FaultKind) -> bool| u32::from(cluster.kinds.iter().any(|it| wanted(*it)));
     // A real run is too expensive for the themes that rarely find anything, and far cheaper if it
     // restarts no broker.
@@ -89,6 +109,7 @@ pub fn draw(seed: u64, cluster: &Capabilities, validator: &dyn Validator) -> Res
     let empty = Draw {
         theme,
         is_simulated: cluster.is_simulated,
+        is_secondary: false,
         speed: cluster.speed,
         timers: &cluster.timers,
         replicas: 3,
@@ -101,13 +122,11 @@ pub fn draw(seed: u64, cluster: &Capabilities, validator: &dyn Validator) -> Res
     for attempt in 0..ATTEMPTS {
         // Other settings of the brokers need another cluster, so they are the last resort.
         shared.take_if(|_| attempt % 5 == 0);
-        let new = || draw_settings(&empty, cluster.flags, true, &mut of_cluster);
-        let drawn = draw_settings(
-            shared.get_or_insert_with(new),
-            cluster.flags,
-            false,
-            &mut of_run,
-        );
+        let shared = shared.get_or_insert_with(|| match cluster.first_seed {
+            Some(first) if cluster_of(first) == cluster_of(seed) => empty.clone(),
+            _ => draw_settings(&empty, cluster, true, &mut of_cluster),
+        });
+        let drawn = draw_settings(shared, cluster, false, &mut of_run);
         let plan = validator.facts(&drawn.plan).and_then(|facts| {
             let plan = Plan {
                 settings: drawn.plan,
@@ -118,27 +137,65 @@ pub fn draw(seed: u64, cluster: &Capabilities, validator: &dyn Validator) -> Res
             validator.validate(&plan).map(|()| plan)
         });
         match plan {
-            Ok(plan) => return Ok(plan),
+            Ok(plan) => {
+                let seeds = (1..=cluster.secondaries).map(|it| mix(mix(seed) ^ it) >> 32);
+                let secondaries = seeds
+                    .filter_map(|it| secondary((&plan, shared), it, cluster, validator))
+                    .collect();
+                return Ok(Trial {
+                    secondaries,
+                    ..Trial::new(plan, seed)
+                });
+            }
             Err(error) => why = error,
         }
     }
     Err(why)
 }
 
+/// Other settings under which a correct cluster must survive the same faults.
+fn secondary(
+    (primary, of_cluster): (&Plan, &Draw<'_>),
+    seed: u64,
+    cluster: &Capabilities,
+    validator: &dyn Validator,
+) -> Option<Trial> {
+    let mut streams = Streams(seed, BTreeMap::new());
+    let of_cluster = &Draw {
+        is_secondary: true,
+        ..of_cluster.clone()
+    };
+    (0..ATTEMPTS).find_map(|_| {
+        let settings = draw_settings(of_cluster, cluster, false, &mut streams).plan;
+        let plan = Plan {
+            settings,
+            ..primary.clone()
+        };
+        let is_promised = validator.facts(&plan.settings).ok()?.promises(&plan);
+        (is_promised && validator.validate(&plan).is_ok()).then(|| Trial::new(plan, seed))
+    })
+}
+
 /// Adds the settings that are drawn for each cluster, or those for each run.
 fn draw_settings<'a>(
     earlier: &Draw<'a>,
-    flags: Registry,
+    cluster: &Capabilities,
     is_per_cluster: bool,
     streams: &mut Streams,
 ) -> Draw<'a> {
     let mut drawn = earlier.clone();
-    for flag in flags
+    for flag in cluster
+        .flags
         .iter()
         .filter(|it| it.is_per_cluster == is_per_cluster)
     {
         if let Some(draw) = flag.draw {
             draw(&mut drawn, streams.get(flag.stream));
+            for (name, part) in &cluster.refused {
+                drawn
+                    .plan
+                    .retain(|it| it.flag.name != *name || !it.text.contains(part));
+            }
         }
     }
     drawn

@@ -6,8 +6,8 @@ use broker::chaos::seeded_bug::SeededBug;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Repeated, Theme};
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::target::{DurabilityName, Setting};
-use harness_workload::workloads::COMPACTION;
 
+use super::topic_settings;
 use crate::options::odd_list::{ODDITIES, OddList};
 use crate::options::values::{BUGS, Broker, parse_broker, parse_prefix, parse_setting};
 
@@ -109,14 +109,10 @@ harness_base::flags! {
     /// A setting for every topic of the run, such as `retention.ms=600000`. May be repeated.
     TOPIC_CONFIG: Repeated<Setting> = pairs("topic-config")
         .in_hunts(InHunts::Anywhere)
+        .needs(&[Need::CreateTopics, Need::OwnTopic])
         .drawn(|draw, rng| {
-            // From far below the length of a fault to about that length.
-            let tombstones = ("delete.retention.ms", 100, draw.speed.failover_ms * 2);
-            for (name, least, most) in [("segment.ms", 50, 1_000), tombstones] {
-                if draw.is_on(&COMPACTION) {
-                    let value = rng.log_uniform(least, most);
-                    draw.set(&TOPIC_CONFIG, (name.to_owned(), value.to_string()));
-                }
+            for (name, value) in topic_settings::draw(draw, rng) {
+                draw.set(&TOPIC_CONFIG, (name.to_owned(), value));
             }
         })
         .in_stream(3);

@@ -14,6 +14,7 @@ use harness_base::program::quoted;
 use harness_search::situations;
 use serde::Serialize;
 
+use super::clients::{Clients, write_counts};
 use crate::search::accepted::{self, Accepted};
 use crate::search::args::shown_time;
 use crate::search::executor::Ran;
@@ -39,6 +40,7 @@ pub(crate) struct Summary {
     pub groups: Vec<Group>,
     /// The runs that reached each situation.
     pub situations: BTreeMap<&'static str, u64>,
+    pub clients: Clients,
     /// What was measured on a real cluster.
     pub speed: Option<Speed>,
     pub interrupted: bool,
@@ -101,16 +103,11 @@ impl Summary {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "Situations, and the runs that reached them:")?;
-        let mut all = Vec::from_iter(situations::all().map(|name| (self.situations[name], name)));
-        all.sort_by_key(|(runs, _)| std::cmp::Reverse(*runs));
-        for (runs, name) in all {
-            let runs = if runs == 0 {
-                "never".to_owned()
-            } else {
-                runs.to_string()
-            };
-            writeln!(f, "{runs:>7}  {name}")?;
-        }
+        write_counts(
+            f,
+            situations::all().map(|name| (name, self.situations[name])),
+        )?;
+        write!(f, "{}", self.clients)?;
         if let Some(sentence) = self.excused.sentence() {
             writeln!(f, "{sentence}")?;
         }

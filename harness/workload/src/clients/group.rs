@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use harness_base::record::Format;
 use harness_base::threads::lock;
 use rdkafka::bindings::{RD_KAFKA_EVENT_ERROR, RD_KAFKA_EVENT_FETCH, RD_KAFKA_EVENT_REBALANCE};
 use rdkafka::client::ClientContext;
@@ -111,6 +112,7 @@ pub struct GroupReader {
     consumer: Member<Rebalances>,
     topic: String,
     run: u64,
+    format: Format,
     /// A request of the last commit got no response.
     has_unanswered: AtomicBool,
 }
@@ -130,6 +132,7 @@ impl GroupReader {
             consumer: Member::new(consumer),
             topic: topic.to_owned(),
             run,
+            format: settings.record_format(),
             has_unanswered: AtomicBool::new(false),
         })
     }
@@ -185,7 +188,7 @@ impl GroupReader {
             match event.kind() {
                 RD_KAFKA_EVENT_FETCH => {
                     let records = event.messages().into_iter();
-                    records.for_each(|record| received.take(record, self.run));
+                    records.for_each(|record| received.take(record, (self.run, self.format)));
                 }
                 RD_KAFKA_EVENT_ERROR => note(&event, &mut received),
                 RD_KAFKA_EVENT_REBALANCE => {

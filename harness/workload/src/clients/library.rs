@@ -134,6 +134,13 @@ impl Reader {
         }
     }
 
+    /// Makes sure that polls report the ends of partitions.
+    pub(crate) fn report_ends(&mut self) {
+        if let Self::Own(reader) = self {
+            reader.report_ends();
+        }
+    }
+
     /// Why our own consumer gets nothing of a partition. Its polls do not report what it retries.
     pub(crate) fn retried_problem(&self, partition: i32) -> Option<super::ReadProblem> {
         match self {

@@ -11,6 +11,7 @@ use std::mem::ManuallyDrop;
 use std::ops::Deref;
 use std::time::Duration;
 
+use harness_base::record::Record;
 use rdkafka::TopicPartitionList;
 use rdkafka::bindings::{
     RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE, rd_kafka_commit_transaction, rd_kafka_destroy_flags,
@@ -21,8 +22,8 @@ use rdkafka::bindings::{
     rd_kafka_event_topic_partition_list, rd_kafka_event_type, rd_kafka_headers_t,
     rd_kafka_message_status, rd_kafka_message_t, rd_kafka_msg_status_t, rd_kafka_queue_destroy,
     rd_kafka_queue_get_consumer, rd_kafka_queue_get_main, rd_kafka_queue_new, rd_kafka_queue_poll,
-    rd_kafka_queue_t, rd_kafka_set_log_queue, rd_kafka_t, rd_kafka_topic_partition_destroy,
-    rd_kafka_topic_partition_list_t,
+    rd_kafka_queue_t, rd_kafka_set_log_queue, rd_kafka_t, rd_kafka_timestamp_type_t,
+    rd_kafka_topic_partition_destroy, rd_kafka_topic_partition_list_t,
 };
 use rdkafka::client::{Client, ClientContext};
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext};
@@ -37,9 +38,11 @@ unsafe extern "C" {
         message: *const rd_kafka_message_t,
         headers: *mut *mut rd_kafka_headers_t,
     ) -> c_int;
-    fn rd_kafka_header_get_last(
+    fn rd_kafka_message_timestamp(message: *const rd_kafka_message_t, kind: *mut c_int) -> i64;
+    fn rd_kafka_header_get_all(
         headers: *const rd_kafka_headers_t,
-        name: *const c_char,
+        index: usize,
+        name: *mut *const c_char,
         value: *mut *const c_void,
         length: *mut usize,
     ) -> c_int;
@@ -341,14 +344,28 @@ impl<'a> Message<'a> {
         unsafe { bytes((*self.native).key, (*self.native).key_len) }
     }
 
-    /// The value of its last header with that name.
-    pub fn header(self, name: &CStr) -> Option<&'a [u8]> {
-        let (mut headers, mut value, mut length) = (std::ptr::null_mut(), std::ptr::null(), 0);
-        // SAFETY: the headers belong to the message, and are read only if it has any.
+    pub fn record(self) -> Record<&'a [u8]> {
+        let mut kind = 0;
+        // SAFETY: the message is alive.
+        let timestamp = unsafe { rd_kafka_message_timestamp(self.native, &mut kind) };
+        let is_brokers =
+            kind == rd_kafka_timestamp_type_t::RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME as c_int;
+        Record {
+            key: self.key(),
+            value: self.value(),
+            headers: (0..).map_while(|it| self.header(it)).collect(),
+            timestamp: (!is_brokers).then_some(timestamp),
+        }
+    }
+
+    fn header(self, index: usize) -> Option<(&'a [u8], Option<&'a [u8]>)> {
+        let (mut headers, mut name) = (std::ptr::null_mut(), std::ptr::null());
+        let (mut value, mut length) = (std::ptr::null(), 0);
+        // SAFETY: the headers belong to the message, and are read only if it has that many.
         unsafe {
             let has_it = rd_kafka_message_headers(self.native, &mut headers) == 0
-                && rd_kafka_header_get_last(headers, name.as_ptr(), &mut value, &mut length) == 0;
-            bytes(value, length).filter(|_| has_it)
+                && rd_kafka_header_get_all(headers, index, &mut name, &mut value, &mut length) == 0;
+            has_it.then(|| (CStr::from_ptr(name).to_bytes(), bytes(value, length)))
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::ConsumerGroupMetadata;
 use rdkafka::error::{KafkaError, KafkaResult};
-use rdkafka::message::{Header, OwnedHeaders};
+use rdkafka::message::Header;
 use rdkafka::producer::{
     BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext, PurgeConfig,
 };
@@ -22,8 +22,8 @@ use super::native;
 use super::reports::{Listener, Reports};
 use super::{BatchOutcome, ClientSettings, DeliveryOutcome, WriteKind, code_name, conclude};
 use harness_base::history::Kind;
-use harness_base::keys::{self, Keys, Parts};
 use harness_base::payload::Identity;
+use harness_base::record::{Format, Record};
 
 /// How long to wait for reports beyond librdkafka's delivery timeout.
 const REPORT_SLACK: Duration = Duration::from_secs(3);
@@ -72,7 +72,7 @@ pub struct BatchProducer {
     inner: BaseProducer<Tickets>,
     reports: Arc<Reports>,
     delivery_timeout: Duration,
-    keys: Option<Keys>,
+    format: Format,
     /// The first ticket of the current batch, to recognize late reports of earlier batches.
     first_ticket: usize,
 }
@@ -92,7 +92,7 @@ impl BatchProducer {
             inner,
             reports,
             delivery_timeout: settings.delivery_timeout,
-            keys: settings.record_keys(),
+            format: settings.record_format(),
             first_ticket: 0,
         })
     }
@@ -208,7 +208,9 @@ impl BatchProducer {
                 partition: message.partition,
                 value: message.value,
             };
-            let parts = keys::record(self.keys, identity, message.bytes);
+            let parts = self
+                .format
+                .record(identity, message.bytes, broker::clock::unix_millis());
             if let Err(delivery) = self.enqueue(topic, message.partition, &parts, i, give_up) {
                 outcomes[i] = Some((delivery, Instant::now()));
                 open -= 1;
@@ -245,7 +247,7 @@ impl BatchProducer {
         &self,
         topic: &str,
         partition: i32,
-        parts: &Parts,
+        parts: &Record,
         index: usize,
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> Result<(), DeliveryOutcome> {
@@ -254,10 +256,16 @@ impl BatchProducer {
         let mut record =
             BaseRecord::<[u8], [u8], usize>::with_opaque_to(topic, ticket).partition(partition);
         (record.key, record.payload) = (parts.key.as_deref(), parts.value.as_deref());
-        record.headers = parts.header.as_ref().map(|value| {
-            let (key, value) = (&*keys::HEADER.to_string_lossy(), Some(value));
-            OwnedHeaders::new().insert(Header { key, value })
-        });
+        record.timestamp = parts.timestamp;
+        for (name, value) in &parts.headers {
+            let (key, value) = (&*String::from_utf8_lossy(name), value.as_ref());
+            record.headers = Some(
+                record
+                    .headers
+                    .unwrap_or_default()
+                    .insert(Header { key, value }),
+            );
+        }
         loop {
             let (error, returned) = match self.inner.send(record) {
                 Ok(()) => return Ok(()),

@@ -28,7 +28,8 @@ use super::native::Message;
 use super::outcome::{code_name, code_text};
 use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
 use harness_base::history::Polled;
-use harness_base::{keys, payload};
+use harness_base::payload;
+use harness_base::record::Format;
 
 /// Records taken from librdkafka at once.
 const BATCH: usize = 1000;
@@ -90,10 +91,9 @@ pub struct Received {
 
 impl Received {
     /// Adds a record, decoding its payload for `run`.
-    pub(super) fn take(&mut self, record: Message<'_>, run: u64) {
-        let header = record.header(keys::HEADER);
-        let intact = keys::payload_of(record.key(), record.value(), header);
-        let (partition, payload) = (record.partition(), intact.unwrap_or_default());
+    pub(super) fn take(&mut self, message: Message<'_>, (run, format): (u64, Format)) {
+        let (record, partition) = (message.record(), message.partition());
+        let payload = format.payload_of(&record).unwrap_or_default();
         self.bytes += payload.len() as u64;
         let foreign = if payload::is_of_run(payload, run) {
             ""
@@ -102,9 +102,9 @@ impl Received {
         };
         self.records.push(Polled {
             partition,
-            offset: record.offset(),
-            value: (intact.map_err(str::to_owned))
-                .and_then(|it| payload::decode(it, run, partition).map_err(|why| why.to_string()))
+            offset: message.offset(),
+            value: format
+                .identify(&record, run, partition)
                 .map_err(|why| format!("{why}{foreign}")),
         });
     }
@@ -139,6 +139,7 @@ pub struct LogReader {
     queue: *mut rd_kafka_queue_t,
     started: BTreeSet<i32>,
     run: u64,
+    format: Format,
 }
 
 // SAFETY: librdkafka's handles may be used from any thread; nothing here is tied to one.
@@ -173,6 +174,7 @@ impl LogReader {
             queue,
             started: BTreeSet::new(),
             run,
+            format: settings.record_format(),
         };
         for &(partition, offset) in from {
             reader.start_one(topic, partition, offset)?;
@@ -226,7 +228,7 @@ impl LogReader {
     fn sort_in(&self, message: Message<'_>, received: &mut Received) {
         let (partition, offset) = (message.partition(), message.offset());
         match message.error() {
-            None => received.take(message, self.run),
+            None => received.take(message, (self.run, self.format)),
             Some(RDKafkaErrorCode::PartitionEOF) => received.ends.push((partition, offset)),
             Some(code) => {
                 let partition = (partition >= 0).then_some(partition);

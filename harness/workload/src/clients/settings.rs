@@ -3,9 +3,13 @@
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use checker_history::observation::MALFORMED_RESPONSE;
 use harness_base::keys::Keys;
+use harness_base::record::Format;
+use harness_kafka::kafka::RandomVersions;
 use nemesis_core::Client;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
@@ -95,6 +99,12 @@ const TRANSACTION_TIMEOUT: &str = "transaction.timeout.ms";
 const GROUP_PROTOCOL: &str = "group.protocol";
 /// Not a setting of librdkafka: records have keys, which this many writers share.
 const KEY_WRITERS: &str = "harness.key.writers";
+/// Nor are these: `--random-records`, the seed of `--random-versions`, `--compression`, and whether
+/// the log may hold zstd.
+const RANDOM_RECORDS: &str = "harness.random.records";
+const RANDOM_VERSIONS: &str = "harness.random.versions";
+const CODECS: &str = "harness.codecs";
+const ZSTD: &str = "harness.zstd";
 const SESSION_TIMEOUT: &str = "session.timeout.ms";
 /// Kafka's default minimum, so that members are evicted within a fault.
 const SESSION_TIMEOUT_MS: &str = "6000";
@@ -142,6 +152,49 @@ impl ClientSettings {
     #[must_use]
     pub fn record_keys(&self) -> Option<Keys> {
         self.tuning_of(KEY_WRITERS)?.parse().ok().map(Keys::new)
+    }
+
+    pub(crate) fn use_random_records(&mut self) {
+        self.tune(RANDOM_RECORDS, true);
+    }
+
+    pub(crate) fn record_format(&self) -> Format {
+        Format {
+            keys: self.record_keys(),
+            is_random: self.tuning_of(RANDOM_RECORDS).is_some(),
+        }
+    }
+
+    pub(crate) fn use_random_versions(&mut self, seed: u64, has_zstd: bool) {
+        self.tune(RANDOM_VERSIONS, seed);
+        self.tune(ZSTD, has_zstd);
+    }
+
+    /// The versions of a client that starts now, if they are drawn.
+    pub(crate) fn versions(&self) -> Option<RandomVersions> {
+        let seed: u64 = self.tuning_of(RANDOM_VERSIONS)?.parse().ok()?;
+        let (violations, now) = (self.manners.breaches.clone(), broker::clock::unix_millis());
+        let report = move |what| violations.note(MALFORMED_RESPONSE, what);
+        Some(RandomVersions::new(seed ^ now.unsigned_abs() << 20, report))
+    }
+
+    /// The oldest versions of Produce and Fetch that can carry the run's records (KIP-110).
+    pub(crate) fn oldest_versions(&self) -> (i16, i16) {
+        if self.tuning_of(ZSTD) == Some("true") {
+            (7, 10)
+        } else {
+            (0, 0)
+        }
+    }
+
+    pub(crate) fn use_codecs(&mut self, list: &str) {
+        self.tune(CODECS, list);
+    }
+
+    /// The codecs of `--compression` take turns.
+    pub(crate) fn codec(&self, turn: usize) -> &str {
+        let codecs = Vec::from_iter(self.tuning_of(CODECS).unwrap_or("none").split(','));
+        codecs[turn % codecs.len()].trim()
     }
 
     /// Makes a member use the consumer protocol (KIP-848).
@@ -199,7 +252,9 @@ impl ClientSettings {
 
     fn tuned(&self, mut config: ClientConfig) -> ClientConfig {
         config.extend(self.tuning.iter().cloned());
-        config.remove(KEY_WRITERS);
+        for name in [KEY_WRITERS, RANDOM_RECORDS, RANDOM_VERSIONS, CODECS, ZSTD] {
+            config.remove(name);
+        }
         let backoff = number(&config, "reconnect.backoff.ms");
         self.adapt(&mut config, "reconnect.backoff.max.ms", backoff, u64::max);
         let backoff = number(&config, "retry.backoff.ms");
@@ -266,6 +321,9 @@ impl ClientSettings {
     #[must_use]
     pub fn producer(&self) -> ClientConfig {
         let mut config = self.common();
+        // librdkafka has one codec for each producer, and some have a process of their own.
+        static PRODUCERS: AtomicUsize = AtomicUsize::new(0);
+        let turn = PRODUCERS.fetch_add(1, Ordering::Relaxed) + std::process::id() as usize;
         let timeout = self.delivery_timeout.as_millis().to_string();
         config
             .set("acks", self.acks.to_string())
@@ -279,7 +337,7 @@ impl ClientSettings {
             .set("batch.size", "1000000")
             .set("queue.buffering.max.messages", "200000")
             .set("queue.buffering.max.kbytes", "524288")
-            .set("compression.type", "none");
+            .set("compression.type", self.codec(turn));
         if !self.idempotence {
             // As idempotence would guarantee, a retry must not be reordered with a later batch.
             config.set("max.in.flight.requests.per.connection", "1");

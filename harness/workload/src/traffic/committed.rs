@@ -12,8 +12,12 @@ use tokio::time::{Instant, sleep};
 
 use super::Clients;
 pub use super::state::group_of;
+use super::transaction::Session;
+use crate::clients::own::OwnMember;
+use crate::clients::own::classify::code_of;
+use crate::clients::{Member, WriteKind};
 use harness_base::history::{Event, Kind, Process, Value};
-use harness_kafka::kafka::{Coordinator, GroupError, Membership};
+use harness_kafka::kafka::{Coordinator, GroupError, Membership, TransactionVersion};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// A new group has a coordinator within this time.
@@ -35,6 +39,15 @@ pub(super) fn value(clients: &Clients, offsets: &[(i32, impl serde::Serialize)])
 
 /// Commits the start offset of every partition. Fails if the group cannot be reached.
 pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
+    begin_at(clients, 0, enough).await
+}
+
+/// The same, `ahead` of the start offset.
+pub(crate) async fn begin_at(
+    clients: &Clients,
+    ahead: i64,
+    enough: &(dyn Fn() -> bool + Sync),
+) -> Result<(), String> {
     let deadline = Instant::now() + BEGUN_WITHIN;
     let over = || Instant::now() >= deadline || enough();
     let refused = |error| {
@@ -45,28 +58,85 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
     };
     let mut coordinator = coordinator(clients);
     let beginning: Vec<(i32, i64)> = (0..clients.partitions)
-        .map(|p| (p, clients.start_of(p)))
+        .map(|p| (p, clients.start_of(p) + ahead))
         .collect();
     loop {
         // Fetch first: an indeterminate commit of offset 0 would excuse every later rewind to it.
         fetch_with_retries(clients, &mut coordinator, &over)
             .await
             .map_err(refused)?;
-        let process = clients.new_process();
-        let event = |kind| Event::new(process, kind, "commit-offsets", value(clients, &beginning));
-        clients.recorder.record(event(Kind::Invoke));
-        let Err(error) = coordinator.commit(&Membership::none(), &beginning).await else {
-            clients.recorder.record(event(Kind::Ok));
+        let Err(error) = reset(clients, &mut coordinator, &beginning).await else {
             return Ok(());
         };
-        clients
-            .recorder
-            .record(event(Kind::Info).with_error(Some(error_json(&error))));
         if over() {
             return Err(refused(error));
         }
         sleep(BACKOFF).await;
     }
+}
+
+/// Commits once without being a member, as `kafka-consumer-groups.sh --reset-offsets` does.
+pub(crate) async fn reset(
+    clients: &Clients,
+    coordinator: &mut Coordinator,
+    offsets: &[(i32, i64)],
+) -> Result<(), GroupError> {
+    coordinator.connect().await?;
+    change(
+        clients,
+        value(clients, offsets),
+        coordinator.commit(&Membership::none(), offsets),
+    )
+    .await
+}
+
+/// Commits a group's start offsets in a transaction, as an application does that assigns its
+/// partitions itself. The group has no member, and need not exist yet.
+pub(crate) async fn commit_start_offsets(group: &Clients, version: TransactionVersion) {
+    let (name, settings) = (group.group_name(), &group.settings);
+    let member = OwnMember::new(settings, &name, &group.topic, group.partitions, group.run);
+    let offsets = Vec::from_iter((0..group.partitions).map(|it| (it, 0)));
+    let mut session = Session::new(group, &name, version);
+    let mut transaction = session.invoke(false, Vec::new()).await;
+    transaction
+        .send_offsets(group, &mut Member::Own(member.into()), &offsets)
+        .await;
+    transaction.commit().await;
+    transaction.complete();
+    session.clean_up().await;
+}
+
+/// Sends one DeleteGroups request, which is recorded as a commit of no offset.
+pub(crate) async fn delete(
+    clients: &Clients,
+    coordinator: &mut Coordinator,
+) -> Result<(), GroupError> {
+    coordinator.connect().await?;
+    let none = Vec::from_iter((0..clients.partitions).map(|it| (it, Json::Null)));
+    change(clients, value(clients, &none), coordinator.delete()).await
+}
+
+async fn change(
+    clients: &Clients,
+    value: Value,
+    request: impl Future<Output = Result<(), GroupError>>,
+) -> Result<(), GroupError> {
+    let process = clients.new_process();
+    let event = |kind| Event::new(process, kind, "commit-offsets", value.clone());
+    clients.recorder.record(event(Kind::Invoke));
+    let result = request.await;
+    let kind = match &result {
+        Ok(()) => Kind::Ok,
+        Err(GroupError::Refused(it)) if WriteKind::Commit.is_refused_by(code_of(it.code())) => {
+            Kind::Fail
+        }
+        Err(error) if error.is_unsupported() => Kind::Fail,
+        Err(_) => Kind::Info,
+    };
+    clients
+        .recorder
+        .record(event(kind).with_error(result.as_ref().err().map(error_json)));
+    result
 }
 
 /// Fetches the group's offsets, retrying until `over`, as one recorded operation.
@@ -101,7 +171,7 @@ pub(super) async fn fetch(
     fetched.err()
 }
 
-fn coordinator(clients: &Clients) -> Coordinator {
+pub(crate) fn coordinator(clients: &Clients) -> Coordinator {
     Coordinator::new(
         &clients.settings.bootstrap,
         &clients.group_name(),
@@ -109,6 +179,7 @@ fn coordinator(clients: &Clients) -> Coordinator {
         REQUEST_TIMEOUT,
     )
     .requiring_stable(clients.commits_in_transactions())
+    .with_versions(clients.settings.versions())
 }
 
 /// Fetches the group's offsets once, without recording that.

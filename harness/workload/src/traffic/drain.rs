@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::Clients;
 use super::consumers::{POLL, assign, poll_with_foreign};
 use super::throttling::Api;
-use crate::clients::{Library, OffsetReset, ReadProblem, Received, run_concurrently};
+use crate::clients::{OffsetReset, ReadProblem, Received, run_concurrently};
 use harness_base::history::{Event, Kind, Process, Value};
 
 /// The most partitions that the error of an incomplete drain lists.
@@ -185,8 +185,7 @@ async fn drain_share(clients: &Clients, ranges: &Ranges, waits: Waits) -> Draine
         .collect();
     let mut drained = Drained::default();
     let mut throttled = read(clients, process, &mut positions, waits, &mut drained).await;
-    let follows = clients.settings.library == Library::Librdkafka;
-    while begin_where_named(&mut positions) || follows && follow_log_start(&mut positions) {
+    while begin_where_named(&mut positions) || follow_log_start(&mut positions) {
         throttled = read(clients, process, &mut positions, waits, &mut drained).await;
     }
     for (partition, position) in &positions {

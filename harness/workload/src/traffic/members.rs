@@ -2,8 +2,8 @@
 //! member commits its position after each poll that returned records.
 //!
 //! Offset 0 is committed before any member joins, so that no member ever has to reset its offset:
-//! an offset out of range crashes it, like a consumer without a group. If a client has deleted
-//! records there, the member first commits the offset behind them.
+//! an offset out of range crashes it, like a consumer without a group. If records there have been
+//! deleted, the member first commits the offset behind them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -72,19 +72,34 @@ impl MemberChurn {
 
 /// Spawns a thread for a member, which polls until the clients are stopped.
 pub fn spawn(clients: &Clients, number: u32, pause: Duration) -> std::io::Result<JoinHandle<()>> {
+    spawn_with_churn(clients, number, pause, None)
+}
+
+pub(crate) fn spawn_with_churn(
+    clients: &Clients,
+    number: u32,
+    pause: Duration,
+    rng: Option<ChaCha8Rng>,
+) -> std::io::Result<JoinHandle<()>> {
     threads::spawn(clients, Client::Consumer { number }, move |clients| {
-        expect_ready(run(clients, pause, None));
+        expect_ready(run(clients, pause, rng.clone().map(MemberChurn::new)));
     })
 }
 
 /// Runs a member, replacing it whenever it ends, until the clients are stopped.
 pub async fn run(clients: &Clients, pause: Duration, mut churn: Option<MemberChurn>) {
     while !clients.stopping() {
-        run_one(clients, pause, &mut churn).await;
+        if !is_stopped(clients) {
+            run_one(clients, pause, &mut churn).await;
+        }
         if clients.wait(BACKOFF).await {
             return;
         }
     }
+}
+
+fn is_stopped(clients: &Clients) -> bool {
+    clients.stopping() || clients.is_group_stopped.load(Ordering::Relaxed)
 }
 
 /// One process, until it cannot go on or is stopped.
@@ -93,7 +108,7 @@ async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberCh
     let Some(mut reader) = subscribe(clients, process) else {
         return;
     };
-    while !clients.stopping() {
+    while !is_stopped(clients) {
         resume(clients, process, &mut reader).await;
         let (next, ends) = poll(clients, process, &mut reader).await;
         // Between the poll and its commit, where a disruption matters most.
@@ -170,7 +185,7 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
     let received = clients.without_foreign(received);
     let mut next = BTreeMap::new();
     for record in &received.records {
-        clients.note_polled(record.partition, record.offset);
+        clients.note_polled_by_member(record.partition, record.offset);
         next.insert(record.partition, record.offset + 1);
     }
     let event = polled(clients, process, &received);

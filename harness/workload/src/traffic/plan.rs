@@ -11,6 +11,8 @@ use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
 
 use crate::clients::Outgoing;
+use harness_base::keys::Keys;
+use harness_base::payload::Identity;
 use harness_base::seed::{self, Use};
 
 /// What all plans of a run have in common.
@@ -109,6 +111,24 @@ impl Plan {
     pub fn one_each(&mut self) -> Vec<Outgoing> {
         (0..self.spec.partitions)
             .map(|partition| self.message(partition))
+            .collect()
+    }
+
+    /// One tombstone to each partition of a compacted topic.
+    pub fn tombstones(&mut self, keys: Keys, run: u64) -> Vec<Outgoing> {
+        let is_tombstone = |&Outgoing {
+                                partition, value, ..
+                            }: &Outgoing| {
+            keys.update(Identity {
+                run,
+                partition,
+                value,
+            })
+            .is_tombstone
+        };
+        let partitions = 0..self.spec.partitions;
+        partitions
+            .filter_map(|it| std::iter::repeat_with(|| self.message(it)).find(is_tombstone))
             .collect()
     }
 

@@ -123,9 +123,7 @@ pub async fn send(
     batch: &[Outgoing],
 ) -> Kind {
     let topic = &clients.topic;
-    let value = Value::Sending(topic.clone(), invoked(clients, batch));
-    let event = Event::new(process, Kind::Invoke, "send", value);
-    (clients.recorder).record(with_record_keys(clients, batch, event));
+    invoke(clients, process, batch);
     if producer.is_none() {
         match Producer::new(&clients.settings) {
             Ok(fresh) => *producer = Some(fresh),
@@ -209,10 +207,35 @@ pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) 
         .fetch_add(acknowledged, Ordering::Relaxed);
     stats.failed.fetch_add(failed, Ordering::Relaxed);
     stats.unknown.fetch_add(unknown, Ordering::Relaxed);
+    note_refused_codec(clients, &outcome.fates);
     offsets(batch, &outcome.fates)
 }
 
-fn conclude(clients: &Clients, process: Process, batch: &[Outgoing], outcome: &BatchOutcome) {
+pub(super) fn note_refused_codec(clients: &Clients, outcomes: &[DeliveryOutcome]) {
+    let code = rdkafka::types::RDKafkaErrorCode::UnsupportedCompressionType;
+    if [
+        DeliveryOutcome::NotPersisted(code),
+        DeliveryOutcome::Unknown(code),
+    ]
+    .iter()
+    .any(|it| outcomes.contains(it))
+    {
+        clients.was_codec_refused.store(true, Ordering::Relaxed);
+    }
+}
+
+pub(super) fn invoke(clients: &Clients, process: Process, batch: &[Outgoing]) {
+    let value = Value::Sending(clients.topic.clone(), invoked(clients, batch));
+    let event = Event::new(process, Kind::Invoke, "send", value);
+    (clients.recorder).record(with_record_keys(clients, batch, event));
+}
+
+pub(super) fn conclude(
+    clients: &Clients,
+    process: Process,
+    batch: &[Outgoing],
+    outcome: &BatchOutcome,
+) {
     let completed = concluded(clients, batch, outcome);
     let value = Value::Sent(clients.topic.clone(), completed);
     let mut event = Event::new(process, outcome.kind, "send", value);

@@ -72,12 +72,16 @@ pub struct Clients {
     next_process: Arc<AtomicU64>,
     /// By partition, the first offset that no consumer of the main phase has read.
     seen_to: Arc<Vec<AtomicI64>>,
-    /// The same for the verifiable consumers alone.
-    verified_to: Arc<Vec<AtomicI64>>,
+    /// The same for the members of the group alone.
+    group_seen_to: Arc<Vec<AtomicI64>>,
     /// By partition, the highest acknowledged offset plus one.
     acknowledged_to: Arc<Vec<AtomicI64>>,
-    /// By partition, the offset below which records may have been deleted on request.
+    /// By partition, the offset below which records may have been deleted.
     deleted_to: Arc<Vec<AtomicI64>>,
+    /// The members are to leave their group, and stay out of it.
+    pub(crate) is_group_stopped: Arc<AtomicBool>,
+    /// A broker responded with UNSUPPORTED_COMPRESSION_TYPE.
+    pub was_codec_refused: Arc<AtomicBool>,
     control: Arc<Control>,
     /// The name of their group, unless it is the run's main one.
     other_group: Option<String>,
@@ -143,11 +147,13 @@ impl Clients {
             retired: Arc::default(),
             next_process: Arc::new(AtomicU64::new(0)),
             seen_to: from_zero(partitions),
-            verified_to: from_zero(partitions),
+            group_seen_to: from_zero(partitions),
             acknowledged_to: from_zero(partitions),
             deleted_to: from_zero(partitions),
             control: Arc::new(Control::default()),
             other_group: None,
+            is_group_stopped: Arc::default(),
+            was_codec_refused: Arc::default(),
             shared: None,
         }
     }
@@ -159,12 +165,28 @@ impl Clients {
             topic,
             stats: Arc::new(Stats::default()),
             seen_to: from_zero(self.partitions),
-            verified_to: from_zero(self.partitions),
+            group_seen_to: from_zero(self.partitions),
             acknowledged_to: from_zero(self.partitions),
             deleted_to: from_zero(self.partitions),
             control: Arc::new(Control::default()),
             ..self.clone()
         }
+    }
+
+    /// The same for a topic with another number of partitions.
+    pub(crate) fn on_partitions(&self, topic: &str, partitions: i32) -> Self {
+        Self {
+            partitions,
+            ..self.clone()
+        }
+        .on_topic(topic.into())
+    }
+
+    /// A copy that uses the harness's own client, and so can run as a task.
+    pub(crate) fn own(&self) -> Self {
+        let mut own = self.clone();
+        own.settings.library = Library::Own;
+        own
     }
 
     /// A copy with its own stop signal.
@@ -182,7 +204,7 @@ impl Clients {
         Self { control, ..self }
     }
 
-    /// A copy for the members of another group, which commits its offsets in transactions.
+    /// A copy for another group, which may commit its offsets in transactions.
     pub(crate) fn in_group(&self, name: String) -> Self {
         Self {
             other_group: Some(name),
@@ -340,15 +362,15 @@ impl Clients {
         each.map(|to| to.load(Ordering::Relaxed)).collect()
     }
 
-    /// Like [`Clients::note_polled`], for a verifiable consumer.
-    pub(crate) fn note_verified(&self, partition: i32, offset: i64) {
-        advance(&self.verified_to, partition, offset);
+    /// Like [`Clients::note_polled`], for a member of the group.
+    pub(crate) fn note_polled_by_member(&self, partition: i32, offset: i64) {
+        advance(&self.group_seen_to, partition, offset);
         self.note_polled(partition, offset);
     }
 
-    /// By partition, the first offset that no verifiable consumer has read.
-    pub(crate) fn verified_to(&self) -> Vec<i64> {
-        let each = self.verified_to.iter();
+    /// By partition, the first offset that no member of the group has read.
+    pub(crate) fn group_seen_to(&self) -> Vec<i64> {
+        let each = self.group_seen_to.iter();
         each.map(|to| to.load(Ordering::Relaxed)).collect()
     }
 
@@ -357,7 +379,7 @@ impl Clients {
         advance(&self.deleted_to, partition, before - 1);
     }
 
-    /// The first offset of `partition` that no client has deleted.
+    /// The first offset of `partition` that is not known to be deleted.
     pub(crate) fn first_kept(&self, partition: i32) -> i64 {
         let at = usize::try_from(partition).ok();
         let deleted_to = at.and_then(|at| self.deleted_to.get(at));

@@ -77,7 +77,12 @@ pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Cha
 }
 
 /// Applies one change as one recorded operation, and returns whether it was acknowledged.
-async fn apply(clients: &Clients, conn: &mut Conn, step: &TopicState, replicas: i16) -> bool {
+pub(crate) async fn apply(
+    clients: &Clients,
+    conn: &mut Conn,
+    step: &TopicState,
+    replicas: i16,
+) -> bool {
     let process = clients.new_process();
     let event = |kind| Event::new(process, kind, "change-topic", Value::Json(json!(step)));
     clients.recorder.record(event(Kind::Invoke));
@@ -94,7 +99,13 @@ async fn apply(clients: &Clients, conn: &mut Conn, step: &TopicState, replicas: 
             kafka::create_topic(conn, &topic, WITHIN).await
         }
         Some(false) => kafka::delete_topic(conn, name, WITHIN).await,
-        None => kafka::alter_setting(conn, name, (SETTING, &step.settings[SETTING]), WITHIN).await,
+        None => {
+            let (setting, value) = step
+                .settings
+                .first_key_value()
+                .expect("it changes something");
+            kafka::alter_setting(conn, name, (setting, value), WITHIN).await
+        }
     };
     let kind = if done.is_ok() { Kind::Ok } else { Kind::Info };
     clients
@@ -120,7 +131,7 @@ pub async fn inspect(
     loop {
         for (broker, wanted) in std::mem::take(&mut open) {
             clients.recorder.record(event(Kind::Invoke, Json::Null));
-            let response = describe(brokers, broker, &wanted.topic).await;
+            let response = describe(brokers, broker, wanted).await;
             clients.recorder.record(match &response {
                 Ok(state) => event(Kind::Ok, json!(state)),
                 Err(error) => event(Kind::Fail, Json::Null).with_error(Some(error_json(error))),
@@ -149,22 +160,27 @@ pub async fn inspect(
 async fn describe(
     brokers: &Brokers,
     (id, address): (i32, &str),
-    topic: &str,
+    wanted: &TopicState,
 ) -> Result<TopicState, RequestError> {
+    let topic = &wanted.topic;
     let mut conn = brokers.open(address, WITHIN).await?;
     let view = kafka::describe_cluster(&mut conn, Some(topic), WITHIN).await?;
-    let value = kafka::setting_of(&mut conn, topic, SETTING, WITHIN).await?;
+    let (mut settings, usual) = (
+        BTreeMap::new(),
+        wanted.settings.is_empty().then_some(SETTING),
+    );
+    for name in wanted.settings.keys().map(String::as_str).chain(usual) {
+        let value = kafka::setting_of(&mut conn, topic, name, WITHIN).await?;
+        settings.extend(value.map(|value| (name.to_owned(), value)));
+    }
     Ok(TopicState {
         topic: topic.to_owned(),
         exists: Some(!view.partitions.is_empty()),
-        settings: value
-            .map(|value| (SETTING.to_owned(), value))
-            .into_iter()
-            .collect(),
+        settings,
         asked: Some(id.into()),
     })
 }
 
-fn error_json(error: &RequestError) -> Json {
+pub(crate) fn error_json(error: &RequestError) -> Json {
     json!({"code": error.code(), "message": error.to_string()})
 }

@@ -14,7 +14,7 @@ use checker_history::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use serde_json::{Value as Json, json};
 
 use super::Clients;
-use super::producers::{invoked, offsets, with_record_keys};
+use super::producers::{invoked, note_refused_codec, offsets, with_record_keys};
 use super::throttling::Api;
 use crate::clients::{
     BatchOutcome, DeliveryOutcome, Member, Outgoing, TransactionError, TransactionalProducer,
@@ -283,6 +283,7 @@ impl Transaction<'_> {
         self.count();
         let (kind, session) = (self.kind, self.session);
         let clients = &session.clients;
+        note_refused_codec(clients, &self.outcomes);
         let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, &self.outcomes));
         if let Some(polled) = self.polled {
             let micro_ops = [Some(polled), Some(value), self.offsets];

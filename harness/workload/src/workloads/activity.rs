@@ -8,6 +8,7 @@ use harness_kafka::secure::claim::Names;
 use nemesis_core::ApplicationControl;
 
 use super::Context;
+use crate::traffic::Clients;
 
 /// A point in a run, in the order in which the run reaches them. A run that is interrupted or
 /// whose cluster is down may skip some.
@@ -45,6 +46,12 @@ pub trait Activity: Send {
 
     /// The topics that it tried to create, for `run.json`.
     fn created(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Further topics that must recover, and that the final reads and the audit cover. The list is
+    /// complete after [`Stage::Finish`].
+    fn checked_topics(&self) -> Vec<Clients> {
         Vec::new()
     }
 

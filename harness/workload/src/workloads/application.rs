@@ -17,8 +17,8 @@ use harness_kafka::secure::claim::Names;
 use nemesis_core::ApplicationControl;
 use tokio::time::{Instant, sleep};
 
+use super::spec::one_of;
 use super::spec::parse_command;
-use super::transactional::one_of;
 use super::{Activity, Context, Stage, WorkloadSpec};
 use pipeline::{CLIENT_TIMEOUTS, Pipeline};
 use process::Application;

@@ -1,19 +1,22 @@
-//! Activities that any workload can have: a group's committed offsets, and topic changes.
+//! The activities that a workload's flags select, and that of `--change-topics`.
 
 use async_trait::async_trait;
 use harness_base::flag::{Flag, Need};
 use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
+use super::administration::{ADMINISTER, Administration};
 use super::application::Exec;
 use super::compaction::Rereads;
 use super::deletions::{DELETE_RECORDS, Deletions};
+use super::group::Group;
+use super::idle::IdleClients;
 use super::processing::Processing;
-use super::spec::VERIFIABLE_CONSUMER;
-use super::verifiable::CatchUp;
+use super::random_reads::{RANDOM_READS, RandomReads};
+use super::retention::FollowLogStart;
+use super::zombies::Zombies;
 use super::{Activity, Context, Stage, WorkloadSpec};
-use crate::traffic::{committed, topics};
+use crate::traffic::topics;
 
 harness_base::flags! {
     Workload;
@@ -31,8 +34,11 @@ harness_base::flags! {
 #[must_use]
 pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     let mut all: Vec<Box<dyn Activity>> = Vec::new();
+    if spec.zombies {
+        all.push(Box::<Zombies>::default());
+    }
     if spec.has_group() {
-        all.push(Box::new(GroupOffsets));
+        all.push(Box::<Group>::default());
     }
     // It takes a process number even when it is off, and every seed's history counts on that.
     all.push(Box::new(TopicChanges {
@@ -48,38 +54,21 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     if spec.processors() > 0 {
         all.push(Box::<Processing>::default());
     }
-    if spec.flags.text(&VERIFIABLE_CONSUMER).is_some() {
-        all.push(Box::new(CatchUp));
+    all.push(Box::new(FollowLogStart));
+    if spec.has_idle_clients() {
+        all.push(Box::<IdleClients>::default());
+    }
+    if spec.flags.get(&ADMINISTER) {
+        all.push(Box::<Administration>::default());
+    }
+    if spec.flags.get(&RANDOM_READS) {
+        all.push(Box::<RandomReads>::default());
     }
     if spec.command().is_some() {
         all.push(Box::new(Exec::new(spec)));
     }
     all.extend(spec.workload.definition().activity.map(|new| new()));
     all
-}
-
-struct GroupOffsets;
-
-#[async_trait]
-impl Activity for GroupOffsets {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
-        let clients = &context.clients;
-        let deadline = Instant::now() + context.spec.recovery_limit;
-        let give_up = || context.is_interrupted() || Instant::now() >= deadline;
-        match stage {
-            Stage::Setup => match committed::begin(clients, &|| context.is_interrupted()).await {
-                Err(why) if !context.is_interrupted() => anyhow::bail!(why),
-                _ => Ok(None),
-            },
-            Stage::ReadBack => Ok(committed::read_back(clients, &give_up).await.err()),
-            _ => Ok(None),
-        }
-    }
-
-    fn may_create(&self, topic: &str) -> Names {
-        let (topics, groups) = (Vec::new(), vec![committed::group_of(topic)]);
-        Names { topics, groups }
-    }
 }
 
 #[derive(Default)]

@@ -25,9 +25,8 @@ harness_base::flags! {
     /// tombstones. Each key's latest value must stay, and no deleted key may return.
     COMPACTION: Flag<bool> = Flag::switch("compaction")
         .in_hunts(InHunts::CommandLine)
-        .needs(&[Need::FrequentCleaning, Need::NoOddity])
-        // It changes the settings of the brokers' cleaners.
-        .drawn_per_cluster(|draw, rng| {
+        .needs(&[Need::Cleaner, Need::CreateTopics, Need::OwnTopic, Need::NoOddity])
+        .drawn(|draw, rng| {
             draw.switch(&COMPACTION, !draw.is_on(&COMPACTION) && rng.percent(15));
         })
         .in_stream(2);
@@ -108,21 +107,31 @@ async fn reread_until_stopped(clients: &Clients) {
 
 /// Whether compaction has left no record at these offsets, as when they held only tombstones.
 pub(super) async fn has_removed(context: &Context, partition: i32, offsets: Range<i64>) -> bool {
-    let clients = context.consumers.clone();
+    context.spec.compacts() && count(context, partition, offsets).await == (0, true)
+}
+
+/// [`read`] with a new consumer of the run's library.
+pub(super) async fn count(context: &Context, partition: i32, offsets: Range<i64>) -> (u32, bool) {
+    let mut clients = context.clients.group();
+    clients.settings.manners.reset = OffsetReset::Error;
     let library = clients.settings.library;
-    let work = async move { read(&clients, partition, offsets).await == (0, true) };
-    context.spec.compacts() && run_concurrently(library, "reread", work).await
+    let work = async move { read(&clients, partition, offsets).await };
+    run_concurrently(library, "reread", work).await
 }
 
 /// Returns the number of records at these offsets, and whether the read got past them.
 async fn read(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u32, bool) {
     let (process, from) = (
         clients.new_process(),
-        offsets.start.max(clients.first_kept(partition)),
+        offsets
+            .start
+            .max(clients.first_kept(partition))
+            .max(clients.start_of(partition)),
     );
     let Some(mut reader) = assign(clients, process, &[(partition, from)]) else {
         return (0, false);
     };
+    reader.report_ends();
     let (mut records, mut last_progress) = (0, Instant::now());
     while !clients.stopping() && last_progress.elapsed() < SILENCE {
         let received = poll(clients, process, &mut reader, POLL).await;

@@ -3,7 +3,8 @@
 use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
 
 use super::producing::waits_for_all;
-use super::transactional::{PROCESSORS, one_of};
+use super::spec::one_of;
+use super::transactional::{PROCESSORS, has_own_client};
 use super::{SubVia, WorkloadSpec};
 use crate::clients::OffsetReset;
 
@@ -34,27 +35,35 @@ harness_base::flags! {
                 }
             });
 
+    /// At times all members leave their group, its offsets may be rewound, and they join again.
+    /// In between, single members leave and pause, as those of the harness's own client always do.
+    GROUP_CHURN: Flag<bool> = Flag::switch("group-churn")
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::Groups, Need::OwnTopic])
+        .drawn(|draw, rng| {
+            let members = draw.plan.get(&MEMBERS).max(draw.given.get(&MEMBERS));
+            draw.switch(&GROUP_CHURN, members > Some(0) && rng.percent(45));
+        })
+        .in_stream(13);
+
     /// How many of the consumers pause for half a second after each poll.
     SLOW_CONSUMERS: Flag<u32> = Flag::number("slow-consumers", "N", 0, 256).default("0");
-}
 
-harness_base::flags! {
-    Simulation;
-
-    /// Consumers sometimes forget their offset, and look it up by timestamp with ListOffsets.
+    /// The harness's own consumers sometimes forget their offset, and look it up by timestamp.
     SEEK_BY_TIME: Flag<bool> = Flag::switch("seek-by-time")
-        .drawn(|draw, rng| draw.switch(&SEEK_BY_TIME, draw.is_simulated && rng.percent(12)));
+        .drawn(|draw, rng| draw.switch(&SEEK_BY_TIME, has_own_client(draw) && rng.percent(12)));
 
-    /// What a consumer does when its offset is out of range (auto.offset.reset) [default: error].
+    /// What the harness's own consumers do when their offset is out of range (auto.offset.reset)
+    /// [default: error].
     OFFSET_RESET: Optional<OffsetReset> = Flag::choice("offset-reset", "HOW").drawn(|draw, rng| {
-        if draw.is_simulated && waits_for_all(draw) && rng.percent(60) {
+        if has_own_client(draw) && waits_for_all(draw) && rng.percent(60) {
             draw.set(&OFFSET_RESET, OffsetReset::Earliest);
         }
     });
 
-    /// Milliseconds that a consumer's fetch may wait for records [default: 200].
+    /// Milliseconds that a fetch of the harness's own consumers may wait [default: 200].
     FETCH_WAIT: Optional<u64> = Flag::number("fetch-wait", "MS", 1, 60_000).drawn(|draw, rng| {
-        if draw.is_simulated && (draw.theme == Theme::Calm || rng.percent(20)) {
+        if has_own_client(draw) && (draw.theme == Theme::Calm || rng.percent(20)) {
             draw.set(&FETCH_WAIT, rng.log_uniform(1_000, 20_000));
         }
     });

@@ -10,8 +10,8 @@ use harness_kafka::kafka::{Brokers, TransactionVersion};
 use tokio::time::Instant;
 
 use super::{
-    NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
-    WorkloadSpec,
+    GROUP_CHURN, NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, VERIFIABLE_CONSUMER,
+    VERIFIABLE_PRODUCER, WorkloadSpec,
 };
 use crate::clients::Library;
 use crate::sampler::Sampler;
@@ -32,6 +32,8 @@ pub struct Context {
     pub brokers: Arc<Brokers>,
     /// The clients of the topic to which processors write.
     pub(super) output: Option<Clients>,
+    /// The replication factor and the settings with which the topic was created.
+    pub(super) created_with: (i16, Vec<(String, String)>),
     folder: Option<PathBuf>,
     interrupted: Box<dyn Fn() -> bool + Send + Sync>,
 }
@@ -76,6 +78,7 @@ impl Context {
             clients,
             brokers,
             output: None,
+            created_with: (1, Vec::new()),
             folder: None,
             interrupted: Box::new(interrupted),
         }
@@ -85,6 +88,15 @@ impl Context {
     #[must_use]
     pub fn with_output(self, output: Option<Clients>) -> Self {
         Self { output, ..self }
+    }
+
+    /// States how the topic was created, for activities that create others like it.
+    #[must_use]
+    pub fn created_with(self, replicas: i16, settings: Vec<(String, String)>) -> Self {
+        Self {
+            created_with: (replicas, settings),
+            ..self
+        }
     }
 
     /// Sets the run's folder, where a user's programs get their logs.
@@ -192,7 +204,13 @@ impl Context {
                     let task = async move { members::run(&clients, pause, Some(churn)).await };
                     tasks.push(tokio::spawn(task));
                 }
-                (true, _) => threads.push(members::spawn(&clients, number, pause)?),
+                (true, _) => {
+                    let rng = spec
+                        .flags
+                        .get(&GROUP_CHURN)
+                        .then(|| seed::stream(self.seed, Use::Whims, number));
+                    threads.push(members::spawn_with_churn(&clients, number, pause, rng)?);
+                }
                 (false, _) if share.is_empty() => {}
                 (false, Library::Own) => {
                     let task = async move { consumers::run(&clients, &share, pause).await };

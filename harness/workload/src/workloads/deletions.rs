@@ -106,7 +106,10 @@ async fn delete_until_stopped(clients: &Clients, brokers: &Brokers, mut rng: Cha
         if clients.stopping() {
             break;
         }
-        if let Ok(mut conn) = brokers.open(address, WITHIN).await
+        if let Ok(conn) = brokers.open(address, WITHIN).await
+            && let Ok(mut conn) = conn
+                .with_versions(clients.settings.versions().as_ref(), WITHIN)
+                .await
             && let Some((partition, before)) = choose(clients, &mut conn, &mut rng).await
         {
             acknowledged |= delete(clients, &mut conn, partition, before).await;

@@ -59,6 +59,7 @@ harness_base::flags! {
             let (batch, per_second) = match draw.theme {
                 Theme::Calm if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(2, 60)),
                 _ if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(5, 30)),
+                _ if draw.is_secondary => (rng.pick(&[2, 8, 20]), rng.log_uniform(3, 10)),
                 Theme::Requests => (rng.pick(&[4, 8]), rng.log_uniform(40, 100)),
                 _ if rng.percent(15) => (5_000, 1),
                 _ => (rng.pick(&[1, 8, 20]), rng.log_uniform(5, 50)),
@@ -78,7 +79,12 @@ harness_base::flags! {
         .shown(|size| format!("{}..{}", size.start(), size.end()))
         .default("100..10240")
         .shrunk(Shrink::Keep)
-        .drawn(|draw, rng| draw.set(&SIZE, rng.pick(&[100..=200, 100..=4000])));
+        .drawn(|draw, rng| {
+            let usual = rng.pick(&[100..=200, 100..=4000]);
+            // Lengths beyond 16 bits, where the rate leaves room for them.
+            let is_large = *usual.end() > 200 && draw.drawn.get(&RATE) <= Some(8.0);
+            draw.set(&SIZE, if is_large { 100..=150_000 } else { usual });
+        });
 
     /// Extra producers that each send 20 messages to one partition ten times per second, so that
     /// writes are in flight between large batches too.
@@ -90,7 +96,7 @@ harness_base::flags! {
             // leader.
             let partitions = draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs();
             let is_useful = !draw.is_simulated && draw.theme != Theme::Requests && partitions > 1;
-            draw.set(&TRICKLES, if is_useful { partitions } else { 0 });
+            draw.set(&TRICKLES, if is_useful && !draw.is_secondary { partitions } else { 0 });
         });
 
     /// The fraction of the messages in large batches that goes to one partition, which the seed

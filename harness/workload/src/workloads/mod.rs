@@ -4,6 +4,7 @@
 //! their defaults, and may add an [`Activity`]. See `docs/dev/add-a-workload.md`.
 
 mod activity;
+mod administration;
 mod application;
 mod builtin;
 mod compaction;
@@ -11,26 +12,36 @@ mod consuming;
 mod context;
 mod deletions;
 mod existing_topic;
+mod formats;
+mod group;
+mod idle;
 mod load;
 mod processing;
 mod producing;
+mod random_reads;
+mod retention;
 mod spec;
 mod transactional;
 mod verifiable;
+mod zombies;
 
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
 use serde::{Deserialize, Serialize};
 
 pub use activity::{Activity, Stage};
+pub use administration::ADMINISTER;
 pub use application::{EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER, INPUT_RATE};
 pub use builtin::{CHANGE_TOPICS, activities};
 pub use compaction::COMPACTION;
 pub use context::{Context, Workers};
 pub use deletions::DELETE_RECORDS;
 pub use existing_topic::TOPIC;
+pub use idle::{FAST_AGING, IDLE_CLIENTS};
+pub use random_reads::RANDOM_READS;
+pub use retention::has_retention;
 pub use spec::{SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, WorkloadSpec};
-pub use {consuming::*, load::*, producing::*, transactional::*};
+pub use {consuming::*, formats::*, load::*, producing::*, transactional::*};
 
 /// Everything that the harness knows about a workload.
 #[non_exhaustive]

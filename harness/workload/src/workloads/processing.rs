@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use async_trait::async_trait;
 use harness_base::seed::{self, Use};
 use harness_kafka::secure::claim::Names;
@@ -39,10 +39,7 @@ impl Activity for Processing {
         match stage {
             Stage::Setup => {
                 input.require_own_topic(PROCESSORS.name)?;
-                match committed::begin(&input, &|| context.is_interrupted()).await {
-                    Err(why) if !context.is_interrupted() => bail!(why),
-                    _ => {}
-                }
+                context.begin_group(&input, 0).await?;
             }
             Stage::Start => self.start(input.group(), context)?,
             Stage::Recovered => return Ok(self.catch_up(&input, context).await),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use harness_base::flag::{Draw, Flag, InHunts, Need, Optional, Theme};
 
-use super::transactional::TRANSACTIONS;
+use super::transactional::{TRANSACTIONS, has_own_client};
 use crate::clients::Acks;
 
 harness_base::flags! {
@@ -56,23 +56,22 @@ harness_base::flags! {
 
     /// Seconds after which a producer gives up on an unacknowledged message.
     DELIVERY_TIMEOUT: Flag<Duration> = Flag::seconds("delivery-timeout").default("30");
-}
-
-harness_base::flags! {
-    Simulation;
 
     /// Add a producer that is repeatedly replaced by a new instance, while the old instances keep
-    /// sending.
-    ZOMBIES: Flag<bool> = Flag::switch("zombies").drawn(|draw, rng| {
-        draw.switch(&ZOMBIES, draw.is_simulated && is_idempotent(draw) && rng.percent(10));
+    /// sending. It needs the harness's own client.
+    ZOMBIES: Flag<bool> = Flag::switch("zombies").needs(&[Need::Idempotence]).drawn(|draw, rng| {
+        draw.switch(&ZOMBIES, has_own_client(draw) && is_idempotent(draw) && rng.percent(10));
     });
 
-    /// Milliseconds without a response after which a producer retries a batch [default: 4000].
+    /// Milliseconds without a response after which the harness's own producers retry a batch
+    /// [default: 4000].
     REQUEST_TIMEOUT: Optional<u64> = Flag::number("request-timeout", "MS", 50, 60_000)
         .drawn(|draw, rng| {
-            let may_retry = draw.is_simulated && waits_for_all(draw) && draw.theme != Theme::Outage;
-            if may_retry && rng.percent(40) {
-                draw.set(&REQUEST_TIMEOUT, rng.log_uniform(100, 2_000));
+            let may_retry = has_own_client(draw) && waits_for_all(draw);
+            if may_retry && draw.theme != Theme::Outage && rng.percent(40) {
+                // A healthy broker on an object store takes a second.
+                let least = if draw.is_simulated { 100 } else { 1_500 };
+                draw.set(&REQUEST_TIMEOUT, rng.log_uniform(least, 2_000));
             }
         });
 }

@@ -35,6 +35,11 @@ pub(super) fn parse_command(line: &str) -> Result<String, String> {
     program::words(line).map(|_| line.to_owned())
 }
 
+pub(super) fn one_of(text: &str, names: &[&str]) -> Result<String, String> {
+    let known = names.contains(&text).then(|| text.to_owned());
+    known.ok_or_else(|| format!("`{text}` is not one of {}", names.join(", ")))
+}
+
 /// How consumers get their partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -119,13 +124,16 @@ impl WorkloadSpec {
     }
 
     /// What the writers of one topic have in common. The last writer sends the recovery probes, and
-    /// the one before it is the zombie producer, if there is one.
+    /// the one before it is the zombie producer, if there is one. The idle producer precedes it.
     #[must_use]
     pub fn plan_spec(&self, seed: u64, partitions: i32) -> PlanSpec {
         let of_main_phase = self.producers + self.trickles + self.processors();
         PlanSpec {
             seed,
-            writers: of_main_phase + u32::from(self.zombies) + 1,
+            writers: of_main_phase
+                + u32::from(self.has_idle_clients())
+                + u32::from(self.zombies)
+                + 1,
             partitions,
             batch: self.batch as usize,
             bytes: self.size.clone(),

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use harness_base::flag::{Flag, InHunts, Need, Optional, Theme};
+use harness_base::flag::{Draw, Flag, InHunts, Need, Optional, Settings, Theme};
 use harness_kafka::kafka::TransactionVersion::{self, V1, V2};
 
 use super::WorkloadSpec;
+use super::formats::RANDOM_VERSIONS;
+use super::spec::one_of;
 use crate::clients::TRANSACTION_SLACK;
 use crate::traffic::transactions::Variant;
 
@@ -43,10 +45,9 @@ harness_base::flags! {
     CLIENT_LIBRARY: Optional<String> =
         Flag::text("client-library", "NAME", |text| one_of(text, &["librdkafka", "own"]))
             .shown(String::clone)
-            .needs(&[Need::NoOddity])
+            .needs(&[Need::NoOddity, Need::OwnTopic, Need::OwnClient])
             .drawn(|draw, rng| {
-                let has_choice = draw.drawn.get(&TRANSACTION_VERSION) == Some(V1);
-                if has_choice && !draw.is_simulated && rng.percent(25) {
+                if !has_own_client(draw) && rng.percent(25) {
                     draw.set(&CLIENT_LIBRARY, "own".to_owned());
                 }
             });
@@ -88,6 +89,16 @@ harness_base::flags! {
         });
 }
 
+/// Whether the plan so far has the harness's own client.
+pub(super) fn has_own_client(draw: &Draw<'_>) -> bool {
+    let selects = |it: &Settings| {
+        it.get(&TRANSACTION_VERSION) == Some(V2)
+            || it.get(&RANDOM_VERSIONS)
+            || it.get(&CLIENT_LIBRARY).is_some_and(|name| name == "own")
+    };
+    draw.is_simulated || selects(&draw.plan) || selects(draw.given)
+}
+
 const ALL: &str = "all";
 const KINDS: [(&str, Variant); 4] = [
     ("poll", Variant::Poll),
@@ -97,11 +108,6 @@ const KINDS: [(&str, Variant); 4] = [
 ];
 /// Short enough for several transactions to time out in a run.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
-
-pub(super) fn one_of(text: &str, names: &[&str]) -> Result<String, String> {
-    let known = names.contains(&text).then(|| text.to_owned());
-    known.ok_or_else(|| format!("`{text}` is not one of {}", names.join(", ")))
-}
 
 fn parse_version(text: &str) -> Result<TransactionVersion, String> {
     one_of(text, &["1", "2"]).map(|text| if text == "1" { V1 } else { V2 })
@@ -131,7 +137,9 @@ impl WorkloadSpec {
     /// Whether the flags select the harness's own client, even on a real cluster.
     #[must_use]
     pub fn asks_for_own_client(&self) -> bool {
-        self.flags.text(&CLIENT_LIBRARY) == Some("own") || self.transaction_version() == Some(V2)
+        self.flags.text(&CLIENT_LIBRARY) == Some("own")
+            || self.flags.get(&RANDOM_VERSIONS)
+            || self.transaction_version() == Some(V2)
     }
 
     /// The producers' `transaction.timeout.ms`.

@@ -13,20 +13,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use harness_base::program::Program;
 use nemesis_core::Client;
-use tokio::time::{Instant, sleep};
 
 use super::spec::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};
-use super::{Activity, Context, Stage, Workers, WorkloadSpec};
+use super::{Context, Workers, WorkloadSpec};
 use crate::clients::expect_ready;
 use crate::traffic::{Clients, threads};
 use client::{Launcher, Reports};
 
 /// Before a program that ended is started again.
 const BACKOFF: Duration = Duration::from_millis(500);
-const RANGES_WITHIN: Duration = Duration::from_secs(15);
 
 impl WorkloadSpec {
     /// Whether other programs produce or consume, so that payloads must be in their format.
@@ -34,45 +31,6 @@ impl WorkloadSpec {
     pub fn has_verifiable_clients(&self) -> bool {
         let mut flags = [&VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER].into_iter();
         flags.any(|flag| self.flags.text(flag).is_some())
-    }
-}
-
-/// The final reads are the harness's own, so only this shows that the programs can consume.
-pub(super) struct CatchUp;
-
-#[async_trait]
-impl Activity for CatchUp {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
-        let (clients, limit) = (&context.consumers, context.spec.recovery_limit);
-        if stage != Stage::Recovered {
-            return Ok(None);
-        }
-        // An acknowledged offset may be lost or deleted, which is for the checker to judge.
-        let ranges = context.sampler(clients).ranges(RANGES_WITHIN).await;
-        let ends = Vec::from_iter(
-            (0..)
-                .zip(clients.acknowledged_to())
-                .map(|(partition, end)| {
-                    let (start, high_watermark) = ranges[&partition];
-                    Some(end.min(high_watermark))
-                        .filter(|end| *end > start)
-                        .unwrap_or(0)
-                }),
-        );
-        let (mut seen, mut moved_at) = (clients.verified_to(), Instant::now());
-        while let Some(behind) = seen.iter().zip(&ends).position(|(at, end)| at < end) {
-            if moved_at.elapsed() >= limit || context.is_interrupted() {
-                let (key, at) = (clients.key(behind as i32), seen[behind]);
-                return Ok(Some(format!(
-                    "the verifiable consumers stayed at offset {at} of {key} for {limit:?}"
-                )));
-            }
-            sleep(BACKOFF / 5).await;
-            if seen != clients.verified_to() {
-                (seen, moved_at) = (clients.verified_to(), Instant::now());
-            }
-        }
-        Ok(None)
     }
 }
 

@@ -7,13 +7,11 @@
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{FetchResponse, ProduceRequest};
 
-use crate::kafka::{Batch, batch_of};
+use crate::kafka::{Batch, Stored, batch_of};
 use crate::wire::frame::RequestHead;
 use crate::wire::shapes::{decode, encode};
 
 const FILLER: &[u8] = b"an offset that nobody reads";
-/// The header count that follows the last record's value.
-const NO_HEADERS: u8 = 0;
 
 #[must_use]
 pub fn is_filler(value: &[u8]) -> bool {
@@ -50,11 +48,10 @@ pub fn emptied(head: RequestHead, encoded: &Bytes) -> Option<Bytes> {
 fn without_fillers(mut records: Bytes) -> Bytes {
     let mut kept = BytesMut::with_capacity(records.len());
     while let Some(batch) = Batch::take(&mut records) {
-        let bytes = batch.bytes();
-        let value = bytes.strip_suffix(&[NO_HEADERS]);
-        match value.is_some_and(|value| value.ends_with(FILLER)) {
+        let is_filler = |it: &Stored| it.record.value.as_deref().is_some_and(is_filler);
+        match batch.records().is_some_and(|it| it.iter().any(is_filler)) {
             true => kept.extend_from_slice(&batch.emptied()),
-            false => kept.extend_from_slice(bytes),
+            false => kept.extend_from_slice(batch.bytes()),
         }
     }
     // The last batch may be incomplete.

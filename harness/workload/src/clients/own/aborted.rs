@@ -7,23 +7,22 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
-use kafka_protocol::records::{Record, RecordBatchDecoder};
 
-use harness_kafka::kafka::Batch;
+use harness_kafka::kafka::{Batch, Stored};
 
 /// The type in the key of a control record, after two bytes of version.
 const ABORT: [u8; 2] = [0, 0];
 
 /// One record batch.
-pub(super) struct Decoded {
+pub(crate) struct Decoded {
     pub head: Batch,
     /// The records that an application gets: none of a marker, or of an aborted transaction.
-    pub records: Vec<Record>,
+    pub records: Vec<Stored>,
 }
 
 /// Returns `None` if the records cannot be decoded. A broker may cut off the last of several
 /// batches at the size limit.
-pub(super) fn committed(
+pub(crate) fn committed(
     mut records: Bytes,
     mut aborted: Vec<AbortedTransaction>,
 ) -> Option<Vec<Decoded>> {
@@ -34,15 +33,7 @@ pub(super) fn committed(
         while let Some(begun) = aborted.next_if(|it| it.first_offset <= head.last_offset()) {
             dropped.insert(begun.producer_id.0);
         }
-        // An empty batch may still name a codec, although it has nothing to decompress.
-        let mut records = match head.is_empty() {
-            true => Vec::new(),
-            false => {
-                RecordBatchDecoder::decode(&mut head.bytes().clone())
-                    .ok()?
-                    .records
-            }
-        };
+        let mut records = head.records()?;
         let producer = head.sequence().producer;
         if head.is_control() && records.iter().any(is_abort) {
             dropped.remove(&producer);
@@ -55,14 +46,16 @@ pub(super) fn committed(
     (records.is_empty() || !batches.is_empty()).then_some(batches)
 }
 
-fn is_abort(marker: &Record) -> bool {
-    marker.key.as_ref().and_then(|key| key.get(2..4)) == Some(&ABORT)
+fn is_abort(marker: &Stored) -> bool {
+    marker.record.key.as_ref().and_then(|key| key.get(2..4)) == Some(&ABORT)
 }
 
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use kafka_protocol::records::{Compression, RecordBatchEncoder, RecordEncodeOptions};
+    use kafka_protocol::records::{
+        Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions,
+    };
 
     use super::*;
     use harness_kafka::kafka::batch_of;

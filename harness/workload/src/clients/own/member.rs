@@ -68,7 +68,9 @@ impl OwnMember {
         settings.manners.seeks_by_time = false;
         let coordinator = Coordinator::new(&settings.bootstrap, group, topic, REQUEST_TIMEOUT);
         Self {
-            coordinator: coordinator.requiring_stable(true),
+            coordinator: coordinator
+                .requiring_stable(true)
+                .with_versions(settings.versions()),
             target: (settings.uses_consumer_protocol()).then(ConsumerAssignment::default),
             settings,
             topic: topic.to_owned(),

@@ -3,10 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use harness_kafka::kafka::{Conn, describe_cluster};
+use harness_kafka::kafka::{Conn, RandomVersions, describe_cluster};
+use uuid::Uuid;
+
+use crate::clients::ClientSettings;
 
 /// The timeout for connecting, and for a Metadata request.
 pub const METADATA_TIMEOUT: Duration = Duration::from_millis(1000);
+
+/// The average with random versions.
+const REQUESTS_PER_CONNECTION: u64 = 32;
 
 /// A partition's last known leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,14 +31,19 @@ pub struct ClusterMetadata {
     /// Round-robin index of the broker to query next.
     turn: usize,
     stale: bool,
+    versions: Option<RandomVersions>,
+    /// The id by which the newest versions of Produce and Fetch name the topic.
+    pub topic_id: Option<Uuid>,
 }
 
 impl ClusterMetadata {
     /// Starts with only the bootstrap servers.
     #[must_use]
-    pub fn new(bootstrap: &str, topic: &str) -> Self {
+    pub fn new(settings: &ClientSettings, topic: &str) -> Self {
         Self {
-            bootstrap: bootstrap.split(',').map(str::to_owned).collect(),
+            versions: settings.versions(),
+            topic_id: None,
+            bootstrap: settings.bootstrap.split(',').map(str::to_owned).collect(),
             topic: topic.to_owned(),
             addresses: BTreeMap::new(),
             leaders: BTreeMap::new(),
@@ -54,6 +65,7 @@ impl ClusterMetadata {
         }
         let address = self.bootstrap[self.turn % self.bootstrap.len()].clone();
         self.turn += 1;
+        // In the newest version, since older ones have no leader epochs.
         let query = async {
             let mut conn = Conn::open(&address, METADATA_TIMEOUT).await.ok()?;
             describe_cluster(&mut conn, Some(&self.topic), METADATA_TIMEOUT)
@@ -63,6 +75,7 @@ impl ClusterMetadata {
         let Some(view) = query.await else {
             return false;
         };
+        self.topic_id = view.topic_id.or(self.topic_id);
         for broker in view.brokers {
             self.addresses.insert(broker.id, broker.address);
         }
@@ -96,7 +109,22 @@ impl ClusterMetadata {
     pub fn take(&mut self, id: i32) -> Option<Checkout> {
         let open = self.conns.remove(&id);
         let address = self.addresses.get(&id)?.clone();
-        Some(Checkout { open, address })
+        let versions = self.versions.clone();
+        Some(Checkout {
+            open,
+            address,
+            versions,
+        })
+    }
+
+    /// Checks out a connection to a partition's leader. After a failure, the metadata is stale.
+    pub async fn connect_to_leader(&mut self, partition: i32) -> Option<(Leader, Conn)> {
+        self.refresh().await;
+        self.mark_stale();
+        let leader = self.leader(partition)?;
+        let conn = self.take(leader.id)?.conn().await?;
+        self.stale = false;
+        Some((leader, conn))
     }
 
     /// Checks out a connection to any broker.
@@ -109,7 +137,12 @@ impl ClusterMetadata {
 
     /// Returns a connection to the pool, if it is still usable.
     pub fn give_back(&mut self, id: i32, conn: Option<Conn>) {
-        if let Some(conn) = conn.filter(Conn::usable) {
+        // A new connection draws other versions.
+        let is_kept = self
+            .versions
+            .iter()
+            .all(|it| !it.draw().is_multiple_of(REQUESTS_PER_CONNECTION));
+        if let Some(conn) = conn.filter(|it| it.usable() && is_kept) {
             self.conns.insert(id, conn);
         }
     }
@@ -119,6 +152,7 @@ impl ClusterMetadata {
 pub struct Checkout {
     open: Option<Conn>,
     address: String,
+    versions: Option<RandomVersions>,
 }
 
 impl Checkout {
@@ -126,7 +160,12 @@ impl Checkout {
     pub async fn conn(self) -> Option<Conn> {
         match self.open {
             Some(conn) => Some(conn),
-            None => Conn::open(&self.address, METADATA_TIMEOUT).await.ok(),
+            None => {
+                let conn = Conn::open(&self.address, METADATA_TIMEOUT).await.ok()?;
+                conn.with_versions(self.versions.as_ref(), METADATA_TIMEOUT)
+                    .await
+                    .ok()
+            }
         }
     }
 }

@@ -5,10 +5,11 @@
 //! partitions and a group member, without threads, on the broker's network seam. [`classify`]
 //! decides what an error means for a message, and a test compares that with librdkafka's decisions.
 
-mod aborted;
+pub(crate) mod aborted;
 pub mod classify;
+pub(crate) mod fetching;
 mod member;
-mod metadata;
+pub(crate) mod metadata;
 mod producer;
 mod reader;
 mod sending;
@@ -17,5 +18,6 @@ mod transactions;
 pub use super::settings::SESSION;
 pub use member::OwnMember;
 pub use producer::OwnProducer;
+pub(crate) use producer::encode;
 pub use reader::OwnReader;
 pub(super) use transactions::OwnTransactions;

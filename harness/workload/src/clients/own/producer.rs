@@ -4,28 +4,25 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     InitProducerIdRequest, ProduceRequest, ProduceResponse, ProducerId, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::{
-    Compression, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Record,
-    RecordBatchEncoder, RecordEncodeOptions, TimestampType,
-};
 use tokio::time::{Instant, sleep, timeout_at};
+use uuid::Uuid;
 
 use super::classify::{self, Meaning};
+use super::fetching::WITH_TOPIC_IDS;
 use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
 use super::sending::{Chunk, Completed, Layer, Sending};
 use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing};
-use harness_base::keys;
 use harness_base::payload::Identity;
-use harness_kafka::kafka::{Conn, RequestError, TransactionVersion};
+use harness_base::seed::mix;
+use harness_kafka::kafka::{Batch, Codec, Conn, RequestError, Sequence, TransactionVersion};
 
 /// Largest record batch, in messages and in payload bytes.
 const CHUNK_MESSAGES: usize = 100;
@@ -52,6 +49,7 @@ pub struct OwnProducer {
 #[derive(Clone)]
 struct Requests {
     topic: String,
+    oldest_version: i16,
     acks: Acks,
     options: ClientOptions,
     transactional: Option<(TransactionalId, TransactionVersion)>,
@@ -96,7 +94,7 @@ impl OwnProducer {
     /// Obtains a producer id without sending anything. Returns whether that succeeded.
     pub async fn introduce(&mut self, topic: &str) -> bool {
         let deadline = Instant::now() + self.settings.delivery_timeout;
-        let mut metadata = ClusterMetadata::new(&self.settings.bootstrap, topic);
+        let mut metadata = ClusterMetadata::new(&self.settings, topic);
         let granted = self.granted(&mut metadata, deadline, &|| false).await;
         self.metadata = Some(metadata);
         granted
@@ -112,6 +110,21 @@ impl OwnProducer {
         })
     }
 
+    /// Sends its last batch again with the same sequence numbers, as if the response had been lost.
+    /// The batch has one message for each partition.
+    pub(crate) async fn retry(
+        &mut self,
+        topic: &str,
+        run: u64,
+        batch: &[Outgoing],
+        give_up: &(dyn Fn() -> bool + Send + Sync),
+    ) -> BatchOutcome {
+        for message in batch {
+            *self.sequences.entry(message.partition).or_default() -= 1;
+        }
+        self.send_batch(topic, run, batch, give_up).await
+    }
+
     /// See [`crate::clients::BatchProducer::send_batch`].
     pub async fn send_batch(
         &mut self,
@@ -121,9 +134,8 @@ impl OwnProducer {
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
         let deadline = Instant::now() + self.settings.delivery_timeout;
-        let bootstrap = self.settings.bootstrap.clone();
         let metadata = self.metadata.take();
-        let mut metadata = metadata.unwrap_or_else(|| ClusterMetadata::new(&bootstrap, topic));
+        let mut metadata = metadata.unwrap_or_else(|| ClusterMetadata::new(&self.settings, topic));
         let granted = self.granted(&mut metadata, deadline, give_up).await;
         let mut sending = Sending {
             queues: BTreeMap::new(),
@@ -137,6 +149,7 @@ impl OwnProducer {
             let flights = FuturesUnordered::new();
             let how = Requests {
                 topic: topic.to_owned(),
+                oldest_version: self.settings.oldest_versions().0,
                 acks: self.settings.acks,
                 options: self.settings.manners.clone(),
                 transactional: self.transactional.clone(),
@@ -155,17 +168,18 @@ impl OwnProducer {
 
     /// Reports the refusals that came from a partition's current leader. A deposed one lacks what
     /// its successor has stored, and is right to find a gap.
-    async fn report(&self, refusals: &BTreeMap<i32, i32>, metadata: &mut ClusterMetadata) {
+    async fn report(&self, refusals: &BTreeMap<i32, (i32, &str)>, metadata: &mut ClusterMetadata) {
         if !refusals.is_empty() {
             metadata.refresh_from_all().await;
         }
-        for (partition, broker) in refusals {
+        for (partition, (broker, when)) in refusals {
             if metadata
                 .leader(*partition)
                 .is_some_and(|it| it.id == *broker)
             {
                 let what = format!(
-                    "partition {partition}: the broker rejected a valid producer sequence number"
+                    "partition {partition}: the broker rejected a valid producer sequence \
+                     number{when}"
                 );
                 self.settings
                     .manners
@@ -240,55 +254,66 @@ impl OwnProducer {
     /// One record batch, with the next sequence numbers of its partition.
     fn encode(&mut self, run: u64, partition: i32, batch: &[Outgoing], some: &[usize]) -> Bytes {
         let next = self.sequences.entry(partition).or_default();
-        let (id, epoch) = self.identity.unwrap_or((NO_PRODUCER_ID, NO_PRODUCER_EPOCH));
-        let (created, keys) = (broker::clock::unix_millis(), self.settings.record_keys());
-        let records: Vec<Record> = some
-            .iter()
-            .zip(0_i32..)
-            .map(|(at, number)| {
-                let message = batch[*at];
-                let identity = Identity {
-                    run,
-                    partition,
-                    value: message.value,
-                };
-                let parts = keys::record(keys, identity, message.bytes);
-                let header = |value: Vec<u8>| {
-                    let name = keys::HEADER.to_string_lossy().into_owned();
-                    (name.into(), Some(value.into()))
-                };
-                Record {
-                    transactional: self.transactional.is_some(),
-                    control: false,
-                    delete_horizon: false,
-                    partition_leader_epoch: NO_PARTITION_LEADER_EPOCH,
-                    producer_id: id,
-                    producer_epoch: epoch,
-                    timestamp_type: TimestampType::Creation,
-                    offset: i64::from(number),
-                    // The encoder needs consecutive sequences even without a producer id.
-                    sequence: if id < 0 { number - 1 } else { *next + number },
-                    timestamp: created,
-                    key: parts.key.map(Bytes::from),
-                    value: parts.value.map(Bytes::from),
-                    headers: IndexMap::from_iter(parts.header.map(header)),
-                }
-            })
-            .collect();
+        let first = *next;
         *next += i32::try_from(some.len()).expect("chunks are small");
-        let mut bytes = BytesMut::new();
-        let options = RecordEncodeOptions {
-            version: 2,
-            compression: Compression::None,
-        };
-        RecordBatchEncoder::encode(&mut bytes, &records, &options).expect("plain records encode");
-        bytes.freeze()
+        let sequence = self
+            .identity
+            .map_or(Sequence::NONE, |(producer, epoch)| Sequence {
+                producer,
+                epoch,
+                first,
+            });
+        let messages = Vec::from_iter(some.iter().map(|at| batch[*at]));
+        encode(
+            &self.settings,
+            run,
+            &messages,
+            (sequence, self.transactional.is_some()),
+        )
     }
+}
+
+/// One record batch of these messages, in the run's format.
+pub(crate) fn encode(
+    settings: &ClientSettings,
+    run: u64,
+    messages: &[Outgoing],
+    sequence: (Sequence, bool),
+) -> Bytes {
+    let (now, format) = (broker::clock::unix_millis(), settings.record_format());
+    let record = |&Outgoing {
+                      partition,
+                      value,
+                      bytes,
+                  }| {
+        format.record(
+            Identity {
+                run,
+                partition,
+                value,
+            },
+            bytes,
+            now,
+        )
+    };
+    let turn = messages
+        .first()
+        .map_or(0, |it| mix(it.value.unsigned_abs()));
+    let codec = Codec::NAMED
+        .iter()
+        .find(|it| it.0 == settings.codec(turn as usize));
+    let records = Vec::from_iter(messages.iter().map(record));
+    Batch::encode(
+        &records,
+        sequence,
+        codec.map_or(Codec::None, |it| it.1),
+        now,
+    )
 }
 
 async fn init_producer_id(conn: &mut Conn) -> Option<(i64, i16)> {
     let version = conn
-        .version_of::<InitProducerIdRequest>(INIT_VERSION_MAX)
+        .version_within::<InitProducerIdRequest>(0..=5, INIT_VERSION_MAX)
         .ok()?;
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
@@ -319,7 +344,12 @@ async fn deliver(
                 continue;
             };
             sending.busy.push(broker);
-            flights.push(Box::pin(flight(how.clone(), broker, checkout, layers)));
+            flights.push(Box::pin(flight(
+                (how.clone(), metadata.topic_id),
+                broker,
+                checkout,
+                layers,
+            )));
         }
         let next = timeout_at(Instant::now() + BACKOFF, flights.next());
         match next.await {
@@ -341,10 +371,15 @@ async fn deliver(
 }
 
 /// Pipelines requests to one broker, and collects the responses.
-async fn flight(how: Requests, broker: i32, checkout: Checkout, layers: Vec<Layer>) -> Completed {
+async fn flight(
+    (how, topic_id): (Requests, Option<Uuid>),
+    broker: i32,
+    checkout: Checkout,
+    layers: Vec<Layer>,
+) -> Completed {
     let requests: Vec<_> = layers
         .iter()
-        .map(|layer| produce_request(&how, layer))
+        .map(|layer| produce_request(&how, topic_id, layer))
         .collect();
     let of_layer = |layer: &Layer| layer.iter().map(|(partition, _)| *partition).collect();
     let partitions = layers.iter().map(of_layer).collect();
@@ -357,7 +392,7 @@ async fn flight(how: Requests, broker: i32, checkout: Checkout, layers: Vec<Laye
             };
             (None, vec![Err(unsent); requests.len()])
         }
-        Some(conn) => send_requests(conn, &requests, &how).await,
+        Some(conn) => send_requests(conn, &requests, &how, topic_id.is_some()).await,
     };
     Completed {
         broker,
@@ -372,11 +407,18 @@ async fn send_requests(
     mut conn: Conn,
     requests: &[ProduceRequest],
     how: &Requests,
+    has_topic_id: bool,
 ) -> (Option<Conn>, Vec<Result<ProduceResponse, Meaning>>) {
     let (options, transactional) = (&how.options, how.transactional.as_ref());
-    let newest = transactional.map_or(PRODUCE_VERSION_MAX, |(_, it)| it.produce_version());
+    let newest = WITH_TOPIC_IDS - i16::from(!has_topic_id);
+    let usual = transactional.map_or(PRODUCE_VERSION_MAX, |(_, it)| it.produce_version());
+    let possible = match transactional {
+        None => how.oldest_version..=newest,
+        Some((_, TransactionVersion::V1)) => how.oldest_version..=usual,
+        Some(_) => usual..=newest,
+    };
     let mut responses = Vec::with_capacity(requests.len());
-    let Ok(version) = conn.version_of::<ProduceRequest>(newest) else {
+    let Ok(version) = conn.version_within::<ProduceRequest>(possible, usual) else {
         responses.resize(requests.len(), Err(classify::NO_RESPONSE));
         return (None, responses);
     };
@@ -402,7 +444,11 @@ async fn send_requests(
     (Some(conn), responses)
 }
 
-fn produce_request(how: &Requests, chunks: &[(i32, Bytes)]) -> ProduceRequest {
+fn produce_request(
+    how: &Requests,
+    topic_id: Option<Uuid>,
+    chunks: &[(i32, Bytes)],
+) -> ProduceRequest {
     let partitions = chunks.iter().map(|(partition, records)| {
         PartitionProduceData::default()
             .with_index(*partition)
@@ -410,6 +456,7 @@ fn produce_request(how: &Requests, chunks: &[(i32, Bytes)]) -> ProduceRequest {
     });
     let topic = TopicProduceData::default()
         .with_name(TopicName(StrBytes::from_string(how.topic.clone())))
+        .with_topic_id(topic_id.unwrap_or_default())
         .with_partition_data(partitions.collect());
     let acks = match how.acks {
         Acks::Zero => 0,

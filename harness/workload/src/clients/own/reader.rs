@@ -12,21 +12,20 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::FetchResponse;
+use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::fetching::{self, Session};
 use super::metadata::ClusterMetadata;
 use super::{aborted, classify};
 use crate::clients::{ClientOptions, ClientSettings, OffsetReset, ReadProblem, Received};
 use harness_base::history::Polled;
-use harness_base::{keys, payload};
+use harness_base::record::Format;
 use harness_kafka::kafka::{Conn, OffsetSpec, RequestError, offset_at};
 
-const FETCH_VERSION_MAX: i16 = 12;
 /// The timeout of a fetch, on top of its maximum wait.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1800);
 /// The same without faults to recover from: librdkafka's `socket.timeout.ms`.
@@ -35,7 +34,6 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(60);
 const SEEK_EVERY: u32 = 4;
 const BACKOFF: Duration = Duration::from_millis(50);
 const PARTITION_BYTES: i32 = 1 << 20;
-const READ_COMMITTED: i8 = 1;
 
 /// The fetch state of one partition.
 struct Position {
@@ -62,6 +60,7 @@ struct Completed {
     broker: i32,
     partitions: Vec<i32>,
     conn: Option<Conn>,
+    session: Option<Session>,
     response: Result<FetchResponse, RequestError>,
 }
 
@@ -77,16 +76,21 @@ pub struct OwnReader {
     /// The end of the backoff after an error.
     not_before: Instant,
     fetch_timeout: Duration,
+    format: Format,
+    oldest_version: i16,
+    /// By broker, if it uses fetch sessions.
+    sessions: Option<BTreeMap<i32, Session>>,
 }
 
 impl OwnReader {
     /// Starts to consume each partition at its offset, without blocking.
     #[must_use]
     pub fn start(settings: &ClientSettings, topic: &str, run: u64, from: &[(i32, i64)]) -> Self {
-        let position = |next| Position {
+        let position = |next: i64| Position {
             next,
             at: next,
-            lookup: None,
+            // librdkafka's logical offset for the log start is negative.
+            lookup: (next < 0).then_some(OffsetSpec::Earliest),
             deliveries: 0,
             epoch: -1,
             reported_end: None,
@@ -95,7 +99,7 @@ impl OwnReader {
             last_success: (Instant::now(), None),
         };
         Self {
-            metadata: ClusterMetadata::new(&settings.bootstrap, topic),
+            metadata: ClusterMetadata::new(settings, topic),
             topic: topic.to_owned(),
             run,
             options: settings.manners.clone(),
@@ -104,11 +108,24 @@ impl OwnReader {
             busy: BTreeSet::new(),
             not_before: Instant::now(),
             fetch_timeout: REQUEST_TIMEOUT,
+            format: settings.record_format(),
+            // Unless it is fenced, a deposed leader may rightly call an offset out of range.
+            oldest_version: match settings.manners.reset {
+                OffsetReset::Error => settings.oldest_versions().1,
+                _ => fetching::WITH_DIVERGING_EPOCH,
+            },
+            sessions: settings.versions().map(|_| BTreeMap::new()),
         }
+    }
+
+    /// In a session, a broker does not say that a partition has nothing more.
+    pub(in crate::clients) fn report_ends(&mut self) {
+        self.sessions = None;
     }
 
     pub(in crate::clients) fn await_slow_responses(&mut self) {
         self.fetch_timeout = FINAL_READ_TIMEOUT;
+        self.report_ends();
         // A partition whose leader is learned late waits for that broker's fetch in flight.
         let usual = ClientOptions::default().fetch_wait;
         self.options.fetch_wait = self.options.fetch_wait.min(usual);
@@ -227,11 +244,19 @@ impl OwnReader {
             };
             self.busy.insert(broker);
             let (wait, timeout) = (self.options.fetch_wait, self.fetch_timeout);
-            let request = request(&self.topic, requested, wait);
+            let topic = fetching::topic(&self.topic, self.metadata.topic_id, requested);
+            let (request, oldest) = (fetching::request(vec![topic], wait), self.oldest_version);
+            let mut session = self
+                .sessions
+                .as_mut()
+                .map(|it| it.remove(&broker).unwrap_or_default());
             self.flights.push(Box::pin(async move {
                 let mut conn = checkout.conn().await;
                 let response = match &mut conn {
-                    Some(conn) => fetch(conn, &request, wait + timeout).await,
+                    Some(conn) => {
+                        fetching::fetch(conn, request, (oldest, session.as_mut()), wait + timeout)
+                            .await
+                    }
                     None => Err(RequestError::Unreachable {
                         address: broker.to_string(),
                         why: "no connection".to_owned(),
@@ -241,6 +266,7 @@ impl OwnReader {
                     broker,
                     partitions,
                     conn,
+                    session,
                     response,
                 }
             }));
@@ -250,6 +276,9 @@ impl OwnReader {
     fn take(&mut self, completed: Completed, received: &mut Received) {
         let partitions = completed.partitions;
         self.busy.remove(&completed.broker);
+        if let Some((sessions, session)) = self.sessions.as_mut().zip(completed.session) {
+            sessions.insert(completed.broker, session);
+        }
         self.metadata.give_back(completed.broker, completed.conn);
         self.clear_in_flight(&partitions);
         let response = match completed.response {
@@ -263,6 +292,9 @@ impl OwnReader {
                 return;
             }
         };
+        if response.error_code != 0 {
+            return self.retry(&partitions, classify::code_of(response.error_code));
+        }
         for data in response
             .responses
             .into_iter()
@@ -320,7 +352,7 @@ impl OwnReader {
         position.last_success = (Instant::now(), None);
         let before = position.next;
         let seeks = self.options.seeks_by_time;
-        if !deliver(position, data, (run, seeks), received) {
+        if !deliver(position, data, (run, self.format, seeks), received) {
             self.end(partition, Code::BadMessage, received);
             return;
         }
@@ -361,7 +393,7 @@ impl OwnReader {
 fn deliver(
     position: &mut Position,
     data: PartitionData,
-    (run, seeks): (u64, bool),
+    (run, format, seeks): (u64, Format, bool),
     received: &mut Received,
 ) -> bool {
     let partition = data.partition_index;
@@ -392,16 +424,13 @@ fn deliver(
             continue;
         }
         position.next = record.offset + 1;
-        position.epoch = record.partition_leader_epoch;
-        let header = record.headers.get(keys::HEADER.to_bytes());
-        let header = header.and_then(Option::as_deref);
-        let payload = keys::payload_of(record.key.as_deref(), record.value.as_deref(), header);
-        received.bytes += payload.map_or(0, <[u8]>::len) as u64;
-        let decode = |it| payload::decode(it, run, partition).map_err(|why| why.to_string());
+        position.epoch = record.leader_epoch;
+        let fields = record.record.borrowed();
+        received.bytes += format.payload_of(&fields).map_or(0, <[u8]>::len) as u64;
         received.records.push(Polled {
             partition,
             offset: record.offset,
-            value: payload.map_err(str::to_owned).and_then(decode),
+            value: format.identify(&fields, run, partition),
         });
     }
     // Skip markers, aborted records, and the offsets that compaction removed.
@@ -410,27 +439,4 @@ fn deliver(
     }
     position.at = position.next;
     true
-}
-
-fn request(topic: &str, partitions: Vec<FetchPartition>, wait: Duration) -> FetchRequest {
-    let topic = FetchTopic::default()
-        .with_topic(TopicName(StrBytes::from_string(topic.to_owned())))
-        .with_partitions(partitions);
-    FetchRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
-        .with_min_bytes(1)
-        .with_max_bytes(8 << 20)
-        .with_isolation_level(READ_COMMITTED)
-        .with_session_epoch(-1)
-        .with_topics(vec![topic])
-}
-
-async fn fetch(
-    conn: &mut Conn,
-    request: &FetchRequest,
-    within: Duration,
-) -> Result<FetchResponse, RequestError> {
-    let version = conn.version_of::<FetchRequest>(FETCH_VERSION_MAX)?;
-    conn.request("Fetch", request, version, within).await
 }

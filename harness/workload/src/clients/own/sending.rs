@@ -35,8 +35,9 @@ pub(super) struct Sending {
     pub outcomes: Vec<Option<(DeliveryOutcome, Instant)>>,
     /// Brokers with requests in flight.
     pub busy: Vec<i32>,
-    /// By partition, the broker that refused a batch for its sequence number without good reason.
-    pub refusals: BTreeMap<i32, i32>,
+    /// By partition, the broker that refused a batch for its sequence number without good reason,
+    /// and the circumstances.
+    pub refusals: BTreeMap<i32, (i32, &'static str)>,
     pub is_transactional: bool,
 }
 
@@ -153,13 +154,23 @@ impl Sending {
             // The markers of the previous transaction are still being written.
             meaning.next = Next::Retry;
         }
+        if code == Code::UnknownTopicId {
+            // It stands for UNKNOWN_TOPIC_OR_PARTITION from version 13 on.
+            meaning.next = Next::Retry;
+        }
         // After an earlier chunk was given up, a gap in the sequence is no fault of the broker.
         if code == Code::OutOfOrderSequenceNumber && self.queues.contains_key(&partition) {
             if at > 0 {
                 // Its predecessor was not stored; it will be in sequence once that is retried.
                 meaning.next = Next::Retry;
             } else {
-                self.refusals.insert(partition, broker);
+                let is_retry = self.queues[&partition]
+                    .front()
+                    .is_some_and(|it| it.last_error.is_some());
+                self.refusals.insert(
+                    partition,
+                    (broker, if is_retry { " in a retry" } else { "" }),
+                );
             }
         }
         self.failed(partition, at, meaning, code)

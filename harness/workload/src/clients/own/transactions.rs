@@ -111,7 +111,8 @@ impl OwnTransactions {
     ) -> Result<Self, TransactionError> {
         let within = settings.manners.answer_within.max(RESPONSE_WITHIN_AT_LEAST);
         let mut session = Session {
-            coordinator: TransactionCoordinator::new(&settings.bootstrap, id, topic, within),
+            coordinator: TransactionCoordinator::new(&settings.bootstrap, id, topic, within)
+                .with_versions(settings.versions()),
             identity: (-1, -1),
             transaction_timeout: settings.transaction_timeout(),
             patience: INIT_WITHIN,

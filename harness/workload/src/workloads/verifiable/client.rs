@@ -146,7 +146,7 @@ impl Launcher {
                 let works = self.works.load(Ordering::Acquire);
                 // In a short run, other members may have read everything before this one joined.
                 let is_spare = matches!(client, Client::Consumer { .. })
-                    && clients.verified_to().iter().any(|it| *it > 0);
+                    && clients.group_seen_to().iter().any(|it| *it > 0);
                 // Its output has ended, so it is about to exit.
                 reports.instance.stop(GRACE);
                 match (defect, process.ended().flatten().unwrap_or(KILLED)) {

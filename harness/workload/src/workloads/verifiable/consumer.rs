@@ -117,7 +117,7 @@ fn complete(
     moved: Option<AssignmentChange>,
 ) {
     for record in &records {
-        clients.note_verified(record.partition, record.offset);
+        clients.note_polled_by_member(record.partition, record.offset);
     }
     clients
         .stats

@@ -7,23 +7,23 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_workload::workloads::{Activity, Context, Stage};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::{Activity, Context, Stage};
 use harness_base::history::{Event, Kind, Process, Value};
-use harness_workload::clients::own::OwnProducer;
-use harness_workload::clients::{BatchOutcome, Outgoing};
-use harness_workload::traffic::Clients;
-use harness_workload::traffic::plan::Plan;
-use harness_workload::traffic::producers;
+use crate::clients::own::OwnProducer;
+use crate::clients::{BatchOutcome, Outgoing};
+use crate::traffic::Clients;
+use crate::traffic::plan::Plan;
+use crate::traffic::producers;
 
 const PAUSE: Duration = Duration::from_millis(700);
 
 /// `--zombies`.
 #[derive(Default)]
-pub struct Zombies(Option<(watch::Sender<bool>, tokio::task::JoinHandle<()>)>);
+pub(super) struct Zombies(Option<(watch::Sender<bool>, tokio::task::JoinHandle<()>)>);
 
 #[async_trait]
 impl Activity for Zombies {

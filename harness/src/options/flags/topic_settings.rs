@@ -1,0 +1,60 @@
+//! The topic settings that a hunt draws: those that age a log within a run, and those by which a
+//! broker rewrites batches.
+
+use harness_base::flag::Draw;
+use harness_base::rng::Rng;
+use harness_workload::workloads::{COMPACTION, PARTITIONS, PROCESSORS, RATE, SIZE};
+
+/// The least `segment.bytes` of Apache Kafka 4.
+const SEGMENT_BYTES: u64 = 1 << 20;
+
+pub(super) fn draw(draw: &Draw<'_>, rng: &mut Rng) -> Vec<(&'static str, String)> {
+    let (mut numbers, mut settings) = (Vec::new(), Vec::new());
+    let (is_compacted, fault_ms) = (draw.is_on(&COMPACTION), draw.speed.failover_ms * 2);
+    let rolls = is_compacted || rng.percent(35);
+    if rolls {
+        // Each roll of each replica syncs several files, which must not starve a real cluster.
+        let partitions = u64::from(draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs());
+        let segment_ms = match draw.is_simulated {
+            true => rng.log_uniform(50, 1_000),
+            false => rng.log_uniform(600, 1_000) * partitions.min(5),
+        };
+        numbers.push(("segment.ms", segment_ms));
+        if is_compacted && segment_ms > 1_000 {
+            numbers.push(("max.compaction.lag.ms", segment_ms));
+        }
+    }
+    if is_compacted {
+        numbers.push(("delete.retention.ms", rng.log_uniform(100, fault_ms)));
+    }
+    // Processors must read every message.
+    let may_expire = rolls && draw.plan.get(&PROCESSORS) + draw.given.get(&PROCESSORS) == 0;
+    if may_expire && rng.percent(if is_compacted { 15 } else { 55 }) {
+        // With the shorter ones, a follower that is away falls behind the log start offset.
+        let kept_ms = rng.log_uniform(1_500, fault_ms * 4);
+        let size = draw.drawn.get(&SIZE);
+        let per_second = draw.drawn.get(&RATE).unwrap_or(100.0) as u64
+            * (size.start() * size.end()).isqrt() as u64;
+        numbers.push(rng.pick(&[
+            ("retention.ms", kept_ms),
+            ("retention.bytes", per_second * kept_ms / 1_000),
+        ]));
+        settings.extend(is_compacted.then_some(("cleanup.policy", "compact,delete")));
+    }
+    if rng.percent(8) {
+        numbers.push(("segment.bytes", SEGMENT_BYTES));
+    }
+    if rng.percent(8) {
+        settings.push((
+            "compression.type",
+            rng.pick(&["uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+        ));
+    }
+    if rng.percent(8) {
+        settings.push(("message.timestamp.type", "LogAppendTime"));
+    }
+    let numbers = numbers.into_iter().map(|(name, it)| (name, it.to_string()));
+    numbers
+        .chain(settings.into_iter().map(|(name, it)| (name, it.to_owned())))
+        .collect()
+}

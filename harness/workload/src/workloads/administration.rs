@@ -1,0 +1,225 @@
+//! `--administer`: changes topics and a group that hold data, and then uses them.
+//!
+//! The changes are made during the faults, so that some brokers miss them. The use waits until all
+//! brokers know of them: one that is cut off rightly goes on serving a deleted topic.
+
+mod changes;
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use async_trait::async_trait;
+use harness_base::flag::{Flag, InHunts, Need};
+use harness_base::payload;
+use harness_base::seed::activity_stream;
+use harness_kafka::secure::claim::Names;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use super::{Activity, Context, RANDOM_READS, Stage, WorkloadSpec};
+use crate::clients::own::OwnProducer;
+use crate::traffic::plan::Plan;
+use crate::traffic::random_reads::RandomReader;
+use crate::traffic::{Clients, committed, multi_topic, producers, topics};
+use changes::{Administrator, GROWN_TO, PARTITIONS, RECREATED_WITH, WITHIN, names};
+
+harness_base::flags! {
+    Workload;
+
+    /// During the faults, change the topic's settings and elect its preferred leaders. Add
+    /// partitions to a second topic with data, and delete and re-create a third, and a group. All
+    /// are used and checked afterwards.
+    ADMINISTER: Flag<bool> = Flag::switch("administer")
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::CreateTopics, Need::OwnTopic, Need::OwnClient, Need::NoOddity])
+        .drawn(|draw, rng| draw.switch(&ADMINISTER, rng.percent(15)))
+        .in_stream(17);
+}
+
+/// The messages in each partition before the changes.
+const MESSAGES: usize = 5;
+const AGAIN: Duration = Duration::from_millis(200);
+
+impl WorkloadSpec {
+    /// Whether the run relies on `__consumer_offsets`.
+    #[must_use]
+    pub fn commits_offsets(&self) -> bool {
+        self.has_group()
+            || self.processors() > 0
+            || self.has_idle_clients()
+            || self.flags.get(&ADMINISTER)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Administration {
+    administrator: Option<Administrator>,
+    running: Option<JoinHandle<Administrator>>,
+    created: Vec<String>,
+    /// The topics whose messages are in the history.
+    topics: Vec<(Clients, Plan)>,
+}
+
+#[async_trait]
+impl Activity for Administration {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        match stage {
+            Stage::Setup => self.set_up(context).await?,
+            Stage::Start => {
+                self.running = self.administrator.take().map(|it| tokio::spawn(it.run()))
+            }
+            Stage::Finish => {
+                if let Some(task) = self.running.take() {
+                    return Ok(self.finish(task.await?, context).await);
+                }
+            }
+            Stage::ReadBack => return Ok(self.read_back(context).await),
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    fn may_create(&self, topic: &str) -> Names {
+        let (topics, group) = names(topic);
+        Names {
+            topics: topics.into(),
+            groups: vec![group],
+        }
+    }
+
+    fn created(&self) -> Vec<String> {
+        self.created.clone()
+    }
+
+    fn checked_topics(&self) -> Vec<Clients> {
+        self.topics.iter().map(|it| it.0.clone()).collect()
+    }
+}
+
+fn plan(context: &Context) -> Plan {
+    Plan::new(&context.spec.plan_spec(context.seed, GROWN_TO), 0)
+}
+
+impl Administration {
+    async fn set_up(&mut self, context: &Context) -> anyhow::Result<()> {
+        let mut administrator =
+            Administrator::new(context, activity_stream(context.seed, ADMINISTER.name));
+        let (topics, group) = names(&context.clients.topic);
+        for name in &topics {
+            self.created.push(name.clone());
+            let topic = administrator.topic(name, PARTITIONS);
+            let created = context.brokers.create_topic(&topic, WITHIN * 3).await;
+            created.with_context(|| format!("--administer cannot create topic {name}"))?;
+        }
+        let [grown, deleted] =
+            topics.map(|it| context.clients.own().on_partitions(&it, PARTITIONS));
+        for clients in [&grown, &deleted] {
+            await_metadata(context, clients)
+                .await
+                .map_or(Ok(()), |why| Err(anyhow::anyhow!(why)))?;
+        }
+        let (mut plan, give_up) = (plan(context), || context.is_interrupted());
+        let batch = Vec::from_iter(
+            (0..MESSAGES)
+                .flat_map(|_| 0..PARTITIONS)
+                .map(|it| plan.message(it)),
+        );
+        producers::send(&grown, grown.new_process(), &mut None, &batch).await;
+        // These are in no history, so a consumer that gets one reports it.
+        let run = payload::of_deleted_topic(deleted.run);
+        OwnProducer::new(&deleted.settings)
+            .send_batch(&deleted.topic, run, &batch, &give_up)
+            .await;
+        let group = grown.in_group(group);
+        let has_groups = committed::begin_at(&group, MESSAGES as i64, &give_up)
+            .await
+            .is_ok();
+        administrator.group = has_groups.then_some(group);
+        self.topics.push((grown, plan));
+        self.administrator = Some(administrator);
+        Ok(())
+    }
+
+    /// Makes the changes that are left, and writes to every partition.
+    async fn finish(
+        &mut self,
+        mut administrator: Administrator,
+        context: &Context,
+    ) -> Option<String> {
+        administrator.finish(context).await;
+        let administrator = self.administrator.insert(administrator);
+        let ([grown, recreated], _) = names(&context.clients.topic);
+        let clients = context.clients.own();
+        // A request that was never acknowledged may have taken effect.
+        let views = context.brokers.views(Some(&grown), WITHIN).await;
+        if administrator.has_grown
+            || views
+                .values()
+                .any(|it| it.partitions.len() > PARTITIONS as usize)
+        {
+            self.topics[0].0 = clients.on_partitions(&grown, GROWN_TO);
+        }
+        let recreated = administrator
+            .is_recreated
+            .then(|| clients.on_partitions(&recreated, RECREATED_WITH));
+        for topic in [&self.topics[0].0].into_iter().chain(&recreated) {
+            if let Some(missing) = await_metadata(context, topic).await {
+                return Some(missing);
+            }
+        }
+        self.topics.extend(recreated.map(|it| (it, plan(context))));
+        for _ in 0..2 {
+            multi_topic::send(&context.brokers, &mut self.topics).await;
+        }
+        None
+    }
+
+    async fn read_back(&self, context: &Context) -> Option<String> {
+        let administrator = self.administrator.as_ref()?;
+        if context.spec.flags.get(&RANDOM_READS) {
+            let mut reader = RandomReader::new(
+                &self.checked_topics(),
+                activity_stream(context.seed, ADMINISTER.name),
+            );
+            reader
+                .read_healthy_cluster(&|| context.is_interrupted())
+                .await;
+        }
+        if let Some(group) = &administrator.group
+            && let Some(missing) = context.read_offsets_back(group).await
+        {
+            return Some(missing);
+        }
+        topics::inspect(&context.clients, &context.brokers, &administrator.changed())
+            .await
+            .err()
+    }
+}
+
+/// Waits until every broker lists exactly the topic's partitions, with leaders.
+async fn await_metadata(context: &Context, clients: &Clients) -> Option<String> {
+    let (began, limit) = (Instant::now(), context.spec.recovery_limit);
+    loop {
+        let views = context.brokers.views(Some(&clients.topic), WITHIN).await;
+        let mut listed = context.brokers.ids().into_iter().map(|id| {
+            let partitions = views.get(&id).into_iter().flat_map(|it| &it.partitions);
+            (
+                id,
+                Vec::from_iter(
+                    partitions
+                        .filter(|it| it.1.leader.is_some())
+                        .map(|it| *it.0),
+                ),
+            )
+        });
+        let (id, listed) = listed.find(|it| !it.1.iter().copied().eq(0..clients.partitions))?;
+        if began.elapsed() >= limit || context.is_interrupted() {
+            return Some(format!(
+                "topic {} was given {} partitions, but after {limit:?} broker {id} lists leaders \
+                 for {listed:?}",
+                clients.topic, clients.partitions
+            ));
+        }
+        sleep(AGAIN).await;
+    }
+}

@@ -1,0 +1,62 @@
+//! The flags that vary what is on the wire: the fields of records, codecs and request versions.
+
+use harness_base::flag::{Flag, InHunts, Need, Optional};
+
+use super::WorkloadSpec;
+use super::spec::one_of;
+use crate::clients::ClientSettings;
+
+const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+
+harness_base::flags! {
+    Workload;
+
+    /// Send null, empty and large keys and values, repeated, empty and null headers, and unordered
+    /// timestamps. Consumers compare every field.
+    RANDOM_RECORDS: Flag<bool> = Flag::switch("random-records")
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::OwnTopic, Need::RecordBatches])
+        .drawn(|draw, rng| draw.switch(&RANDOM_RECORDS, rng.percent(40)))
+        .in_stream(10);
+
+    /// The codecs that producers use in turn: none, gzip, snappy, lz4, zstd [default: none].
+    COMPRESSION: Optional<String> = Flag::text("compression", "CODEC,..", parse_codecs)
+        .shown(String::clone)
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::OwnTopic, Need::OwnClient])
+        .drawn(|draw, rng| {
+            let codecs = rng.some(&CODECS, 1..=4).join(",");
+            if rng.percent(25) && codecs != "none" {
+                draw.set(&COMPRESSION, codecs);
+            }
+        })
+        .in_stream(11);
+
+    /// Draw the version of each API for each connection, from the range that the broker advertises,
+    /// and use fetch sessions. This selects the harness's own client.
+    RANDOM_VERSIONS: Flag<bool> = Flag::switch("random-versions")
+        .in_hunts(InHunts::CommandLine)
+        .needs(&[Need::OwnTopic, Need::OwnClient])
+        .drawn(|draw, rng| draw.switch(&RANDOM_VERSIONS, rng.percent(30)))
+        .in_stream(12);
+}
+
+fn parse_codecs(list: &str) -> Result<String, String> {
+    (list.split(',')).try_for_each(|codec| one_of(codec.trim(), &CODECS).map(drop))?;
+    Ok(list.to_owned())
+}
+
+impl WorkloadSpec {
+    /// Applies these flags to the clients of a topic with these settings.
+    pub fn set_formats(&self, clients: &mut ClientSettings, seed: u64, topic: &[(String, String)]) {
+        let codecs = self.flags.text(&COMPRESSION);
+        codecs.inspect(|it| clients.use_codecs(it));
+        if self.flags.get(&RANDOM_RECORDS) {
+            clients.use_random_records();
+        }
+        if self.flags.get(&RANDOM_VERSIONS) {
+            let mut named = topic.iter().map(|it| it.1.as_str()).chain(codecs);
+            clients.use_random_versions(seed, named.any(|it| it.contains("zstd")));
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The consumer group as a whole: its first offsets, `--group-churn`, its catching up after the
+//! faults, and its offsets at the end.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use checker_history::observation::NOTE;
+use harness_base::seed::activity_stream;
+use harness_kafka::secure::claim::Names;
+use rand::Rng as _;
+use rand_chacha::ChaCha8Rng;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use super::{Activity, Context, GROUP_CHURN, Stage, VERIFIABLE_CONSUMER, compaction};
+use crate::traffic::{Clients, committed};
+
+const AGAIN: Duration = Duration::from_millis(100);
+/// The group is stopped for at most this many pauses, in which its members have to leave.
+const ATTEMPTS: u32 = 8;
+const PAUSE: Duration = Duration::from_millis(500);
+/// The most offsets by which it is rewound.
+const REWOUND_MAX: i64 = 200;
+
+#[derive(Default)]
+pub(super) struct Group {
+    churn: Option<JoinHandle<()>>,
+}
+
+#[async_trait]
+impl Activity for Group {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        match stage {
+            Stage::Setup => context.begin_group(&context.clients, 0).await?,
+            Stage::Start if context.spec.flags.get(&GROUP_CHURN) => {
+                let rng = activity_stream(context.seed, GROUP_CHURN.name);
+                self.churn = Some(tokio::spawn(churn(context.producers.own(), rng)));
+            }
+            Stage::Stop => {
+                if let Some(task) = self.churn.take() {
+                    task.await?;
+                }
+            }
+            Stage::Recovered => return Ok(catch_up(context).await),
+            Stage::ReadBack => return Ok(context.read_offsets_back(&context.clients).await),
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    fn may_create(&self, topic: &str) -> Names {
+        let (topics, groups) = (Vec::new(), vec![committed::group_of(topic)]);
+        Names { topics, groups }
+    }
+}
+
+impl Context {
+    /// Commits a group's first offsets, `ahead` of the start of each partition.
+    pub(super) async fn begin_group(&self, group: &Clients, ahead: i64) -> anyhow::Result<()> {
+        match committed::begin_at(group, ahead, &|| self.is_interrupted()).await {
+            Err(why) if !self.is_interrupted() => anyhow::bail!(why),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records a group's offsets, or says why they cannot be fetched.
+    pub(super) async fn read_offsets_back(&self, group: &Clients) -> Option<String> {
+        let deadline = Instant::now() + self.spec.recovery_limit;
+        let give_up = || self.is_interrupted() || Instant::now() >= deadline;
+        committed::read_back(group, &give_up).await.err()
+    }
+}
+
+async fn churn(clients: Clients, mut rng: ChaCha8Rng) {
+    let mut coordinator = committed::coordinator(&clients);
+    let partitions = Vec::from_iter(0..clients.partitions);
+    while !clients
+        .wait(Duration::from_millis(rng.random_range(2_000..9_000)))
+        .await
+    {
+        clients.is_group_stopped.store(true, Ordering::Relaxed);
+        let by = rng
+            .random_bool(0.6)
+            .then(|| rng.random_range(1..=REWOUND_MAX));
+        for _ in 0..ATTEMPTS {
+            let (false, Some(by)) = (clients.wait(PAUSE).await, by) else {
+                break;
+            };
+            let offsets = coordinator.committed(&partitions).await.unwrap_or_default();
+            let rewound = Vec::from_iter(offsets.into_iter().filter_map(|(partition, offset)| {
+                Some((
+                    partition,
+                    (offset? - by)
+                        .max(clients.first_kept(partition))
+                        .min(offset?),
+                ))
+            }));
+            if !rewound.is_empty()
+                && committed::reset(&clients, &mut coordinator, &rewound)
+                    .await
+                    .is_ok()
+            {
+                break;
+            }
+        }
+        clients.is_group_stopped.store(false, Ordering::Relaxed);
+    }
+}
+
+/// Waits until the members have polled what was acknowledged, and says where they stay if they do
+/// not. The final reads bypass the group, so only this shows that it still works.
+async fn catch_up(context: &Context) -> Option<String> {
+    let (clients, limit) = (&context.consumers, context.spec.recovery_limit);
+    let is_verifiable = context.spec.flags.text(&VERIFIABLE_CONSUMER).is_some();
+    let (mut ends, began) = (clients.acknowledged_to(), Instant::now());
+    let (mut seen, mut moved_at) = (clients.group_seen_to(), began);
+    // Slow members that keep moving need not hold up the run.
+    while !context.is_interrupted() && (is_verifiable || moved_at < began + limit) {
+        let mut each = (0..).zip(seen.iter().zip(&mut ends));
+        let (partition, (&at, end)) = each.find(|(_, (at, end))| **at < **end)?;
+        let key = clients.key(partition);
+        if clients.first_kept(partition) >= *end {
+            let note = format!(
+                "{key} was emptied before the group had read it, so its progress was not checked."
+            );
+            clients.recorder.observe(NOTE, note);
+            *end = at;
+        } else if moved_at.elapsed() >= limit {
+            // Those records may be lost or removed, which is for the checker to judge.
+            if compaction::count(context, partition, at..*end).await.0 > 0 {
+                let who = match is_verifiable {
+                    true => "the verifiable consumers".to_owned(),
+                    false => format!("the members of group {}", clients.group_name()),
+                };
+                return Some(format!(
+                    "{who} stayed at offset {at} of {key} for {limit:?}"
+                ));
+            }
+            *end = at;
+        }
+        sleep(AGAIN).await;
+        if seen != clients.group_seen_to() {
+            (seen, moved_at) = (clients.group_seen_to(), Instant::now());
+        }
+    }
+    None
+}
