@@ -285,8 +285,8 @@ impl Transaction<'_> {
         let clients = &session.clients;
         note_refused_codec(clients, &self.outcomes);
         let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, &self.outcomes));
-        if let Some(polled) = self.polled {
-            let micro_ops = [Some(polled), Some(value), self.offsets];
+        if self.polled.is_some() || self.offsets.is_some() {
+            let micro_ops = [self.polled, Some(value), self.offsets];
             value = Value::concat(&Vec::from_iter(micro_ops.into_iter().flatten()));
         }
         let (unanswered, is_gone) = match &mut session.producer {
