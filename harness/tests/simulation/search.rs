@@ -19,6 +19,9 @@ fn ok(dir: &Path, line: &str, code: i32) -> Json {
 fn a_final_read_outlasts_stale_and_late_responses() {
     for plan in [
         include_str!("plans/leader-learned-in-a-long-fetch.toml"),
+        include_str!("plans/restart-at-a-wrong-log-start.toml"),
+        include_str!("plans/log-start-above-a-stale-watermark.toml"),
+        include_str!("plans/seek-over-a-gap-between-epochs.toml"),
         include_str!("plans/late-response-after-a-stale-watermark.toml"),
     ] {
         let dir = tempfile::tempdir().expect("a folder");

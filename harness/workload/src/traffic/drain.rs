@@ -97,6 +97,8 @@ struct Position {
     named: (i64, i64),
     /// All acknowledged offsets are below this.
     acknowledged: i64,
+    /// Where the claim of the read begins.
+    from: i64,
     at: i64,
     /// A broker signalled the end of the partition.
     at_end: bool,
@@ -106,6 +108,8 @@ struct Position {
     overtaken: u32,
     /// The next consumer starts at the log start offset, which may be above `at`.
     from_log_start: bool,
+    /// It has restarted there, and has got nothing since.
+    may_jump: bool,
     /// Others write to the partition, so its end may never be signalled.
     is_shared: bool,
 }
@@ -173,6 +177,8 @@ async fn drain_share(clients: &Clients, ranges: &Ranges, waits: Waits) -> Draine
             let position = Position {
                 named,
                 acknowledged: acknowledged.copied().unwrap_or(0),
+                from: clients.start_of(partition),
+                may_jump: false,
                 at: clients.start_of(partition),
                 at_end: false,
                 problem: None,
@@ -212,7 +218,7 @@ fn begin_where_named(positions: &mut BTreeMap<i32, Position>) -> bool {
     any
 }
 
-/// Moves positions that went out of range below the reported end to the current log start offset,
+/// Moves positions that went out of range with records left to the current log start offset,
 /// and returns whether any moved. Retention may overtake a consumer; the checker judges whether it
 /// was due.
 fn follow_log_start(positions: &mut BTreeMap<i32, Position>) -> bool {
@@ -220,9 +226,11 @@ fn follow_log_start(positions: &mut BTreeMap<i32, Position>) -> bool {
     for position in positions.values_mut() {
         let problem = position.problem.as_ref();
         let out_of_range = problem.is_some_and(|it| it.code == "_AUTO_OFFSET_RESET");
-        if out_of_range && position.is_short() && position.overtaken < CATCH_UPS {
+        let lacks_records = position.is_short() || position.at < position.acknowledged;
+        if out_of_range && lacks_records && position.overtaken < CATCH_UPS {
             position.overtaken += 1;
             position.from_log_start = true;
+            position.may_jump = true;
             position.problem = None;
             any = true;
         }
@@ -313,6 +321,11 @@ fn advance(positions: &mut BTreeMap<i32, Position>, received: &Received) -> bool
         let Some(position) = positions.get_mut(&partition) else {
             continue;
         };
+        // The history lacks the log start offset that the consumer was told, which may be wrong.
+        let first = next - i64::from(!at_end);
+        if std::mem::take(&mut position.may_jump) && first > position.at {
+            position.from = first;
+        }
         if next > position.at {
             moved |= !position.is_past_the_run();
             position.at = next;
@@ -345,12 +358,7 @@ fn record_end(
 ) {
     let ranges: Map<String, Json> = positions
         .iter()
-        .map(|(partition, position)| {
-            (
-                clients.key(*partition),
-                json!([clients.start_of(*partition), position.at]),
-            )
-        })
+        .map(|(partition, position)| (clients.key(*partition), json!([position.from, position.at])))
         .collect();
     let short = positions.iter().filter(|(_, at)| at.is_incomplete());
     let short: Vec<String> = short.map(|(one, at)| shortfall(*one, at)).collect();
@@ -375,6 +383,8 @@ mod tests {
         let position = |at, is_shared| Position {
             named: (0, 20),
             acknowledged: 10,
+            from: 0,
+            may_jump: false,
             at,
             at_end: true,
             problem: None,

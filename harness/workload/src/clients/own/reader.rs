@@ -201,6 +201,10 @@ impl OwnReader {
             if let Some(position) = self.positions.get_mut(&partition) {
                 position.lookup = None;
                 position.at = offset;
+                if offset > position.next {
+                    // Skipped offsets of a later epoch would look like a truncation.
+                    position.epoch = -1;
+                }
                 position.next = match lookup {
                     // A reset continues at whatever offset the broker returns.
                     OffsetSpec::Earliest | OffsetSpec::Latest => offset,
