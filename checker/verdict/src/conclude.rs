@@ -469,13 +469,22 @@ fn renewed(history: &History, findings: &Findings) -> Option<String> {
     let mut allowed = findings.allowed();
     let twice = allowed.find(|&(kind, _)| kind == Kind::Duplicate)?.1.total;
     let renewed = history.ops().iter().any(|op| history.renewed(op));
-    renewed.then(|| {
-        let messages = plural(twice, "message is", "messages are");
-        format!(
-            "{messages} duplicated because the producer bumped its epoch after an indeterminate \
-             send. Brokers cannot deduplicate a retry from a new producer epoch."
-        )
-    })
+    let is_idempotent = history
+        .config
+        .get("idempotence")
+        .is_some_and(|it| *it == true);
+    let bumped = "the producer bumped its epoch after an indeterminate send";
+    let deleted = "retention had deleted the first copy before a new leader got the retry";
+    let why = match (renewed, is_idempotent && history.expires_records()) {
+        (true, true) => format!("{bumped}, or {deleted}"),
+        (true, false) => {
+            format!("{bumped}. Brokers cannot deduplicate a retry from a new producer epoch")
+        }
+        (false, true) => deleted.to_owned(),
+        (false, false) => return None,
+    };
+    let messages = plural(twice, "message is", "messages are");
+    Some(format!("{messages} duplicated because {why}."))
 }
 
 /// If nothing was acknowledged, an empty dependency graph is expected and is not the broker's

@@ -5,6 +5,7 @@
 //! if the workload sent it twice (`non-unique-write`), or if its producer's epoch was bumped
 //! (`epoch-bumped`): a broker cannot deduplicate a retry under a new epoch.
 
+use checker_history::{KeyId, Op};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
@@ -98,7 +99,12 @@ fn find(context: &Context, findings: &mut Findings) {
             let message = &key.messages[number as usize];
             let writer = message.writer().map(|writer| facts.history.op(writer));
             let about = About {
-                renewed: writer.is_some_and(|writer| facts.history.renewed(writer)),
+                renewed: writer.is_some_and(|writer| {
+                    facts.history.renewed(writer)
+                        || offsets.iter().nth_back(1).is_some_and(|&earlier| {
+                            may_be_forgotten(context, key.key, writer, earlier)
+                        })
+                }),
                 ..About::from(key.key)
             };
             findings.add(Kind::Duplicate, about, || {
@@ -111,6 +117,26 @@ fn find(context: &Context, findings: &mut Findings) {
             });
         }
     }
+}
+
+/// Whether retention deleted the copy at `offset` during the send, and another broker then took
+/// over. A follower that restarts at the log start offset has no producer state
+/// (`UnifiedLog.truncateFullyAndStartAt`).
+fn may_be_forgotten(context: &Context, key: KeyId, send: &Op, offset: i64) -> bool {
+    if !context.facts.history.expires_records() {
+        return false;
+    }
+    // The responses during the send, and one on either side.
+    let all = &context.watermarks.of(key).answers;
+    let from = all.partition_point(|it| it.completed < send.invoked.seq);
+    let to = all.partition_point(|it| it.completed < send.completed.seq);
+    all[from.saturating_sub(1)..all.len().min(to + 1)]
+        .windows(2)
+        .any(|pair| {
+            let leaders = pair[0].sample.leader.zip(pair[1].sample.leader);
+            leaders.is_some_and(|(old, new)| old != new)
+                && pair.iter().any(|it| it.sample.log_start > Some(offset))
+        })
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
