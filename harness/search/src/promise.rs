@@ -14,6 +14,8 @@ pub struct Facts {
     pub partitions: u32,
     pub replicas: u32,
     pub min_isr: u32,
+    /// That of the internal topics, if the run writes to them and they have their own.
+    pub internal_min_isr: Option<u32>,
     /// Whether a broker syncs a record before it counts as written.
     pub syncs: bool,
     pub has_group: bool,
@@ -29,9 +31,10 @@ impl Facts {
     /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them.
     pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
         let unclean_restarts = |action: &Action| action.unclean_restarts(self.replicas);
+        let min_isr = self.min_isr.min(self.internal_min_isr.unwrap_or(u32::MAX));
         self.syncs
             || !actions.clone().any(|it| it.kind().loses_unsynced())
-            || actions.map(unclean_restarts).sum::<u32>() < self.min_isr
+            || actions.map(unclean_restarts).sum::<u32>() < min_isr
     }
 
     /// Whether the cluster promises to lose no acknowledged write under this plan.
@@ -62,6 +65,11 @@ mod tests {
         let power_loss = Action::PowerLoss { target, torn: true };
         assert!(facts.survives([&power_loss, &pause()].into_iter()));
         assert!(facts.survives([&kill(), &kill(), &kill()].into_iter()));
+        assert!(!facts.survives([&kill(), &power_loss].into_iter()));
+        facts.min_isr = 3;
+        assert!(facts.survives([&kill(), &power_loss].into_iter()));
+        facts.internal_min_isr = Some(2);
+        assert!(facts.survives([&power_loss].into_iter()));
         assert!(!facts.survives([&kill(), &power_loss].into_iter()));
         facts.syncs = true;
         assert!(facts.survives([&kill(), &power_loss].into_iter()));

@@ -93,6 +93,12 @@ impl Subject {
         let is_known = args.runtime() != RuntimeName::External;
         facts.syncs = is_known && args.durability() == DurabilityName::Fsync;
         (facts.has_group, facts.transactions) = (args.has_group(), args.get(&flags::TRANSACTIONS));
+        let uses_coordinators = facts.has_group
+            || facts.transactions
+            || args.get(&flags::IDLE_CLIENTS)
+            || args.get(&flags::ADMINISTER);
+        // The reference broker's internal topics require a majority of three replicas.
+        facts.internal_min_isr = (args.is_our_broker() && uses_coordinators).then_some(2);
         facts.requests = args.requests_of_clients();
         let has_agents = self
             .driver
