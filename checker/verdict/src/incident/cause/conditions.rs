@@ -121,6 +121,17 @@ pub const CORRUPT: Condition = Condition("a record differs from what was sent", 
 pub const REPLICAS_DIVERGE: Condition = Condition("the replicas hold different records", |it| {
     it.in_incident(Kind::ReplicaDivergence)
 });
+pub const ONLY_RECREATED_LOST: Condition = Condition(
+    "only a topic that had been deleted and created again lost partitions",
+    |it| {
+        let lost = it.sources.findings.get(Kind::LostPartition);
+        let mut keys = lost
+            .iter()
+            .flat_map(|found| &found.listed)
+            .map(|one| one.key);
+        keys.all(|key| key.is_some_and(|key| it.history.keys().name(key).contains(".recreated-")))
+    },
+);
 pub const AFTER_RESTART: Condition =
     Condition("it showed only after all brokers were restarted", |it| {
         it.draft.scope.follows_restart
@@ -245,8 +256,12 @@ pub const NEW_WAS_CUT_OFF: Condition = Condition(
             && sends.iter().any(|&(sent, done)| {
                 // A fetch that was waiting when the link was cut can still get its response.
                 let by = sent.time.saturating_sub(100_000_000);
-                it.faults(done, done)
-                    .any(|fault| fault.separates(old, new) && fault.began().time < by)
+                let cuts = |at| it.faults(at, at).filter(|fault| fault.separates(old, new));
+                // One fault may take over from another.
+                cuts(done).any(|last| {
+                    last.began().time < by
+                        || cuts(last.began().seq).any(|first| first.began().time < by)
+                })
             })
     },
 );
@@ -337,6 +352,12 @@ pub const LAGS_LONG: Condition = Condition(
         later.is_some_and(|one| it.faults(it.lead.from.seq, one.to.seq).next().is_none())
     },
 );
+pub const CAUGHT_UP_SOON: Condition = Condition("it lagged for less than 3 s", |it| {
+    it.group
+        .members
+        .iter()
+        .all(|one| one.to.time.saturating_sub(it.lead.to.time) < 3_000_000_000)
+});
 pub const NOT_YET_POLLED: Condition = Condition("no consumer had polled that offset yet", |it| {
     !POLLED_FIRST.1(it)
 });
@@ -372,7 +393,7 @@ pub const CONSUMERS_SKIP: Condition = Condition(
     },
 );
 pub const EQUAL_TIMESTAMP: Condition = Condition(
-    "the record that it passed has exactly the requested timestamp, and the result has not",
+    "the skipped record has exactly the requested timestamp, and the returned one has another",
     |it| {
         it.lead.field("timestamp") == it.lead.field("requested")
             && it.lead.field("returned-timestamp") != it.lead.field("requested")
@@ -398,11 +419,13 @@ pub const BACK_TO_START: Condition = Condition(
             })
     },
 );
-pub const FIRST_ATTEMPT: Condition = Condition("the batch had not been sent before", |it| {
-    !it.lead.details["message"]
-        .as_str()
-        .is_some_and(|text| text.ends_with("in a retry"))
+pub const RETRIED: Condition = Condition("the batch had been sent before", |it| {
+    message_has(it, "in a retry")
 });
+pub const FIRST_ATTEMPT: Condition =
+    Condition("the client did not report the batch as a retry", |it| {
+        !RETRIED.1(it)
+    });
 pub const NO_ERROR_INJECTED: Condition = Condition(
     "no error code was injected, by which a later batch could have overtaken it",
     |it| {
@@ -415,6 +438,9 @@ pub const BOTH_POLLED: Condition = Condition("one consumer polled both copies", 
         .key
         .zip(it.lead.message)
         .is_some_and(|message| polls_twice(it, message))
+});
+pub const UNDER_REPLICATED: Condition = Condition("a partition stayed under-replicated", |it| {
+    message_has(it, "under-replicated")
 });
 pub const TOO_MANY_REPLICAS: Condition = Condition(
     "Metadata lists more replicas than there are brokers",
@@ -474,6 +500,17 @@ pub const LATE_END_TXN: Condition = Condition(
         before_kip_890(it.history)
             && !it.sources.facts.excuses_aborts
             && it.writer().is_some_and(|op| op.transactional)
+            && it
+                .history
+                .nemesis
+                .iter()
+                .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
+    },
+);
+pub const LATE_END_TXN_IN_V2: Condition = Condition(
+    "the transaction version is 2, and a fault had delayed or duplicated EndTxn requests",
+    |it| {
+        *it.setting("transaction-version") == 2
             && it
                 .history
                 .nemesis
@@ -549,6 +586,12 @@ pub const ONLY_BROKER_FAULTS: Condition = Condition(
                 .all(|fault| !fault.is(&["application"]))
     },
 );
+
+fn message_has(it: &Circumstances, part: &str) -> bool {
+    it.lead.details["message"]
+        .as_str()
+        .is_some_and(|text| text.contains(part))
+}
 
 fn is_truncated(it: &Circumstances) -> bool {
     let shorter = [

@@ -47,6 +47,12 @@ const fn candidates(
 const RECORDS: &[Rule] = &[
     cause(
         &[LostPartition],
+        &[AFTER_RESTART, ONLY_RECREATED_LOST],
+        "The deletion or re-creation of the topic is not stored, or not applied when the metadata \
+         is loaded at startup.",
+    ),
+    cause(
+        &[LostPartition],
         &[AFTER_RESTART],
         "The data directory or the metadata does not survive a restart, as on a tmpfs or a volume \
          that is not mounted.",
@@ -293,8 +299,14 @@ const RECORDS: &[Rule] = &[
 const RESPONSES: &[Rule] = &[
     cause(
         WATERMARK,
-        &[OTHER_LEADER, KEPT],
+        &[OTHER_LEADER, KEPT, CAUGHT_UP_SOON],
         "Broker {new} responded to ListOffsets before its high watermark had caught up (KIP-207).",
+    ),
+    candidates(
+        WATERMARK,
+        &[OTHER_LEADER, KEPT],
+        "Broker {new} responded before its high watermark had caught up (KIP-207), or publishes \
+         its high watermark late. If it publishes late, it also shows without faults.",
     ),
     cause(
         WATERMARK,
@@ -349,13 +361,19 @@ const RESPONSES: &[Rule] = &[
     ),
     cause(
         &[SearchSkip],
-        &[EQUAL_TIMESTAMP, NOT_COMPACTED],
+        &[EQUAL_TIMESTAMP, POLLED_LATER],
         "A search by time returns an offset after the first record with that timestamp.",
     ),
     cause(
         &[FetchSkip],
         &[PLAIN_SEND, POLLED_LATER],
         "A Fetch response left out records that the log holds.",
+    ),
+    candidates(
+        &[IntPollSkip],
+        &[COMPACTED],
+        "The cleaner removed a record that it must keep, or a Fetch response left it out. A run \
+         without compaction tells which.",
     ),
     cause(
         &[IntPollSkip],
@@ -371,6 +389,7 @@ const RESPONSES: &[Rule] = &[
     cause(
         &[SequenceRefused],
         &[
+            RETRIED,
             FIRST_LEADER,
             DURING_FAULT,
             NOTHING_DELETED,
@@ -380,7 +399,7 @@ const RESPONSES: &[Rule] = &[
     ),
     candidates(
         &[SequenceRefused],
-        &[],
+        &[RETRIED],
         "The broker remembers too few batches to recognise a retry, had lost the producer's \
          state, or let its first batch be overtaken (KAFKA-15591). The sequence numbers in the \
          broker's log tell which.",
@@ -438,6 +457,17 @@ const TRANSACTIONS: &[Rule] = &[
         &[G1a],
         &[ABORTED, HIDDEN_LATER],
         "A Fetch response had the transaction's records, but did not list it as aborted.",
+    ),
+    cause(
+        &[G1a],
+        &[
+            ABORTED,
+            NEVER_HIDDEN,
+            UNKNOWN_TO_COORDINATOR,
+            LATE_END_TXN_IN_V2,
+        ],
+        "A late EndTxn request committed the producer's next transaction: the end of a \
+         transaction does not raise the epoch (KIP-890).",
     ),
     cause(
         &[G1a],
@@ -524,6 +554,12 @@ const TRANSACTIONS: &[Rule] = &[
         &[],
         "The coordinator gave a member an assignment that is not the one of its generation.",
     ),
+    candidates(
+        &[StaleCommittedOffset],
+        &[RESTART_BETWEEN],
+        "The coordinator acknowledged the commit before it was safe, or loads an older commit \
+         over a newer one. A dump of __consumer_offsets tells which.",
+    ),
     cause(
         &[CommittedOffsetRegression],
         &[OFFSET_RETURNS, RESTART_BETWEEN],
@@ -572,7 +608,7 @@ const RECOVERY: &[Rule] = &[
     ),
     candidates(
         &[NotWhole],
-        &[],
+        &[UNDER_REPLICATED],
         "A replica cannot catch up, is not added to the ISR, or is not running. Its log end \
          offset beside the leader's tells which.",
     ),
