@@ -45,7 +45,7 @@ impl RunOptions {
                 "--workload large-batch sends one batch of --messages, and reads it at once"
             }
             "fast-aging" if external => "only a cluster that the harness starts can be aged",
-            "fast-aging" if self.aging_settings().is_empty() => {
+            "fast-aging" if self.read_target().is_ok() && self.aging_settings().is_empty() => {
                 "its settings are not known for this broker ([aging] in a target file)"
             }
             "group-churn" if !self.has_group() => {

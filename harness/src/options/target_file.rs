@@ -83,6 +83,7 @@ impl RunOptions {
                 !self.get(&flags::BROKER_CONFIG).is_empty(),
                 "settings",
             ),
+            ("--fast-aging", self.get(&flags::FAST_AGING), "settings"),
             ("--durability", !is_default, "durability"),
             ("--secure", self.get(&flags::SECURE), "secure"),
         ] {
