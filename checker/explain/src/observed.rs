@@ -17,6 +17,13 @@ const BEFORE: usize = 8;
 pub fn did(history: &History, op: &Op) -> Option<String> {
     let mut all = history.observations();
     let observed = all.find(|one| one.op.index == op.index)?;
+    // Reads at an offset, a time or an epoch have fields, and no sentence.
+    if observed.message() == observed.kind {
+        return Some(format!(
+            "recorded {}",
+            clip(&observed.value.to_string(), 300)
+        ));
+    }
     Some(format!("observed that {}", clip(observed.message(), 300)))
 }
 

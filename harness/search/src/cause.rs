@@ -199,7 +199,8 @@ fn sentence(points: &[Point], step: Option<(Point, Point)>) -> String {
                 "No moment stands out: without any fault, {} runs fail.",
                 first.rate
             ),
-            _ => "No moment was found: too few branches of this run fail.".to_owned(),
+            Some(_) => "No moment was found: too few variations of this run fail.".to_owned(),
+            None => "No moment was tried.".to_owned(),
         };
     };
     let claim = match is_certain(&to) {

@@ -109,7 +109,7 @@ pub(super) fn report(
                 let sentence = prose(&format!("The schedule is shrunk: {}.", it.sentence()));
                 format!("{sentence}\n\n{faults}")
             }
-            None => "The failure depends on timing, and may need several attempts.".to_owned(),
+            None => "Outside a simulation, the failure may need several attempts.".to_owned(),
         });
     }
     let has = |name: &str| files.iter().any(|file| file.starts_with(name));

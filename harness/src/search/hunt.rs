@@ -194,7 +194,7 @@ impl Hunt<'_> {
         let deadline = self.began + self.args.time;
         let kinds = Vec::from_iter(self.capabilities.kinds.iter().map(|kind| kind.name()));
         self.say(&format!(
-            "hunting for {} from seed {first}, with: {}",
+            "hunting for up to {} from seed {first}, with: {}",
             shown_time(self.args.time),
             kinds.join(", ")
         ));

@@ -1,4 +1,4 @@
-//! `search-skip`: a search by time passed a committed message whose timestamp is high enough.
+//! `search-skip`: a search by time skipped a committed message whose timestamp is high enough.
 //!
 //! The result must be the lowest offset with at least that timestamp, which need not be the nearest
 //! time. A search that finds nothing has passed all that the same broker had reported as readable,
@@ -37,8 +37,8 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: EXCEPTIONS,
     tags: &[Tag::Compaction],
     counted: Counted::Each(
-        "search by time passed a message",
-        "searches by time passed a message",
+        "search by time skipped a message",
+        "searches by time skipped a message",
     ),
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
