@@ -12,12 +12,12 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::{Activity, Context, Stage};
-use harness_base::history::{Event, Kind, Process, Value};
 use crate::clients::own::OwnProducer;
 use crate::clients::{BatchOutcome, Outgoing};
 use crate::traffic::Clients;
 use crate::traffic::plan::Plan;
 use crate::traffic::producers;
+use harness_base::history::{Event, Kind, Process, Value};
 
 const PAUSE: Duration = Duration::from_millis(700);
 
