@@ -19,11 +19,17 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_millis(1500);
 const TRIES: usize = 4;
 
 /// Where our client differs, and why that is harmless.
-const DIFFERENCES: &[(Code, &str)] = &[(
-    Code::UnknownProducerId,
-    "librdkafka goes on with the next epoch of its id (KIP-360) and sends the message again; ours \
+const DIFFERENCES: &[(Code, &str)] = &[
+    (
+        Code::UnknownProducerId,
+        "librdkafka goes on with the next epoch of its id (KIP-360) and sends the message again; ours \
      gives it up, and the workload goes on with another producer",
-)];
+    ),
+    (
+        Code::UnknownTopicId,
+        "ours names topics by id from Produce version 13 on, where this error is retriable",
+    ),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Repeated {
