@@ -22,12 +22,12 @@ const TRIES: usize = 4;
 const DIFFERENCES: &[(Code, &str)] = &[
     (
         Code::UnknownProducerId,
-        "librdkafka goes on with the next epoch of its id (KIP-360) and sends the message again; ours \
-     gives it up, and the workload goes on with another producer",
+        "librdkafka goes on with the next epoch of its id (KIP-360) and sends the message again; \
+         ours gives it up, and the workload goes on with another producer",
     ),
     (
         Code::UnknownTopicId,
-        "ours names topics by id from Produce version 13 on, where this error is retriable",
+        "ours names topics by id from Produce version 13 on, and so retries this error",
     ),
 ];
 
