@@ -97,8 +97,8 @@ fn find(
             }
             let was_fetched = full_read.asked_on || !ends.lag(key.key);
             // Retention may overtake a high watermark that lags. `wrong-log-start` judges that.
-            let has_expired =
-                expires && watermarks.of(key.key).log_start > Some(offset) && ends.lag(key.key);
+            let lags = ends.lag(key.key) || full_read.drain.to > offset;
+            let has_expired = expires && watermarks.of(key.key).log_start > Some(offset) && lags;
             if has_expired
                 || !was_fetched
                 || ends.delivered_since(full_read.invoked, key.key, number)
