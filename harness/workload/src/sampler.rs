@@ -16,7 +16,6 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::traffic::drain::Ranges;
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 use harness_base::threads::lock;
 use harness_kafka::kafka::{Brokers, PartitionOffsets};
@@ -30,6 +29,9 @@ const BACKOFF: Duration = Duration::from_millis(1000);
 /// A search by time looks this far back, where open transactions have their records.
 const SEARCHED_MS: i64 = 100;
 const METRICS_EVERY: Duration = Duration::from_millis(1000);
+
+/// Each partition's log start offset and high watermark, according to its leader.
+pub type Ranges = BTreeMap<i32, (i64, i64)>;
 
 /// Samples the offsets of one topic's partitions.
 #[derive(Clone)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use checker_history::observation::BROKER_UNAVAILABLE;
 use futures_util::future::join_all;
 use harness_workload::clients::Library;
-use harness_workload::traffic::drain::{Waits, drain};
+use harness_workload::traffic::drain::{Waits, drain_sampled};
 use harness_workload::workloads::{Context, Stage};
 use serde_json::json;
 use tokio::time::Instant;
@@ -110,7 +110,14 @@ impl Run<'_> {
                 named,
                 acknowledged,
             };
-            let drained = drain(&clients, &ranges, workload.spec.consumers, waits).await;
+            let drained = drain_sampled(
+                &clients,
+                &ranges,
+                workload.spec.consumers,
+                waits,
+                Some(&sampler),
+            )
+            .await;
             // A tail that is still missing from the high watermarks now is lost, not late.
             sampler.ranges(OFFSETS_WITHIN).await;
             (records, bytes) = (records + drained.records, bytes + drained.bytes);

@@ -22,21 +22,19 @@ use super::Clients;
 use super::consumers::{POLL, assign, poll_with_foreign};
 use super::throttling::Api;
 use crate::clients::{OffsetReset, ReadProblem, Received, run_concurrently};
+pub use crate::sampler::Ranges;
+use crate::sampler::Sampler;
 use harness_base::history::{Event, Kind, Process, Value};
 
 /// The most partitions that the error of an incomplete drain lists.
 const LISTED_MAX: usize = 3;
-/// librdkafka's logical offset for the current log start offset.
-const LOG_START: i64 = rdkafka::bindings::RD_KAFKA_OFFSET_BEGINNING as i64;
-/// How often a consumer restarts there, per partition, after retention has overtaken it.
+/// How often a consumer requests the log start offsets again, after retention has overtaken it.
 const CATCH_UPS: u32 = 5;
+const LOG_STARTS_WITHIN: Duration = Duration::from_secs(10);
 /// Settings by which a broker would hold back the end of a log.
 const LINGERING: [&str; 2] = ["fetch.min.bytes", "fetch.wait.max.ms"];
 /// A consumer that is throttled and gets nothing new gives up after this time.
 const THROTTLED_AT_MOST: Duration = Duration::from_secs(120);
-
-/// Each partition's log start offset and high watermark, according to its leader.
-pub type Ranges = BTreeMap<i32, (i64, i64)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drained {
@@ -67,6 +65,18 @@ pub struct Waits {
 
 /// Reads all partitions with `consumers` fresh consumers at once.
 pub async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Waits) -> Drained {
+    drain_sampled(clients, ranges, consumers, waits, None).await
+}
+
+/// Like [`drain`]. A consumer that retention overtakes goes on at the log start offset that
+/// `sampler` records, so that the checker can judge whether the deletion was due.
+pub async fn drain_sampled(
+    clients: &Clients,
+    ranges: &Ranges,
+    consumers: u32,
+    waits: Waits,
+    sampler: Option<&Sampler>,
+) -> Drained {
     let mut clients = clients.clone();
     // A drain must see out-of-range errors, whatever the other consumers' reset policy.
     clients.settings.manners.reset = OffsetReset::Error;
@@ -79,11 +89,9 @@ pub async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Wa
         share.retain(|partition, _| *partition as u32 % consumers == number);
         share
     });
-    let workers = shares.filter(|share| !share.is_empty()).map(|share| {
-        let (library, clients) = (clients.settings.library, clients.clone());
-        let work = async move { drain_share(&clients, &share, waits).await };
-        run_concurrently(library, "drain", work)
-    });
+    let workers = shares
+        .filter(|share| !share.is_empty())
+        .map(|share| drain_share(clients, share, waits, sampler));
     let mut total = Drained::default();
     for drained in join_all(workers).await {
         total.add(drained);
@@ -97,19 +105,11 @@ struct Position {
     named: (i64, i64),
     /// All acknowledged offsets are below this.
     acknowledged: i64,
-    /// Where the claim of the read begins.
-    from: i64,
     at: i64,
     /// A broker signalled the end of the partition.
     at_end: bool,
     /// The error at the current position, if any.
     problem: Option<ReadProblem>,
-    /// How often it was overtaken by the log start.
-    overtaken: u32,
-    /// The next consumer starts at the log start offset, which may be above `at`.
-    from_log_start: bool,
-    /// It has restarted there, and has got nothing since.
-    may_jump: bool,
     /// Others write to the partition, so its end may never be signalled.
     is_shared: bool,
 }
@@ -146,6 +146,13 @@ impl Position {
         self.problem.as_ref().is_some_and(|problem| problem.ends)
     }
 
+    /// Whether it went out of range with records left.
+    fn is_overtaken(&self) -> bool {
+        let problem = self.problem.as_ref();
+        problem.is_some_and(|it| it.code == "_AUTO_OFFSET_RESET")
+            && (self.is_short() || self.at < self.acknowledged)
+    }
+
     /// Whether only foreign records can follow.
     fn is_past_the_run(&self) -> bool {
         self.is_shared && self.at > self.named.1 && self.at >= self.acknowledged
@@ -164,7 +171,12 @@ impl Position {
     }
 }
 
-async fn drain_share(clients: &Clients, ranges: &Ranges, waits: Waits) -> Drained {
+async fn drain_share(
+    clients: &Clients,
+    ranges: Ranges,
+    waits: Waits,
+    sampler: Option<&Sampler>,
+) -> Drained {
     let process = clients.new_process();
     clients.record(process, Kind::Invoke, "drain", Value::Json(Json::Null));
     let acknowledged = clients.acknowledged_to();
@@ -177,23 +189,37 @@ async fn drain_share(clients: &Clients, ranges: &Ranges, waits: Waits) -> Draine
             let position = Position {
                 named,
                 acknowledged: acknowledged.copied().unwrap_or(0),
-                from: clients.start_of(partition),
-                may_jump: false,
                 at: clients.start_of(partition),
                 at_end: false,
                 problem: None,
-                overtaken: 0,
-                from_log_start: false,
                 is_shared: clients.shared.is_some(),
             };
             (partition, position)
         })
         .collect();
-    let mut drained = Drained::default();
-    let mut throttled = read(clients, process, &mut positions, waits, &mut drained).await;
-    while begin_where_named(&mut positions) || follow_log_start(&mut positions) {
-        throttled = read(clients, process, &mut positions, waits, &mut drained).await;
-    }
+    let (mut drained, mut catch_ups) = (Drained::default(), 0..CATCH_UPS);
+    let throttled = loop {
+        let own = clients.clone();
+        let work = async move {
+            let throttled = read(&own, process, &mut positions, waits, &mut drained).await;
+            (positions, drained, throttled)
+        };
+        let throttled;
+        (positions, drained, throttled) =
+            run_concurrently(clients.settings.library, "drain", work).await;
+        if begin_where_named(&mut positions) {
+            continue;
+        }
+        match sampler
+            .filter(|_| positions.values().any(Position::is_overtaken))
+            .zip(catch_ups.next())
+        {
+            Some((sampler, _)) => {
+                follow_log_start(&mut positions, &sampler.ranges(LOG_STARTS_WITHIN).await)
+            }
+            None => break throttled,
+        }
+    };
     for (partition, position) in &positions {
         if position.is_incomplete() {
             drained.short.insert(*partition, position.at);
@@ -218,24 +244,12 @@ fn begin_where_named(positions: &mut BTreeMap<i32, Position>) -> bool {
     any
 }
 
-/// Moves positions that went out of range with records left to the current log start offset,
-/// and returns whether any moved. Retention may overtake a consumer; the checker judges whether it
-/// was due.
-fn follow_log_start(positions: &mut BTreeMap<i32, Position>) -> bool {
-    let mut any = false;
-    for position in positions.values_mut() {
-        let problem = position.problem.as_ref();
-        let out_of_range = problem.is_some_and(|it| it.code == "_AUTO_OFFSET_RESET");
-        let lacks_records = position.is_short() || position.at < position.acknowledged;
-        if out_of_range && lacks_records && position.overtaken < CATCH_UPS {
-            position.overtaken += 1;
-            position.from_log_start = true;
-            position.may_jump = true;
-            position.problem = None;
-            any = true;
-        }
+/// Lets overtaken positions try again, at the current log start offset if that is higher.
+fn follow_log_start(positions: &mut BTreeMap<i32, Position>, ranges: &Ranges) {
+    for (partition, position) in positions.iter_mut().filter(|it| it.1.is_overtaken()) {
+        position.at = position.at.max(ranges.get(partition).map_or(0, |it| it.0));
+        position.problem = None;
     }
-    any
 }
 
 /// Reads until nothing is missing or progress stops. Returns whether it gave up due to throttling.
@@ -252,10 +266,7 @@ async fn read(
     let from: Vec<(i32, i64)> = left
         .map(|(partition, position)| {
             position.at_end = false;
-            match std::mem::take(&mut position.from_log_start) {
-                true => (*partition, LOG_START),
-                false => (*partition, position.at),
-            }
+            (*partition, position.at)
         })
         .collect();
     let Some(mut reader) = assign(clients, process, &from) else {
@@ -321,11 +332,6 @@ fn advance(positions: &mut BTreeMap<i32, Position>, received: &Received) -> bool
         let Some(position) = positions.get_mut(&partition) else {
             continue;
         };
-        // The history lacks the log start offset that the consumer was told, which may be wrong.
-        let first = next - i64::from(!at_end);
-        if std::mem::take(&mut position.may_jump) && first > position.at {
-            position.from = first;
-        }
         if next > position.at {
             moved |= !position.is_past_the_run();
             position.at = next;
@@ -358,7 +364,12 @@ fn record_end(
 ) {
     let ranges: Map<String, Json> = positions
         .iter()
-        .map(|(partition, position)| (clients.key(*partition), json!([position.from, position.at])))
+        .map(|(partition, position)| {
+            (
+                clients.key(*partition),
+                json!([clients.start_of(*partition), position.at]),
+            )
+        })
         .collect();
     let short = positions.iter().filter(|(_, at)| at.is_incomplete());
     let short: Vec<String> = short.map(|(one, at)| shortfall(*one, at)).collect();
@@ -383,13 +394,9 @@ mod tests {
         let position = |at, is_shared| Position {
             named: (0, 20),
             acknowledged: 10,
-            from: 0,
-            may_jump: false,
             at,
             at_end: true,
             problem: None,
-            overtaken: 0,
-            from_log_start: false,
             is_shared,
         };
         assert!(!position(10, true).is_incomplete());

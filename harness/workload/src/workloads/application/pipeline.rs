@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use super::process::Application;
 use crate::clients::{LogReader, Outgoing, Reader, run_concurrently};
 use crate::traffic::consumers::{self, POLL};
-use crate::traffic::drain::{Waits, drain};
+use crate::traffic::drain::{Waits, drain_sampled};
 use crate::traffic::{Clients, producers};
 use crate::workloads::Context;
 
@@ -208,7 +208,14 @@ impl Pipeline {
             named: READ_WITHIN,
             acknowledged: READ_WITHIN,
         };
-        drain(&input, &sampler.ranges(READ_WITHIN).await, 1, waits).await;
+        drain_sampled(
+            &input,
+            &sampler.ranges(READ_WITHIN).await,
+            1,
+            waits,
+            Some(&sampler),
+        )
+        .await;
         sampler.ranges(READ_WITHIN).await;
     }
 }
