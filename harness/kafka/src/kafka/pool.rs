@@ -27,6 +27,9 @@ const CREATION_QUOTA_WAIT: Duration = Duration::from_secs(330);
 /// Shorter, because a later run deletes what is left.
 const DELETION_QUOTA_WAIT: Duration = Duration::from_secs(60);
 
+/// How often CreateTopics is repeated on one broker after a lost connection.
+const RECONNECTIONS: u32 = 3;
+
 /// The brokers of a cluster by id, each with its own connection.
 pub struct Brokers {
     slots: BTreeMap<i32, Slot>,
@@ -280,12 +283,20 @@ impl Brokers {
     ) -> Result<(), RequestError> {
         let (mut last, mut quota) = (None, QuotaWait::at_most(CREATION_QUOTA_WAIT));
         for slot in self.slots.values() {
+            let mut reconnections = 0..RECONNECTIONS;
             let result = loop {
                 let mut conn = match self.opened(slot, within).await {
                     Ok(conn) => conn,
                     Err(error) => break Err(error),
                 };
                 let result = create_topic(&mut conn, topic, within).await;
+                let is_lost = matches!(
+                    result,
+                    Err(RequestError::Broken { .. } | RequestError::Protocol { .. })
+                );
+                if is_lost && reconnections.next().is_some() {
+                    continue;
+                }
                 if !quota.retries(&conn, &result).await {
                     break result;
                 }
