@@ -83,6 +83,9 @@ pub enum Command {
         #[arg(long, default_value_t = 0, value_name = "N",
             value_parser = clap::value_parser!(u64).range(0..=1_000))]
         hunts: u64,
+        /// Do not shrink what those hunts find.
+        #[arg(long, requires = "hunts")]
+        no_shrink: bool,
     },
     /// Simulate power loss on one, two or all brokers, and show what survives.
     PowerLoss(PowerLossArgs),

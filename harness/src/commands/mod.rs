@@ -78,7 +78,11 @@ fn dispatch(command: Command) -> Result<Exit, (Exit, String)> {
         Command::Bundle(args) => bundle::main(&args).map(|()| Exit::Valid)?,
         Command::Replay(args) => runs::replay(&args),
         Command::Bench(args) => bench::main(&args),
-        Command::Matrix { args, hunts } => matrix::with_hunts(&args, hunts),
+        Command::Matrix {
+            args,
+            hunts,
+            no_shrink,
+        } => matrix::with_hunts(&args, hunts, !no_shrink),
         Command::PowerLoss(args) => runs::power_loss(&args),
         Command::Confidence(args) => harness_results::confidence::main(&args),
         Command::Index(args) => harness_results::index::main(&args),

@@ -15,6 +15,8 @@ const TIME: Duration = Duration::from_secs(30);
 const SEEDS_APART: u64 = 1_000_000;
 pub const COMMAND: &str = "harness hunt --runtime sim --for 30s";
 
+pub const COLUMNS: [&str; 3] = ["found in", "median time", "shrunk to"];
+
 /// The hunts for one bug.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -26,7 +28,13 @@ pub struct Hunts {
 }
 
 impl Hunts {
-    pub fn run(bug: SeededBug, count: u64, first: u64, out: &Path) -> anyhow::Result<Self> {
+    pub fn run(
+        bug: SeededBug,
+        count: u64,
+        first: u64,
+        shrinks: bool,
+        out: &Path,
+    ) -> anyhow::Result<Self> {
         let (mut hunts, failed) = (Self::default(), |(_, why)| {
             anyhow::Error::msg::<String>(why)
         });
@@ -54,7 +62,7 @@ impl Hunts {
             hunts
                 .seconds
                 .push(found.map(|group| group.found_after_seconds));
-            if let (Some(group), None) = (found, hunts.shrunk) {
+            if let (Some(group), None) = (found.filter(|_| shrinks), hunts.shrunk) {
                 let shrunk =
                     search::shrink_run(&group.folder, None, Some(TIME), false).map_err(failed)?;
                 hunts.shrunk = Some((shrunk.faults.len(), shrunk.seconds));
@@ -70,7 +78,7 @@ impl Hunts {
         found.get(self.seconds.len() / 2).copied()
     }
 
-    /// The cells `found in`, `median time` and `shrunk to`.
+    /// The cells of [`COLUMNS`].
     pub fn cells(&self) -> [String; 3] {
         let found = self.seconds.iter().flatten().count();
         [
@@ -91,15 +99,30 @@ pub fn headline(all: &[&Hunts]) -> String {
     let typical = medians
         .get(all.len() / 2)
         .map_or("over 30 s".to_owned(), |it| format!("{it:.1} s"));
-    let shrunk = Vec::from_iter(all.iter().filter_map(|it| it.shrunk));
-    format!(
+    let hunts = all.iter().map(|it| it.seconds.len()).max().unwrap_or(0);
+    let found_in = |hunt| {
+        all.iter()
+            .filter(|it| matches!(it.seconds.get(hunt), Some(Some(_))))
+            .count()
+            .to_string()
+    };
+    let mut text = format!(
         "\n**`{COMMAND}` finds {} of {} bugs** in most of its hunts, and {} in at least one. \
-         The median bug takes {typical}. `harness shrink` reduces {} of these {} failures to at \
-         most three faults.\n",
+         By starting seed, it finds {}. The median bug takes {typical}.",
         medians.len(),
         all.len(),
-        shrunk.len(),
-        shrunk.iter().filter(|(faults, _)| *faults <= 3).count(),
-        shrunk.len(),
-    )
+        all.iter()
+            .filter(|it| it.seconds.iter().any(Option::is_some))
+            .count(),
+        Vec::from_iter((0..hunts).map(found_in)).join(", "),
+    );
+    let shrunk = Vec::from_iter(all.iter().filter_map(|it| it.shrunk));
+    if !shrunk.is_empty() {
+        let small = shrunk.iter().filter(|(faults, _)| *faults <= 3).count();
+        text += &format!(
+            " `harness shrink` reduces {small} of {} failures to at most three faults.",
+            shrunk.len()
+        );
+    }
+    text + "\n"
 }

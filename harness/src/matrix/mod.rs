@@ -33,22 +33,22 @@ pub use args::MatrixArgs;
 
 #[must_use]
 pub fn main(args: &MatrixArgs) -> Exit {
-    with_hunts(args, 0)
+    with_hunts(args, 0, false)
 }
 
 /// With `hunts` blind hunts for each bug.
-pub(crate) fn with_hunts(args: &MatrixArgs, hunts: u64) -> Exit {
+pub(crate) fn with_hunts(args: &MatrixArgs, hunts: u64, shrinks: bool) -> Exit {
     if hunts > 0 && args.runtime != RuntimeName::Sim {
         to_stderr!("error: --hunts needs --runtime sim");
         return Exit::Usage;
     }
-    made(args, hunts).unwrap_or_else(|error| {
+    made(args, hunts, shrinks).unwrap_or_else(|error| {
         to_stderr!("error: {error:#}");
         Exit::Infrastructure
     })
 }
 
-fn made(args: &MatrixArgs, hunts: u64) -> anyhow::Result<Exit> {
+fn made(args: &MatrixArgs, hunts: u64, shrinks: bool) -> anyhow::Result<Exit> {
     let dir = args.out.join("matrix");
     std::fs::create_dir_all(&dir)
         .with_context(|| format!("{} cannot be created", dir.display()))?;
@@ -68,7 +68,7 @@ fn made(args: &MatrixArgs, hunts: u64) -> anyhow::Result<Exit> {
         .zip(experiments.iter().filter_map(|it| it.bug))
     {
         if hunts > 0 {
-            let found = hunts::Hunts::run(bug, hunts, args.seed, &dir.join(".hunts"))?;
+            let found = hunts::Hunts::run(bug, hunts, args.seed, shrinks, &dir.join(".hunts"))?;
             to_stderr!("{:28} hunts: {}", bug.name(), found.cells().join(", "));
             row.hunts = Some(found);
         }
@@ -80,7 +80,8 @@ fn made(args: &MatrixArgs, hunts: u64) -> anyhow::Result<Exit> {
         runtime: args.runtime.name().to_owned(),
         command: match hunts {
             0 => args.command(),
-            _ => format!("{} --hunts {hunts}", args.command()),
+            _ if shrinks => format!("{} --hunts {hunts}", args.command()),
+            _ => format!("{} --hunts {hunts} --no-shrink", args.command()),
         },
         started,
         machine: harness_run::environment::describe(),

@@ -110,20 +110,23 @@ fn bugs(all: &[Matrix]) -> String {
     if has_hunts {
         page = hunts::headline(&hunted) + LEGEND + HUNT_LEGEND;
     }
+    let has_shrunk = hunted.iter().any(|it| it.shrunk.is_some());
+    page.push_str(if has_shrunk { SHRINK_LEGEND } else { "" });
+    let hunt_columns = 2 * usize::from(has_hunts) + usize::from(has_shrunk);
     page.push_str("\n| id | name | the rule that is switched off | tests inside |");
-    if has_hunts {
-        page.push_str(" hunt: found in | hunt: median time | hunt: shrunk to |");
+    for column in &hunts::COLUMNS[..hunt_columns] {
+        let _ = write!(page, " hunt: {column} |");
     }
     for matrix in all {
         let _ = write!(page, " {0}: caught in | {0}: by | ", matrix.runtime);
         let _ = write!(page, "{0}: first after | {0}: flags |", matrix.runtime);
     }
     page.push_str("\n|---|---|---|---|");
-    page.push_str(if has_hunts { "---|---:|---|" } else { "" });
+    page.push_str(&"---|".repeat(hunt_columns));
     page.push_str(&"---|---|---|---|".repeat(all.len()));
     page.push('\n');
     for entry in catalogue::entries() {
-        page.push_str(&entry_row(entry, all, has_hunts));
+        page.push_str(&entry_row(entry, all, hunt_columns));
     }
     page
 }
@@ -153,9 +156,11 @@ Alarms are the checker's [anomalies](anomalies.md), the verdict `stalled`, and `
 
 const HUNT_LEGEND: &str = "
 The columns *hunt* are for the one command above, which knows nothing about the bug. A miss counts
-in the median. *Shrunk to* is the number of faults that `harness shrink --for 30s` left of the
-first failure, and the time that it took. The other columns are for flags that were chosen for the
-bug.
+in the median. The other columns are for flags that were chosen for the bug.
+";
+const SHRINK_LEGEND: &str = "\
+*Shrunk to* is the number of faults that `harness shrink --for 30s` left of the first failure, and
+the time that it took.
 ";
 
 /// Lists the known reasons why bugs went undetected on some runtime.
@@ -182,7 +187,7 @@ fn escaped(tally: &Tally) -> bool {
     tally.runs > 0 && tally.alarms == 0 && tally.broken.is_empty()
 }
 
-fn entry_row(entry: &Entry, all: &[Matrix], has_hunts: bool) -> String {
+fn entry_row(entry: &Entry, all: &[Matrix], hunt_columns: usize) -> String {
     let id = entry.id();
     let name = entry.bug.map_or("-", SeededBug::name);
     let rule = match entry.fate {
@@ -191,11 +196,12 @@ fn entry_row(entry: &Entry, all: &[Matrix], has_hunts: bool) -> String {
         Fate::NotBuilt(why) => format!("{} *Not built:* {why}", entry.rule),
     };
     let mut row = format!("| {id} | {name} | {rule} | {} |", inside(entry));
-    if has_hunts {
+    if hunt_columns > 0 {
         let mut rows = all.iter().flat_map(|matrix| &matrix.bugs);
         let hunts =
             rows.find_map(|row| row.hunts.as_ref().filter(|_| row.id.as_ref() == Some(&id)));
-        let cells = hunts.map_or("- | - | -".to_owned(), |it| it.cells().join(" | "));
+        let cells = hunts.map_or(["-"; 3].map(str::to_owned), hunts::Hunts::cells)[..hunt_columns]
+            .join(" | ");
         row.push_str(&format!(" {cells} |"));
     }
     for matrix in all {
