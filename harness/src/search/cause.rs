@@ -166,12 +166,10 @@ fn around(moment: Option<Moment>, lines: &[Line]) -> (Vec<Line>, Vec<&Line>) {
 }
 
 fn print(anomaly: &str, trial: &Trial, found: &Conditions, file: &Json) {
-    to_stdout!("The shrunk plan:");
-    trial
-        .plan
-        .describe()
-        .iter()
-        .for_each(|line| to_stdout!("  {line}"));
+    match &trial.plan.describe()[..] {
+        [] => to_stdout!("The shrunk plan has no fault."),
+        lines => to_stdout!("The shrunk plan:\n  {}", lines.join("\n  ")),
+    }
     to_stdout!("Runs that show {anomaly}, with 95 % intervals:");
     to_stdout!("  {:<24} unchanged", found.unchanged.to_string());
     for row in &found.conditions {
