@@ -1,4 +1,4 @@
-//! The incidents of real bugs in brokers that have no replicas (`trials/README.md`).
+//! The incidents of real bugs in other brokers (`trials/README.md`).
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -55,6 +55,20 @@ fn each_gets_its_own_cause_and_none_an_election() {
                 assert!(!line.contains(words), "{name}: {line}");
             }
         }
+    }
+}
+
+#[test]
+fn bugs_of_apache_kafka_get_their_causes() {
+    for (name, incident, cause) in [
+        ("kafka-late-produce", 0, "after its transaction had ended"),
+        ("kafka-repeated-abort", 0, "an earlier abort twice"),
+        ("kafka-absent-replica", 0, "removed an abort marker before"),
+        ("kafka-absent-replica", 1, "tombstone before that broker"),
+    ] {
+        let verdict = check_path(&history(name), &Options::default()).expect("a good history");
+        let incident = &verdict.incidents[incident];
+        assert!(incident.likely_cause.contains(cause), "{incident:#?}");
     }
 }
 

@@ -327,9 +327,31 @@ pub const REPLICA_WAS_AWAY: Condition = Condition(
     "the broker with the old value was away when the key was deleted",
     |it| {
         let broker = it.lead.field("broker").or(it.lead.field("served-by"));
-        broker.is_some_and(|id| {
-            it.faults_meanwhile()
-                .any(|fault| fault.separates(None, broker) && fault.brokers().contains(&id))
+        let (from, to) = (it.draft.scope.from.seq, it.draft.scope.to.seq);
+        broker.is_some_and(|id| it.absences(id, from, to).next().is_some())
+    },
+);
+pub const LEFT_BEFORE_ABORT: Condition = Condition(
+    "one of the brokers went away during an aborted transaction that wrote the record's key",
+    |it| {
+        let (history, details) = (it.history, &it.lead.details);
+        let held = [0, 1].map(|at| history.values().find(&details["values"][at]));
+        let sends = history.ops().iter().flat_map(|op| {
+            let keyed = history.keyed(op).into_iter();
+            keyed.map(move |one| (op, one))
+        });
+        let sends = Vec::from_iter(sends.filter(|(_, one)| Some(one.key) == it.group.key));
+        let record = sends
+            .iter()
+            .find(|(_, one)| held.contains(&Some(one.value)));
+        sends.iter().any(|(op, one)| {
+            let (from, to) = (op.invoked.seq, op.completed.seq);
+            let brokers = (0..2).filter_map(|at| details["brokers"][at].as_i64());
+            let mut absences = brokers.flat_map(|id| it.absences(id, from, to));
+            op.transactional
+                && op.outcome == Outcome::Fail
+                && record.is_some_and(|(_, own)| own.record_key == one.record_key)
+                && absences.any(|away| away.fault.effective > Some(from))
         })
     },
 );
@@ -516,6 +538,33 @@ pub const LATE_END_TXN_IN_V2: Condition = Condition(
                 .nemesis
                 .iter()
                 .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
+    },
+);
+pub const LATE_PRODUCE: Condition = Condition(
+    "the transaction version is below 2, and a fault had delayed or duplicated Produce requests",
+    |it| {
+        before_kip_890(it.history)
+            && *it.setting("transactions") == true
+            && it.faults(0, it.lead.to.seq).any(|fault| {
+                fault.is(&["delay-request", "duplicate-request"])
+                    && fault.api().is_some_and(|api| api == "Produce")
+            })
+    },
+);
+pub const FOLLOWS_ABORT: Condition = Condition(
+    "its producer had aborted an earlier transaction on that partition",
+    |it| {
+        it.draft.writer.is_some_and(|id| {
+            let producer = |op| Some(it.history.detail(op)?.producer?.0);
+            let own = producer(it.history.op(id));
+            own.is_some()
+                && it.history.ops()[..id.at()].iter().any(|op| {
+                    let mut sends = it.history.runs_of(op, RunKind::Send);
+                    op.outcome == Outcome::Fail
+                        && producer(op) == own
+                        && sends.any(|run| Some(run.key) == it.group.key)
+                })
+        })
     },
 );
 pub const READS_PAST_LSO: Condition = Condition(

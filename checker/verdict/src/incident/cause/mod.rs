@@ -135,6 +135,17 @@ impl<'a> Circumstances<'a> {
         self.faults(self.draft.scope.from.seq, self.draft.scope.to.seq)
     }
 
+    /// The faults that kept a broker from fetching at some time between two events. A restart is
+    /// healed when the process starts, but lasts until the broker responds.
+    fn absences(&self, broker: i64, from: u32, to: u32) -> impl Iterator<Item = Suspect<'a>> {
+        self.faults(0, to).filter(move |it| {
+            let healed = it.fault.healed.filter(|_| !it.is_restart());
+            healed.unwrap_or(it.fault.end()) >= from
+                && it.separates(None, Some(broker))
+                && it.brokers().contains(&broker)
+        })
+    }
+
     fn faults_of_writer(&self) -> impl Iterator<Item = Suspect<'a>> {
         let writer = self.writer().into_iter();
         writer.flat_map(|it| self.faults(it.invoked.seq, it.completed.seq))

@@ -275,6 +275,12 @@ const RECORDS: &[Rule] = &[
     ),
     cause(
         &[ReplicaDivergence],
+        &[COMPACTED, ONE_LACKS_IT, LEFT_BEFORE_ABORT],
+        "The other replicas removed an abort marker before that broker had fetched it, so it took \
+         the aborted write for committed.",
+    ),
+    cause(
+        &[ReplicaDivergence],
         &[COMPACTED, ONE_LACKS_IT],
         "The cleaner of one replica removed a record that compaction must keep.",
     ),
@@ -369,6 +375,18 @@ const RESPONSES: &[Rule] = &[
         &[PLAIN_SEND, POLLED_LATER],
         "A Fetch response left out records that the log holds.",
     ),
+    cause(
+        &[IntPollSkip, PollSkip],
+        &[
+            COMPACTED,
+            COMMITTED,
+            FOLLOWS_ABORT,
+            POLLED_LATER,
+            SAME_EPOCH,
+        ],
+        "A Fetch response made the consumer take the transaction for aborted, as when Kafka lists \
+         an earlier abort twice while its cleaner replaces segments.",
+    ),
     candidates(
         &[IntPollSkip],
         &[COMPACTED],
@@ -385,6 +403,19 @@ const RESPONSES: &[Rule] = &[
         &[BEFORE_ANY_FAULT, FIRST_ATTEMPT],
         "The broker checks a batch's sequence number against a state that lacks the producer's \
          previous batch.",
+    ),
+    cause(
+        &[SequenceRefused],
+        &[LATE_PRODUCE, FIRST_ATTEMPT, FIRST_LEADER, NOTHING_DELETED],
+        "A copy of a batch arrived after its transaction had ended, and the broker expects the \
+         next transaction to begin with that sequence number.",
+    ),
+    candidates(
+        &[SequenceRefused],
+        &[LATE_PRODUCE],
+        "The broker expects the sequence number of a batch that arrived after its transaction, \
+         does not recognise a retry, had lost the producer's state, or let its first batch be \
+         overtaken (KAFKA-15591). The sequence numbers in the broker's log tell which.",
     ),
     cause(
         &[SequenceRefused],
