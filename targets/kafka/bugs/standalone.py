@@ -10,7 +10,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
@@ -34,12 +35,13 @@ class Cluster:
     """Broker 1 is also the controller."""
 
     def __init__(self, home: str, folder: Path) -> None:
-        self.java = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{home}/libs/*"]
+        self.java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", f"{home}/libs/*"]
         self.folder = folder
         self.addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
         self.running: dict[int, subprocess.Popen[bytes]] = {}
 
-    def start(self, node: int) -> None:
+    def start(self, node: int, settings: str = "") -> None:
+        """A broker keeps the settings of its first start."""
         config, log = (self.folder / f"{node}.{end}" for end in ("properties", "log"))
         if not config.exists():
             controller = f",CONTROLLER://{self.addresses[0]}" if node == 1 else ""
@@ -53,6 +55,7 @@ class Cluster:
                 transaction.state.log.num.partitions=1
                 transaction.state.log.replication.factor=1
                 transaction.state.log.min.isr=1
+                {settings}
             """)
             tool = ["kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c"]
             subprocess.run([*self.java, *tool, config], check=True, capture_output=True)
@@ -65,15 +68,33 @@ class Cluster:
         self.running[node].terminate()
         self.running.pop(node).wait()
 
-    def create(self, topic: str, node: int, settings: dict[str, str]) -> TopicPartition:
+    def kill(self, node: int) -> None:
+        self.running[node].kill()
+        self.running.pop(node).wait()
+
+    def create(self, topic: str, replicas: list[int], settings: dict[str, str]) -> TopicPartition:
         admin = KafkaAdminClient(bootstrap_servers=self.addresses[1])
-        admin.create_topics([NewTopic(topic, -1, -1, {0: [node]}, settings)])
+        admin.create_topics([NewTopic(topic, -1, -1, {0: replicas}, settings)])
         admin.close()
         return TopicPartition(topic, 0)
 
 
+@contextmanager
+def temporary_cluster() -> Iterator[Cluster]:
+    home = os.environ.get("KAFKA_HOME", "")
+    if not Path(home, "libs").is_dir():
+        sys.exit("error: set KAFKA_HOME to a folder with Apache Kafka's jars in libs/")
+    with tempfile.TemporaryDirectory() as folder:
+        cluster = Cluster(home, Path(folder))
+        try:
+            yield cluster
+        finally:
+            for node in list(cluster.running):
+                cluster.kill(node)
+
+
 def search_misses_a_later_segment(cluster: Cluster) -> bool:
-    partition = cluster.create("search", 1, {"segment.ms": "1000"})
+    partition = cluster.create("search", [1], {"segment.ms": "1000"})
     servers, now = cluster.addresses[1], int(time.time() * 1000)
     producer = KafkaProducer(bootstrap_servers=servers)
     # The third record begins a new segment.
@@ -90,7 +111,7 @@ def commit_marker_is_skipped(cluster: Cluster) -> bool:
     # Broker 1 is alone so far, and so becomes the coordinator.
     producer.init_transactions()
     cluster.start(2)
-    partition = cluster.create("marker", 2, {})
+    partition = cluster.create("marker", [2], {})
     for value in (b"committed while offline", b"aborted", b"committed"):
         producer.begin_transaction()
         producer.send("marker", value).get(60)
@@ -115,18 +136,9 @@ def commit_marker_is_skipped(cluster: Cluster) -> bool:
 
 
 def main() -> int:
-    home = os.environ.get("KAFKA_HOME", "")
-    if not Path(home, "libs").is_dir():
-        sys.exit("error: set KAFKA_HOME to a folder with Apache Kafka's jars in libs/")
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = Cluster(home, Path(folder))
-        try:
-            cluster.start(1)
-            shown = [search_misses_a_later_segment(cluster), commit_marker_is_skipped(cluster)]
-        finally:
-            for process in cluster.running.values():
-                process.kill()
-                process.wait()
+    with temporary_cluster() as cluster:
+        cluster.start(1)
+        shown = [search_misses_a_later_segment(cluster), commit_marker_is_skipped(cluster)]
     return 0 if all(shown) else 1
 
 
