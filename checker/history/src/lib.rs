@@ -11,6 +11,7 @@ pub mod arena;
 pub mod batch;
 pub mod build;
 pub mod compression;
+pub mod conformance;
 pub mod deletion;
 pub mod edn;
 pub mod events;
