@@ -96,6 +96,7 @@ macro_rules! every_anomaly {
             search_too_early: SearchTooEarly;
             wrong_epoch_end: WrongEpochEnd;
             malformed_response: MalformedResponse;
+            nonconformance: Nonconformance;
             stale_committed_offset: StaleCommittedOffset;
         }
     };

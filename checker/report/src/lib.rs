@@ -18,6 +18,7 @@ pub mod broker_log;
 mod cause;
 pub mod chart;
 pub mod ci;
+pub mod conformance;
 pub mod csp;
 pub mod data;
 pub mod diff;
@@ -114,6 +115,21 @@ pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderEr
         }
     };
     let dir = dir.as_path();
+    let html = dir.join("report.html");
+    if let Some((page, verdict)) =
+        conformance::page(std::slice::from_ref(&folder)).zip(folder.verdict.as_ref())
+    {
+        let digest = folder.digest();
+        write_digest(dir, &digest)?;
+        write(
+            &dir.join(ci::junit::FILE),
+            &ci::junit::of_cases(&digest, &verdict.cases),
+        )?;
+        return write(&html, &page?).map(|()| RenderedFiles {
+            html,
+            images: Vec::new(),
+        });
+    }
     let nothing = History::default();
     let (brief, facts) = parallel::both(
         || write_digest(dir, &folder.digest()),
@@ -122,7 +138,6 @@ pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderEr
     brief?;
     let pictures = facts.pictures();
     let cause = cause::read(dir);
-    let html = dir.join("report.html");
     let (page, images) = parallel::both(
         || view::page_within(&facts, &pictures, &cause, bytes),
         || paint(dir, &facts, &pictures, &cause),

@@ -8,6 +8,7 @@ mod check;
 mod check_file;
 mod compaction;
 mod conclude;
+mod conformance;
 mod exercise;
 mod faults;
 pub mod hints;
@@ -317,6 +318,9 @@ pub struct Verdict {
     /// anomaly, and `replication` where each partition has one replica.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub not_checked: BTreeMap<String, String>,
+    /// The results of `harness conform`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cases: Vec<checker_history::conformance::CaseResult>,
     /// Remarks that do not affect the verdict: a truncated history, unknown operations, bounds.
     #[serde(default)]
     pub notes: Vec<String>,

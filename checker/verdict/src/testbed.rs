@@ -28,9 +28,10 @@ pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
         failures.extend(unhealed(history, faults));
     }
     let entered = |name: &str| history.phases.iter().any(|phase| phase.name == name);
+    let has_begun = entered("main") || entered(checker_history::conformance::PHASE);
     let attempted = || history.ops().iter().any(|op| op.function.is_data());
     let stopped = history.truncated || history.is_unfinished();
-    if failures.is_empty() && entered("setup") && !entered("main") && !stopped && !attempted() {
+    if failures.is_empty() && entered("setup") && !has_begun && !stopped && !attempted() {
         failures
             .push("the cluster did not become ready, so the main phase did not begin".to_owned());
     }

@@ -6,10 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use checker_analysis::Kind;
 use checker_base::text::{capitalised, escape};
+use checker_history::conformance::{CaseResult, Status};
 use checker_verdict::Conclusion;
 
 use super::MARK;
+use crate::conformance::transcript;
 use crate::digest::{Digest, Excused};
 
 /// The file's name.
@@ -96,6 +99,68 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
             properties(runs)
         );
     }
+    with_root(&all, &body)
+}
+
+/// The document of a conformance run, with a test case for each of its cases.
+pub(crate) fn of_cases(run: &Digest, cases: &[CaseResult]) -> String {
+    let each = cases.iter().map(|case| {
+        let blame = match case.status {
+            Status::Passes | Status::Differs => None,
+            _ => Some(if case.is_failure() {
+                Blame::Failure
+            } else {
+                Blame::Skipped
+            }),
+        };
+        let message = case
+            .accepted
+            .as_ref()
+            .map_or(case.explanation(), |it| format!("accepted: {it}"));
+        (
+            &*case.name,
+            blame.map(|blame| Problem {
+                blame,
+                kind: Kind::Nonconformance.name(),
+                message,
+                story: transcript(case),
+            }),
+        )
+    });
+    let of_the_run = problems(run)
+        .into_iter()
+        .filter(|it| it.kind != Kind::Nonconformance.name());
+    let (mut body, mut sums, mut skipped, mut room) = (
+        String::new(),
+        Sums {
+            took_ms: run.took_ms,
+            ..Sums::default()
+        },
+        0,
+        STORIES,
+    );
+    for (name, problem) in each.chain(of_the_run.map(|it| (it.kind, Some(it)))) {
+        let blame = problem.as_ref().map(|it| it.blame);
+        sums.add(blame, 0);
+        skipped += u32::from(blame == Some(Blame::Skipped));
+        let inside = problem
+            .map(|it| element(run, &it, &mut room))
+            .unwrap_or_default();
+        body += &format!(
+            "    <testcase classname=\"harness.conform\" name=\"{}\" time=\"0\">{inside}</testcase>\n",
+            attribute(name)
+        );
+    }
+    let (name, counts) = (attribute(&run.title), sums.attributes());
+    with_root(
+        &sums,
+        &format!(
+            "  <testsuite name=\"{name}\" {counts} skipped=\"{skipped}\">\n{body}  </testsuite>\n"
+        ),
+    )
+}
+
+fn with_root(all: &Sums, body: &str) -> String {
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{MARK}\n\
          <testsuites name=\"harness\" {}>\n{body}</testsuites>\n",

@@ -60,7 +60,7 @@ pub fn render(a: &Path, b: &Path, into: &Path) -> Result<Difference, RenderError
         .each_ref()
         .map(|folder| Facts::gather(folder, &nothing));
     let [a, b] = folders.each_ref().map(folder::Folder::digest);
-    let difference = Difference {
+    let mut difference = Difference {
         histories: tables::parting(&both),
         settings: tables::settings(&both),
         anomalies: tables::anomalies([&a, &b]),
@@ -69,6 +69,14 @@ pub fn render(a: &Path, b: &Path, into: &Path) -> Result<Difference, RenderError
         a,
         b,
     };
+    if let Some(page) = crate::conformance::page(&folders) {
+        difference.figures = tables::cases(&folders);
+        difference.histories = format!(
+            "Cases that ended differently: {}.",
+            difference.figures.len()
+        );
+        return crate::write(into, &page?).map(|()| difference);
+    }
     let (end, pictures) = pictures::pictures(&both);
     let remarks = pictures::NAMES
         .iter()

@@ -44,6 +44,20 @@ fn numbers(name: &str, both: [Option<u64>; 2], shown: fn(u64) -> String) -> Row 
     row
 }
 
+/// The conformance cases whose results differ.
+pub fn cases(both: &[crate::folder::Folder; 2]) -> Vec<Row> {
+    let mut all = BTreeMap::<&str, [Option<String>; 2]>::new();
+    for (at, folder) in both.iter().enumerate() {
+        for case in folder.verdict.iter().flat_map(|it| &it.cases) {
+            all.entry(&case.name).or_default()[at] = Some(case.status.word().to_owned());
+        }
+    }
+    all.into_iter()
+        .filter(|(_, [a, b])| a != b)
+        .map(|(name, both)| row(name, both))
+        .collect()
+}
+
 pub fn settings(both: &[Facts<'_>; 2]) -> Vec<Row> {
     let all = both.each_ref().map(|facts| {
         let stored = |place| facts.folder.run.as_ref()?.pointer(place)?.as_object();

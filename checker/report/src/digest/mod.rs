@@ -126,7 +126,9 @@ impl Digest {
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
             notes: notes.take(NOTES).map(|note| clip(note, 600)).collect(),
             not_checked: verdict.map_or_else(Vec::new, Verdict::not_checked_lines),
-            figures: history.map(Figures::of),
+            figures: history
+                .filter(|_| verdict.is_none_or(|it| it.cases.is_empty()))
+                .map(Figures::of),
         }
     }
 
@@ -154,6 +156,7 @@ impl Digest {
 fn title<'a>(setting: impl Fn(&str) -> &'a Json) -> String {
     let text = |name: &str| clip(&in_words(setting(name)), 100);
     let mut title = match text("nemesis").as_str() {
+        _ if !setting(checker_history::conformance::SETTING).is_null() => "conformance".to_owned(),
         "" => "a run".to_owned(),
         "none" => "no faults".to_owned(),
         word @ ("all" | "random") => format!("{word} faults"),

@@ -69,7 +69,8 @@ pub const OFFSET_WAS_TAKEN: Condition = Condition(
     |it| it.draft.fate() == Some(Fate::NeverStored),
 );
 pub const NO_OFFSET: Condition = Condition("the client reported success without an offset", |it| {
-    it.rewrite(|records| records.displaced.is_empty())
+    *it.setting("ignore-acked-offsets") != true
+        && it.rewrite(|records| records.displaced.is_empty())
 });
 pub const ACKNOWLEDGED: Condition = Condition("the records were acknowledged", |it| {
     it.rewrite(|records| records.displaced.iter().any(|one| one.1.acknowledged))

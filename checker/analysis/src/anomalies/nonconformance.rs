@@ -1,0 +1,54 @@
+//! `nonconformance`: a case of `harness conform` failed, and the user has not accepted that.
+//!
+//! Apache Kafka passes every case. The harness records each result as an observation.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, rule};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "nonconformance",
+    title: "Failed conformance cases",
+    meaning: "Without any fault, a response would give a client lost, wrong or stuck data.",
+    cause: "The broker implements that request differently from Apache Kafka.",
+    sketch: "search finds 12  ·  Kafka finds 6",
+    rank: 211,
+    describe: Some(observed::describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a broker follows Kafka's protocol in what it advertises",
+        "Kafka protocol guide",
+    ),
+    tags: &[Tag::Keyless],
+    picture: Picture::Recovery,
+    counted: Counted::Each("conformance case failed", "conformance cases failed"),
+    ..InLogs::found_by(Search::Alone(find), recheck)
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    for (observation, case) in history.cases().filter(|it| it.1.is_failure()) {
+        let message = format!("{} fails: {}", case.name, case.explanation());
+        findings.add_whole(Kind::Nonconformance, 1, || {
+            Details::new(history)
+                .op("op", Some(observation.id))
+                .json("message", message)
+                .finish()
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let case = observed::named(raw, finding)?.value;
+    claim(
+        case["status"] == "fails" && case["accepted"].is_null(),
+        "the case failed",
+    )
+}
