@@ -1,6 +1,7 @@
 //! The Kafka protocol for the harness.
 //!
 //! * [`kafka`]: a small client for requests to one specific broker; [`metrics`]: its `/metrics`
+//! * [`schema`]: Kafka's definitions of its messages, and a strict codec
 //! * [`wire`]: a proxy that injects faults into single requests and responses
 //! * [`secure`]: TLS, SASL, secrets, and cleaning up on external clusters
 
@@ -9,6 +10,7 @@ extern crate harness_base;
 
 pub mod kafka;
 pub mod metrics;
+pub mod schema;
 pub mod secure;
 #[doc(hidden)]
 pub mod sockets;

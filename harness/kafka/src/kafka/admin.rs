@@ -117,7 +117,17 @@ async fn metadata(
         0 => request.with_topics(Some(Vec::new())),
         _ => request.with_topics(None),
     };
-    let mut response = conn.request("Metadata", &request, version, within).await?;
+    let mut response = match conn.request("Metadata", &request, version, within).await {
+        // Otherwise not even `harness conform` could start, and say which versions are broken.
+        Err(error @ RequestError::Malformed { .. })
+            if conn.falls_back::<MetadataRequest>(version) =>
+        {
+            return Box::pin(metadata(conn, topic, create, within))
+                .await
+                .or(Err(error));
+        }
+        response => response?,
+    };
     response.topics.retain(|one| {
         let name = one.name.as_ref();
         name.is_none_or(|name| Some(name.as_str()) == topic)

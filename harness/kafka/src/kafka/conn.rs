@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use harness_base::seed::mix;
 use harness_security::{Connector, Failure, Session, Stream};
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
+    ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange,
@@ -18,7 +18,8 @@ use kafka_protocol::protocol::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::versions::{ADVERTISED, RandomVersions, USED};
+use super::versions::{ADVERTISED, RandomVersions, USED, VersionLimits, api_name};
+use crate::schema::Message;
 
 /// Longer responses are rejected; no legitimate one comes close.
 const FRAME_BYTES_MAX: usize = 64 << 20;
@@ -124,6 +125,22 @@ fn endpoint(address: &str) -> Option<Endpoint> {
     })
 }
 
+/// The error names the field.
+fn decode_body<R: Request>(bytes: &mut Bytes, version: i16) -> Result<R::Response, String> {
+    let Some([_, schema]) = Message::of(R::KEY) else {
+        return R::Response::decode(bytes, version).map_err(|it| it.to_string());
+    };
+    let body = bytes.clone();
+    schema
+        .check_lengths(version, &body)
+        .map_err(|it| it.to_string())?;
+    R::Response::decode(bytes, version).map_err(|error| {
+        schema
+            .decode(version, &body)
+            .map_or_else(|it| it.to_string(), |_| error.to_string())
+    })
+}
+
 pub struct Conn {
     stream: Box<dyn Stream>,
     session: Option<Session>,
@@ -181,13 +198,11 @@ impl Conn {
             throttle_time: Duration::ZERO,
         };
         // Apache Kafka disconnects on a second ApiVersions request before authentication.
-        let response = match offered {
+        let mut response = match offered {
             Some(response) => response,
-            None => {
-                conn.exchange("ApiVersions", &ApiVersionsRequest::default(), 0, within)
-                    .await?
-            }
+            None => conn.first_api_versions(within).await?,
         };
+        VersionLimits::apply(&mut response);
         for api in response.api_keys {
             let range = VersionRange {
                 min: api.min_version,
@@ -197,6 +212,38 @@ impl Conn {
             conn.offered.insert(api.api_key, range);
         }
         Ok(conn)
+    }
+
+    /// Every release of Kafka knows version 0. But today's clients begin with 3, so a young broker
+    /// may never have been sent another.
+    async fn first_api_versions(
+        &mut self,
+        within: Duration,
+    ) -> Result<ApiVersionsResponse, RequestError> {
+        match self.api_versions(0, within).await {
+            Err(error @ RequestError::Malformed { .. }) => {
+                self.broken = false;
+                self.api_versions(3, within).await.or(Err(error))
+            }
+            response => response,
+        }
+    }
+
+    /// After a malformed response, gives up the versions of `R` from this one on. Returns whether
+    /// an older one is left.
+    pub(super) fn falls_back<R: Request>(&mut self, version: i16) -> bool {
+        let older = self
+            .offered
+            .get_mut(&R::KEY)
+            .filter(|it| it.min.max(R::VERSIONS.min) < version);
+        self.broken = older.map(|it| it.max = version - 1).is_none();
+        !self.broken
+    }
+
+    /// The versions of an API that the broker advertises.
+    #[must_use]
+    pub fn advertised(&self, key: i16) -> Option<RangeInclusive<i16>> {
+        self.offered.get(&key).map(|it| it.min..=it.max)
     }
 
     /// Makes [`Conn::version_within`] draw, and repeats ApiVersions in a drawn version.
@@ -389,14 +436,16 @@ impl Conn {
         self.receive().await
     }
 
-    async fn send(&mut self, frame: &[u8]) -> Result<(), RequestError> {
+    /// Writes bytes as they are, without a timeout.
+    pub async fn send(&mut self, frame: &[u8]) -> Result<(), RequestError> {
         let sent = self.stream.write_all(frame).await;
         sent.map_err(|e| self.broke(e.to_string()))?;
         let flushed = self.stream.flush().await;
         flushed.map_err(|e| self.broke(e.to_string()))
     }
 
-    async fn receive(&mut self) -> Result<Bytes, RequestError> {
+    /// Reads one response without its length, and without a timeout.
+    pub async fn receive(&mut self) -> Result<Bytes, RequestError> {
         let broke = |e: std::io::Error| RequestError::Broken {
             address: self.address.clone(),
             why: e.to_string(),
@@ -407,7 +456,16 @@ impl Conn {
         }
         let length = length as usize;
         if length > FRAME_BYTES_MAX {
-            return Err(self.protocol(format!("a response of {length} bytes")));
+            let start = (length as u32).to_be_bytes();
+            return Err(self.protocol(
+                match start.iter().all(|it| it.is_ascii_graphic() || *it == b' ') {
+                    true => format!(
+                        "its response begins with `{}`; is this a Kafka port?",
+                        start.escape_ascii()
+                    ),
+                    false => format!("it announced a response of {length} bytes"),
+                },
+            ));
         }
         let mut response = vec![0; length];
         self.stream.read_exact(&mut response).await.map_err(broke)?;
@@ -434,14 +492,13 @@ impl Conn {
                 "correlation id {got} in the response to request {want}"
             )));
         }
-        let response = R::Response::decode(&mut bytes, version)
-            .map_err(|e| self.malformed(format!("body: {e}")));
-        if let (Err(error), Some((versions, _)), Ok(api)) =
-            (&response, &self.random_versions, ApiKey::try_from(R::KEY))
-        {
-            (versions.on_malformed)(format!("{api:?} v{version}: {error}"));
-        }
-        let response = response?;
+        let response = decode_body::<R>(&mut bytes, version).map_err(|why| {
+            let error = self.malformed(format!("{} v{version}: {why}", api_name(R::KEY)));
+            if let Some((versions, _)) = &self.random_versions {
+                (versions.on_malformed)(error.to_string());
+            }
+            error
+        })?;
         if bytes.has_remaining() {
             // Some brokers send a trailing byte, which must not keep them from being tested.
             let (left, address) = (bytes.remaining(), &self.address);

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest,
     JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
-use kafka_protocol::protocol::{Decodable as _, Encodable};
+use kafka_protocol::protocol::Encodable;
 
 use super::group::{Coordinator, GroupError, Membership};
 
@@ -172,11 +172,18 @@ fn decode_assignment(mut bytes: Bytes) -> Option<Assignment> {
     if bytes.is_empty() {
         return Some(Assignment::default());
     }
-    let version = bytes.try_get_i16().ok()?;
-    let assignment = ConsumerProtocolAssignment::decode(&mut bytes, version).ok()?;
-    let topics = assignment.assigned_partitions.into_iter();
+    // By hand, since `kafka-protocol` would allocate for whatever length the broker has returned.
+    let (_version, mut partitions) = (bytes.try_get_i16().ok()?, Vec::new());
+    for _ in 0..bytes.try_get_i32().ok()? {
+        let name = usize::from(bytes.try_get_u16().ok()?);
+        bytes.advance(name.min(bytes.len()));
+        for _ in 0..bytes.try_get_i32().ok()? {
+            partitions.push(bytes.try_get_i32().ok()?);
+        }
+    }
+    let _user_data_length = bytes.try_get_i32().ok()?;
     Some(Assignment {
-        partitions: topics.flat_map(|topic| topic.partitions).collect(),
-        members: usize::try_from(assignment.user_data?.try_get_i32().ok()?).ok()?,
+        partitions,
+        members: usize::try_from(bytes.try_get_i32().ok()?).ok()?,
     })
 }

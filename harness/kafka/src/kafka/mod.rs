@@ -13,6 +13,7 @@ mod coordinator;
 mod errors;
 mod group;
 mod membership;
+mod node_ids;
 mod offsets;
 mod partitions;
 mod pool;
@@ -41,7 +42,7 @@ pub use quorum::{DescribeQuorumUnsupported, QuorumLeader, quorum_leader};
 pub use records::{Codec, Stored, batch_of};
 pub use settings::{alter_setting, setting_of};
 pub use transactions::{TransactionCoordinator, TransactionVersion};
-pub use versions::{RandomVersions, unused_versions};
+pub use versions::{RandomVersions, VersionLimits, api_name, unused_versions};
 
 #[doc(hidden)]
 #[deprecated = "renamed to the name that it stands for"]

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::admin::{delete_groups, describe_topic};
+use super::node_ids::NodeIds;
 use super::offsets::list_offsets_in_epoch;
 use super::quota::QuotaWait;
 use super::settings::settings_of;
@@ -34,6 +35,7 @@ const RECONNECTIONS: u32 = 3;
 pub struct Brokers {
     slots: BTreeMap<i32, Slot>,
     connector: Option<Arc<Connector>>,
+    ids: Arc<NodeIds>,
     /// Held during a recorded query: a process of the history has one operation at a time.
     pub turn: Mutex<()>,
 }
@@ -64,6 +66,7 @@ impl Brokers {
         Self {
             slots,
             connector: None,
+            ids: Arc::default(),
             turn: Mutex::new(()),
         }
     }
@@ -72,6 +75,51 @@ impl Brokers {
     #[must_use]
     pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
         Self { connector, ..self }
+    }
+
+    /// Recognises each broker by an address that it may advertise, whatever id it gives itself.
+    #[must_use]
+    pub fn recognised_by(self, addresses: BTreeMap<String, i32>) -> Self {
+        let only = self
+            .slots
+            .keys()
+            .next()
+            .copied()
+            .filter(|_| self.slots.len() == 1);
+        Self {
+            ids: Arc::new(NodeIds {
+                addresses,
+                only,
+                ..NodeIds::default()
+            }),
+            ..self
+        }
+    }
+
+    /// The same brokers at these addresses, with connections of their own.
+    #[must_use]
+    pub fn at(&self, addresses: impl IntoIterator<Item = (i32, String)>) -> Self {
+        Self {
+            ids: self.ids.clone(),
+            ..Self::new(addresses)
+        }
+    }
+
+    /// The id that a broker has in Kafka's requests.
+    #[must_use]
+    pub fn kafka_id(&self, id: i32) -> i32 {
+        self.ids.id_of(id)
+    }
+
+    /// Where this pool reaches the broker that advertises an address.
+    #[must_use]
+    pub fn route_to<'a>(&'a self, advertised: &'a str) -> &'a str {
+        let slot = self
+            .ids
+            .addresses
+            .get(advertised)
+            .and_then(|it| self.slots.get(it));
+        slot.map_or(advertised, |it| &it.address)
     }
 
     /// Opens a connection outside the pool.
@@ -109,7 +157,12 @@ impl Brokers {
                     let named = view.brokers.into_iter().map(|b| (b.id, b.address));
                     return Ok(Self::new(named).secured(connector));
                 }
-                Ok(_) => {}
+                Ok(_) => {
+                    last = RequestError::Protocol {
+                        address: address.to_owned(),
+                        why: "its Metadata lists no broker".to_owned(),
+                    }
+                }
                 Err(error) => last = error,
             }
         }
@@ -138,7 +191,9 @@ impl Brokers {
     ) -> Result<ClusterView, RequestError> {
         let slot = self.slot(id)?;
         let conn = &mut *self.opened(slot, within).await?;
-        describe_cluster(conn, topic, within).await
+        describe_cluster(conn, topic, within)
+            .await
+            .map(|it| self.ids.translate(it))
     }
 
     /// The metadata of every broker that responds.
@@ -168,7 +223,7 @@ impl Brokers {
         for response in futures_util::future::join_all(queries).await {
             match response {
                 Some((id, (view, denied))) => {
-                    views.insert(id, view);
+                    views.insert(id, self.ids.translate(view));
                     unknown = &unknown & &denied;
                 }
                 None => unknown.clear(),
@@ -187,7 +242,11 @@ impl Brokers {
             let conn = &mut *self.opened(slot, within).await?;
             quorum_leader(conn, within).await
         });
-        quorum::newest_leader(futures_util::future::join_all(queries).await)
+        let leader = quorum::newest_leader(futures_util::future::join_all(queries).await)?;
+        Ok(leader.map(|it| QuorumLeader {
+            id: self.ids.node_of(it.id),
+            ..it
+        }))
     }
 
     /// The coordinator that most brokers name; `None` if there is none, or the API is unsupported.
@@ -201,7 +260,7 @@ impl Brokers {
             find_coordinator(conn, coordinator_key, within).await.ok()?
         });
         let responses = futures_util::future::join_all(queries).await;
-        most_common(responses.into_iter().flatten().collect())
+        most_common(responses.into_iter().flatten().collect()).map(|it| self.ids.node_of(it))
     }
 
     /// One broker's offsets for the partitions of a topic.
@@ -215,7 +274,7 @@ impl Brokers {
         let slot = self.slot(id)?;
         let conn = &mut *self.opened(slot, within).await?;
         if slot.omits_epochs.load(Ordering::Relaxed) {
-            return list_offsets_in_epoch(conn, id, topic, partitions, within).await;
+            return list_offsets_in_epoch(conn, self.kafka_id(id), topic, partitions, within).await;
         }
         let offsets = list_offsets(conn, topic, partitions, within).await?;
         let mut led = offsets.values().filter(|one| one.high_watermark.is_some());

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use harness_base::seed::mix;
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 
 /// A bit for each version, by API key.
 pub(super) struct VersionSet([AtomicU64; 128]);
@@ -26,6 +27,12 @@ impl VersionSet {
     }
 }
 
+/// Kafka's name of an API.
+#[must_use]
+pub fn api_name(key: i16) -> String {
+    ApiKey::try_from(key).map_or(format!("API {key}"), |it| format!("{it:?}"))
+}
+
 /// By API, the advertised versions that no [`Conn`](super::Conn) of this process has sent, and
 /// whether it has sent any other.
 #[must_use]
@@ -34,10 +41,54 @@ pub fn unused_versions() -> BTreeMap<String, (Vec<i16>, bool)> {
     let unused = apis.filter_map(|(key, (advertised, used))| {
         let (advertised, used) = (advertised.load(Relaxed), used.load(Relaxed));
         let versions = Vec::from_iter((0..63).filter(|it| (advertised & !used) >> it & 1 == 1));
-        let name = ApiKey::try_from(key).map_or(format!("API {key}"), |it| format!("{it:?}"));
-        (!versions.is_empty()).then_some((name, (versions, used != 0)))
+        (!versions.is_empty()).then_some((api_name(key), (versions, used != 0)))
     });
     unused.collect()
+}
+
+/// By API key, the newest versions that clients may use, as `Produce=8,Fetch=12`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionLimits(BTreeMap<i16, i16>);
+
+/// Only real runs have limits, and those of one process have the same cluster.
+static LIMITS: RwLock<VersionLimits> = RwLock::new(VersionLimits(BTreeMap::new()));
+
+impl VersionLimits {
+    /// Applies them to all new connections and proxies of this process.
+    pub fn enforce(self) {
+        *LIMITS.write().unwrap_or_else(PoisonError::into_inner) = self;
+    }
+
+    /// Lowers the advertised versions to the limits in force. Returns whether there are any.
+    pub(crate) fn apply(response: &mut ApiVersionsResponse) -> bool {
+        let limits = &LIMITS.read().unwrap_or_else(PoisonError::into_inner).0;
+        for api in &mut response.api_keys {
+            api.max_version = limits
+                .get(&api.api_key)
+                .map_or(api.max_version, |it| api.max_version.min(*it));
+        }
+        !limits.is_empty()
+    }
+}
+
+impl FromStr for VersionLimits {
+    type Err = String;
+
+    fn from_str(list: &str) -> Result<Self, String> {
+        let limit = |text: &str| {
+            let (name, version) = text.split_once('=')?;
+            let key = ApiKey::iter()
+                .map(|it| it as i16)
+                .find(|it| api_name(*it).eq_ignore_ascii_case(&name.replace(['-', ' '], "")))?;
+            Some((key, version.trim().parse().ok().filter(|it| *it >= 0)?))
+        };
+        let limits = list.split(',').map(|it| {
+            limit(it).ok_or(format!(
+                "`{it}` is not an API of Kafka with a version, such as Produce=8"
+            ))
+        });
+        limits.collect::<Result<_, _>>().map(Self)
+    }
 }
 
 /// Makes each connection draw one version of each API. Clones share their state.

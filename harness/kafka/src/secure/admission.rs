@@ -40,7 +40,8 @@ async fn one(address: &str, connector: Option<&Connector>) -> Result<(), Request
             Err(RequestError::Broken { .. }) => {
                 mechanisms(open().await.ok()).await.map(|offered| {
                     format!(
-                        "it requires SASL authentication ({offered}); set security.protocol to \
+                        "it closed the connection at Metadata, so it is still starting, or it \
+                         requires SASL authentication ({offered}); then set security.protocol to \
                          SASL_SSL or SASL_PLAINTEXT (--client-config-file)"
                     )
                 })

@@ -25,7 +25,7 @@ const BACKOFF: Duration = Duration::from_millis(250);
 const DIGITS: usize = 12;
 
 /// The first line of the file.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Head {
     stem: String,
     bootstrap: String,
@@ -98,6 +98,15 @@ impl Claim {
         };
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
         entries.filter_map(|entry| take(entry.path())).collect()
+    }
+
+    /// Another handle of the same file.
+    pub fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self {
+            head: self.head.clone(),
+            path: self.path.clone(),
+            file: self.file.try_clone()?,
+        })
     }
 
     /// The prefix of all its names.

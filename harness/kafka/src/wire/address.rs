@@ -47,6 +47,8 @@ pub struct Addresses {
     /// The proxies of the bootstrap addresses.
     first: Mutex<Vec<KafkaProxy>>,
     connector: Option<Arc<Connector>>,
+    /// By address, the nodes whose brokers may have other ids.
+    nodes: BTreeMap<String, i32>,
 }
 
 impl KafkaProxy {
@@ -82,7 +84,13 @@ impl Addresses {
 
     /// For brokers that require TLS or SASL, which the proxies handle for the clients.
     pub fn secured(connector: Option<Arc<Connector>>) -> Arc<Self> {
+        Self::of_nodes(connector, BTreeMap::new())
+    }
+
+    /// The same for brokers that are known by their addresses.
+    pub fn of_nodes(connector: Option<Arc<Connector>>, nodes: BTreeMap<String, i32>) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
+            nodes,
             connector,
             proxies: Mutex::default(),
             me: me.clone(),
@@ -126,6 +134,11 @@ impl Addresses {
     /// The address of that broker's proxy, which is opened on first use.
     async fn proxy_of(&self, id: i32, host: &str, port: i32) -> Option<SocketAddr> {
         let behind = (host.to_owned(), u16::try_from(port).ok()?);
+        let id = self
+            .nodes
+            .get(&format!("{host}:{port}"))
+            .copied()
+            .unwrap_or(id);
         let mut proxies = self.proxies.lock().await;
         if let Some(proxy) = proxies.get(&id) {
             proxy.moves_to(behind);

@@ -14,12 +14,13 @@ use kafka_protocol::messages::{
     ApiKey, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
     OffsetFetchResponse, ProduceRequest, ProduceResponse,
 };
-use kafka_protocol::protocol::Decodable as _;
+use serde_json::Value as Json;
 
 use super::frame::RequestHead;
 use super::response;
 use super::shapes::{Shaped, decode, encode};
 use crate::kafka::Batch;
+use crate::schema::Message;
 
 /// ListOffsets asks for the log start offset by this timestamp.
 const EARLIEST: i64 = -2;
@@ -47,10 +48,15 @@ pub enum Defect {
     ForgottenOffsets,
 }
 
+/// Any other defect. It gets the API, the version and the request, and edits the response, both as
+/// [`crate::schema`] decodes them. Or it returns the bytes of another body.
+pub type Script = fn(ApiKey, i16, &Json, &mut Json) -> Option<Vec<u8>>;
+
 /// A defect, and when it is in effect.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Gross {
-    defect: Defect,
+    defect: Option<Defect>,
+    script: Option<Script>,
     /// It is in effect once this file exists.
     trigger: PathBuf,
     /// The next offset of each partition, for writes that are discarded.
@@ -60,15 +66,24 @@ pub struct Gross {
 impl Gross {
     pub fn new(defect: Defect, trigger: PathBuf) -> Self {
         Self {
-            defect,
+            defect: Some(defect),
             trigger,
-            next_offsets: Mutex::default(),
+            ..Self::default()
+        }
+    }
+
+    /// A defect that is always in effect.
+    pub fn scripted(script: Script) -> Self {
+        Self {
+            script: Some(script),
+            ..Self::default()
         }
     }
 
     /// The response to a request that is not to reach the broker.
     pub(super) fn instead(&self, head: RequestHead, request: &Bytes) -> Option<Bytes> {
-        let is_hit = self.defect == Defect::DiscardedWrites && head.api() == Some(ApiKey::Produce);
+        let is_hit =
+            self.defect == Some(Defect::DiscardedWrites) && head.api() == Some(ApiKey::Produce);
         if !is_hit || !self.trigger.exists() {
             return None;
         }
@@ -101,6 +116,9 @@ impl Gross {
         request: &Bytes,
         response: &Bytes,
     ) -> Option<Bytes> {
+        if let Some(script) = self.script {
+            return play(script, head, request, response);
+        }
         if !self.trigger.exists() {
             return None;
         }
@@ -112,7 +130,7 @@ impl Gross {
                     .for_each(change);
             })
         };
-        match (self.defect, head.api()?) {
+        match (self.defect?, head.api()?) {
             (Defect::MissingTopic | Defect::MissingPartition, ApiKey::Metadata) => {
                 edited(head, response, |metadata| self.hide(metadata))
             }
@@ -148,7 +166,7 @@ impl Gross {
             .filter(|topic| !topic.is_internal)
         {
             topic.partitions.pop();
-            if self.defect == Defect::MissingTopic {
+            if self.defect == Some(Defect::MissingTopic) {
                 topic.partitions.clear();
                 topic.error_code = ResponseError::UnknownTopicOrPartition.code();
             }
@@ -162,7 +180,7 @@ impl Gross {
             // The last byte of the last value; its count of headers follows.
             let at = bytes.len() - 2;
             bytes[at] ^= 1;
-            if self.defect == Defect::CorruptRecords {
+            if self.defect == Some(Defect::CorruptRecords) {
                 let checksum = crc32c::crc32c(&bytes[CRC.end..]);
                 bytes[CRC].copy_from_slice(&checksum.to_be_bytes());
             }
@@ -170,6 +188,30 @@ impl Gross {
         }
         all.freeze()
     }
+}
+
+fn play(script: Script, head: RequestHead, request: &Bytes, response: &Bytes) -> Option<Bytes> {
+    let (api, version) = (head.api()?, head.version);
+    let ([of_request, of_response], (header, body)) = (
+        Message::of(api as i16)?,
+        response.split_at_checked(head.response_header_len()?)?,
+    );
+    let (request, _) = of_request
+        .decode(version, &request[head.body_at(request)?..])
+        .ok()?;
+    let (mut response, _) = of_response
+        .decode(version, body)
+        .ok()
+        .filter(|it| it.1 == 0)?;
+    let body = script(api, version, &request, &mut response);
+    Some(
+        [
+            header,
+            &body.unwrap_or_else(|| of_response.encode(version, &response)),
+        ]
+        .concat()
+        .into(),
+    )
 }
 
 /// Rejects a fetch whose first batch lies below the start of the log.
@@ -189,8 +231,7 @@ fn without_offsets(head: RequestHead, response: &Bytes) -> Option<Bytes> {
     let at = head
         .response_header_len()
         .filter(|at| *at <= response.len())?;
-    // Its shape is not checked first: only the reference broker is ever behind this proxy.
-    let mut fetched = OffsetFetchResponse::decode(&mut response.slice(at..), head.version).ok()?;
+    let mut fetched: OffsetFetchResponse = decode(head.version, &response.slice(at..))?;
     for partition in fetched
         .topics
         .iter_mut()

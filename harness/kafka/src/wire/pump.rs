@@ -392,6 +392,8 @@ impl<'a> Pump<'a> {
                         Some(addresses) => addresses.rename(head, response).await,
                         None => response,
                     };
+                    let response =
+                        response::with_version_limits(head, &response).unwrap_or(response);
                     let response = self.treated(head, response, then).await;
                     match self.odd {
                         Some(odd) => odd.on_response(head, info, response),

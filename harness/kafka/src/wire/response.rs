@@ -167,6 +167,16 @@ pub fn repeated(head: RequestHead, body: &Bytes) -> Option<Bytes> {
     Some(bytes.into())
 }
 
+/// A response to ApiVersions without the versions that clients are to avoid, if there are any.
+pub fn with_version_limits(head: RequestHead, response: &Bytes) -> Option<Bytes> {
+    let at = head
+        .response_header_len()
+        .filter(|at| head.api() == Some(ApiKey::ApiVersions) && *at <= response.len())?;
+    let mut message = decode(head.version, &response.slice(at..))?;
+    crate::kafka::VersionLimits::apply(&mut message)
+        .then(|| encode(head.version, &response[..at], &message))?
+}
+
 #[cfg(test)]
 #[path = "response_test.rs"]
 mod tests;
