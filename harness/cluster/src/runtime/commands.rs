@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use harness_base::program;
 use harness_kafka::secure::concealed;
 use nemesis_core::ClusterError;
 
@@ -14,12 +15,13 @@ use super::plan::Node;
 use super::{data, refused};
 use crate::target_file::Launch;
 
-/// Creates a node's directories and configuration files. Returns its command, and that of `init`.
+/// Creates a node's directories and configuration files. Returns its command, and those of `init`
+/// and `ready`.
 pub fn prepare(
     layout: &Layout,
     nodes: &[Node],
     node: &Node,
-) -> Result<(Command, Option<Command>), ClusterError> {
+) -> Result<(Command, [Option<Command>; 2]), ClusterError> {
     let id = node.id;
     let failed = |error: io::Error| refused("writing the configuration", id, error);
     let data = layout.host_dirs(id).map_err(failed)?;
@@ -43,12 +45,18 @@ pub fn prepare(
     for (path, text) in &launch.files {
         let parent = Path::new(path).parent().unwrap_or(&config);
         private.create(parent).map_err(failed)?;
-        fs::write(path, text).map_err(failed)?;
+        // The process may be reading it while `ready` is prepared.
+        if fs::read_to_string(path).ok().as_ref() != Some(text) {
+            fs::write(path, text).map_err(failed)?;
+        }
     }
     let line = [&launch.entrypoint[..], &launch.command].concat();
     let main = command(&launch, &line, &file.dir);
     let main = main.ok_or_else(|| refused("starting", id, "its `command` is empty"))?;
-    Ok((main, command(&launch, &launch.init, &file.dir)))
+    Ok((
+        main,
+        [&launch.init, &launch.ready].map(|it| command(&launch, it, &file.dir)),
+    ))
 }
 
 /// A command that runs in the target file's directory.
@@ -65,4 +73,24 @@ fn command(launch: &Launch, line: &[String], dir: &Path) -> Option<Command> {
     }
     command.args(arguments).envs(&launch.env).current_dir(dir);
     Some(command)
+}
+
+/// Why each of a node's programs cannot be run, as far as that is known before its start.
+pub fn missing(launch: &Launch, dir: &Path) -> Vec<String> {
+    let programs = [
+        launch.entrypoint.first().or(launch.command.first()),
+        launch.init.first(),
+        launch.ready.first(),
+    ];
+    let checked = programs
+        .into_iter()
+        .flatten()
+        .filter_map(|name| match name.contains('/') {
+            true if launch.files.contains_key(name) => None,
+            true => Some(dir.join(name).display().to_string()),
+            false => (!launch.env.contains_key("PATH")).then(|| name.clone()),
+        });
+    checked
+        .filter_map(|it| program::check_exists(&program::quoted(&it)).err())
+        .collect()
 }

@@ -100,6 +100,26 @@ impl Layout {
         self.file().is_none_or(TargetFile::keeps_data)
     }
 
+    /// At least one broker serves clients, however few `--brokers` there are.
+    pub fn standbys(&self) -> usize {
+        self.file()
+            .map_or(0, |it| it.standbys.min(self.spec.nodes - 1) as usize)
+    }
+
+    /// The addresses of the services that clients connect to instead of the brokers.
+    pub fn proxies_in_front(&self, nodes: &[Node]) -> Vec<SocketAddr> {
+        let address = |node: &Node| {
+            Some(
+                (
+                    node.ip,
+                    self.process(node.id).filter(|it| it.is_proxy)?.port?,
+                )
+                    .into(),
+            )
+        };
+        nodes.iter().filter_map(address).collect()
+    }
+
     /// See [`TargetFile::advertises_own_address`].
     pub fn advertises_own_address(&self) -> bool {
         (self.file()).is_some_and(|file| file.advertises_own_address(self.spec.nodes))

@@ -24,6 +24,7 @@ mod processes;
 mod proxies;
 mod startup;
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -215,6 +216,16 @@ pub trait Runtime: Cluster {
             .join(",")
     }
 
+    /// The cluster's own proxies, to which clients connect instead of the brokers.
+    fn proxies_in_front(&self) -> Vec<SocketAddr> {
+        Vec::new()
+    }
+
+    /// Runs the target file's `ready` for a node once, and returns whether it succeeded.
+    async fn is_ready(&self, _node: NodeId) -> Result<bool, ClusterError> {
+        Ok(true)
+    }
+
     /// A node's advertised address.
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError>;
 
@@ -275,6 +286,27 @@ pub trait Runtime: Cluster {
     /// Removes everything that the runtime created: processes, containers, networks, volumes,
     /// namespaces and data. Idempotent; an error names what is left.
     async fn down(&self) -> Result<(), RuntimeError>;
+}
+
+/// The images or programs of a target file that this machine lacks, each with its fix.
+pub async fn missing_programs(
+    target: &TargetCluster,
+    brokers: u32,
+    in_container: bool,
+    image: Option<&str>,
+) -> BTreeSet<String> {
+    let mut missing = BTreeSet::new();
+    // Mistakes in its templates are reported elsewhere.
+    for launch in target
+        .rehearse(brokers, in_container, image, &[])
+        .unwrap_or_default()
+    {
+        match &launch.image {
+            Some(image) => missing.extend(docker::check_image(image).await.err()),
+            None => missing.extend(commands::missing(&launch, &target.file.dir)),
+        }
+    }
+    missing
 }
 
 /// Chooses a runtime by probing. Inside the namespaces of [`enter`], it returns those.

@@ -107,7 +107,7 @@ impl<N: Network> ProcessCluster<N> {
             let (spec, all) = (&self.layout.spec, self.layout.ids().collect());
             self.disks.mount(spec, all, agent).await?;
         }
-        startup::start_all(self).await
+        startup::start_all(self, &self.layout).await
     }
 
     /// Spawns a process of a node, whose output goes to the node's log.
@@ -146,7 +146,7 @@ impl<N: Network> ProcessCluster<N> {
     async fn target_command(&self, node: &Node) -> Result<Command, ClusterError> {
         let (id, layout) = (node.id, &self.layout);
         layout.restart_delay(id).await;
-        let (command, init) = commands::prepare(layout, &self.nodes, node)?;
+        let (command, [init, _]) = commands::prepare(layout, &self.nodes, node)?;
         if !layout.needs_init(id) {
             return Ok(command);
         }
@@ -222,6 +222,10 @@ impl<N: Network> Cluster for ProcessCluster<N> {
 
     fn healing_limit(&self) -> Duration {
         self.layout.start_timeout()
+    }
+
+    fn standbys(&self) -> usize {
+        self.layout.standbys()
     }
 
     fn outlives_full_disk(&self) -> bool {
@@ -370,6 +374,27 @@ impl<N: Network> Runtime for ProcessCluster<N> {
 
     fn bootstrap(&self) -> String {
         self.kafka_proxies.bootstrap(&self.layout, &self.nodes)
+    }
+
+    fn proxies_in_front(&self) -> Vec<SocketAddr> {
+        self.layout.proxies_in_front(&self.nodes)
+    }
+
+    async fn is_ready(&self, id: NodeId) -> Result<bool, ClusterError> {
+        let node = self.node(id)?;
+        let (_, [_, Some(ready)]) = commands::prepare(&self.layout, &self.nodes, node)? else {
+            return Ok(true);
+        };
+        let process = self
+            .spawn(id, ready, self.network.prepare(node, &mut Vec::new()))
+            .await?;
+        if timeout(startup::READY_ATTEMPT, process.wait())
+            .await
+            .is_err()
+        {
+            signal_group(&process, Signal::SIGKILL);
+        }
+        Ok(process.ended().flatten() == Some(0))
     }
 
     fn restarts(&self) -> bool {

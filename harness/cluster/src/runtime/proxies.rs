@@ -47,7 +47,10 @@ impl ClientProxies {
             return Err(RuntimeError::failed(what, why));
         }
         let own = Self::default().bootstrap(layout, nodes);
-        let addresses = Addresses::secured(spec.connector.clone());
+        let by_address = nodes
+            .iter()
+            .map(|it| (it.client.to_string(), it.id.0.cast_signed()));
+        let addresses = Addresses::of_nodes(spec.connector.clone(), by_address.collect());
         let bootstrap = addresses.begin(&own).await;
         Ok(Self::Rewriting {
             bootstrap: bootstrap.map_err(RuntimeError::at(what))?,
@@ -60,8 +63,16 @@ impl ClientProxies {
         if let Self::Rewriting { bootstrap, .. } = self {
             return bootstrap.clone();
         }
-        let brokers = nodes.iter().filter(|node| layout.is_broker(node.id));
-        Vec::from_iter(brokers.map(|node| node.client.to_string())).join(",")
+        let mut addresses = layout.proxies_in_front(nodes);
+        if addresses.is_empty() {
+            addresses.extend(
+                nodes
+                    .iter()
+                    .filter(|it| layout.is_broker(it.id))
+                    .map(|it| it.client),
+            );
+        }
+        Vec::from_iter(addresses.iter().map(SocketAddr::to_string)).join(",")
     }
 
     /// A node's client listener, without a proxy.

@@ -9,31 +9,64 @@ use nemesis_core::agent::{AgentCommand, Probe};
 use nemesis_core::{ClusterError, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
 
+use super::layout::Layout;
 use super::{Runtime, RuntimeError, data};
 
 const POLL: Duration = Duration::from_millis(200);
 /// A process that neither listens nor logs for this long is probably not going to.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// Starts one service after another, each once the one before accepts connections, and then the
-/// brokers.
-pub(super) async fn start_all(cluster: &dyn Runtime) -> Result<(), RuntimeError> {
+/// One execution of a target file's `ready` is ended after this time.
+pub(super) const READY_ATTEMPT: Duration = Duration::from_secs(10);
+
+/// Starts one service after another, each once the one before is ready, then the brokers, and then
+/// the proxies in front of them.
+pub(super) async fn start_all(cluster: &dyn Runtime, layout: &Layout) -> Result<(), RuntimeError> {
     let services = cluster.services();
-    let groups = Vec::from_iter(services.chunk_by(|a, b| a.name == b.name));
-    for instances in groups {
+    let mut groups = Vec::from_iter(
+        services
+            .chunk_by(|a, b| a.name == b.name)
+            .map(|it| Vec::from_iter(it.iter().map(|it| it.node))),
+    );
+    groups.push(cluster.nodes());
+    groups.sort_by_key(|nodes| layout.process(nodes[0]).is_some_and(|it| it.is_proxy));
+    for nodes in groups {
         // The instances of a quorum may listen only once they have found each other.
-        let nodes = Vec::from_iter(instances.iter().map(|it| it.node));
         try_join_all(nodes.iter().copied().map(|it| cluster.start(it))).await?;
-        if let Some(port) = instances[0].port {
+        let process = layout.process(nodes[0]);
+        if let Some(port) = process.and_then(|it| it.port) {
             try_join_all(
                 nodes
-                    .into_iter()
+                    .iter()
+                    .copied()
                     .map(|it| until_listening(cluster, it, port)),
             )
             .await?;
         }
+        if process.is_some_and(|it| it.has_ready()) {
+            try_join_all(nodes.into_iter().map(|it| until_ready(cluster, it))).await?;
+        }
     }
-    try_join_all(cluster.nodes().into_iter().map(|it| cluster.start(it))).await?;
+    Ok(())
+}
+
+async fn until_ready(cluster: &dyn Runtime, id: NodeId) -> Result<(), RuntimeError> {
+    let (began, limit) = (Instant::now(), cluster.healing_limit());
+    while !cluster.is_ready(id).await? {
+        check_running(cluster, id).await?;
+        if began.elapsed() > limit {
+            let what = format!(
+                "the `ready` command of {} did not succeed within {} s",
+                name(cluster, id),
+                limit.as_secs()
+            );
+            return Err(RuntimeError::failed(
+                what,
+                data::report_log(&cluster.log_file(id)?),
+            ));
+        }
+        sleep(POLL + began.elapsed() / 10).await;
+    }
     Ok(())
 }
 
@@ -45,7 +78,10 @@ pub async fn startup_failure(cluster: &dyn Runtime, watch_ports: bool) -> Runtim
         // Probes cost CPU time, and a fast broker is up before they would be of use.
         sleep(QUIET / 2).await;
         let port = cluster.ports().client;
-        let nodes = cluster.nodes().into_iter().filter(|_| watch_ports);
+        let nodes = cluster
+            .nodes()
+            .into_iter()
+            .filter(|_| watch_ports && cluster.standbys() == 0);
         try_join_all(nodes.map(|node| until_listening(cluster, node, port))).await
     };
     let Err(error) = tokio::try_join!(ports, until_an_exit(cluster));

@@ -29,6 +29,7 @@ pub struct TargetFile {
     pub(crate) ports: Ports,
     pub(crate) first_id: u32,
     pub(super) brokers: Option<u32>,
+    pub(crate) standbys: u32,
     pub(super) durability: Option<DurabilityName>,
     pub(super) keeps_data: bool,
     pub(crate) start_timeout: Duration,
@@ -52,6 +53,9 @@ pub struct Process {
     pub(super) entrypoint: Vec<Template>,
     pub(super) command: Vec<Template>,
     pub(super) init: Vec<Template>,
+    pub(super) ready: Vec<Template>,
+    /// Clients connect to this service instead of the brokers.
+    pub(crate) is_proxy: bool,
     pub(super) env: BTreeMap<String, Template>,
     pub(super) files: BTreeMap<String, Template>,
     /// The data directories inside a container.
@@ -60,8 +64,12 @@ pub struct Process {
 }
 
 impl Process {
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
     pub(super) fn templates(&self) -> impl Iterator<Item = &Template> {
-        let words = [&self.entrypoint, &self.command, &self.init];
+        let words = [&self.entrypoint, &self.command, &self.init, &self.ready];
         let texts = self.env.values().chain(self.files.values());
         words.into_iter().flatten().chain(texts).chain(&self.image)
     }
@@ -163,7 +171,9 @@ impl TargetFile {
     pub(crate) fn advertises_own_address(&self, brokers: u32) -> bool {
         let advertises = ["advertised", "advertised_host", "advertised_port"];
         let is_shared = brokers > 1 && self.ports.replication == self.ports.client;
-        is_shared || !advertises.iter().any(|variable| self.uses(variable))
+        is_shared
+            || self.services.iter().any(|it| it.is_proxy)
+            || !advertises.iter().any(|variable| self.uses(variable))
     }
 
     pub(super) fn processes(&self) -> impl Iterator<Item = &Process> {

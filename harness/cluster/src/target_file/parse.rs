@@ -20,20 +20,22 @@ type Parsed<T> = Result<T, SourceError>;
 
 const KAFKA: &str = include_str!("../../../../targets/kafka/kraft.toml");
 
-const PROCESS_KEYS: [&str; 8] = [
+const PROCESS_KEYS: [&str; 9] = [
     "image",
     "entrypoint",
     "command",
     "init",
+    "ready",
     "env",
     "files",
     "data",
     "user",
 ];
-const CLUSTER_KEYS: [&str; 11] = [
+const CLUSTER_KEYS: [&str; 12] = [
     "name",
     "ports",
     "brokers",
+    "standbys",
     "first-id",
     "durability",
     "keeps-data",
@@ -43,7 +45,9 @@ const CLUSTER_KEYS: [&str; 11] = [
     "timers",
     "aging",
 ];
-const SERVICE_KEYS: [&str; 3] = ["name", "count", "port"];
+const SERVICE_KEYS: [&str; 4] = ["name", "count", "port", "proxy"];
+/// Files from before these keys may have a variable or a file of such a name.
+const NEWER_KEYS: [&str; 3] = ["aging", "ready", "standbys"];
 const ROLES: [&str; 4] = ["client", "replication", "controller", "admin"];
 
 const PORTS: RangeInclusive<u32> = 1..=65_535;
@@ -86,6 +90,7 @@ impl TargetFile {
                 .map_err(|_| file.unknown(value.span(), "durability", name, known))
         })?;
         let name = top.get("name", |value| top.string(value))?;
+        let brokers = top.number("brokers", 1..=9)?;
         Ok(Self {
             dir: path.parent().unwrap_or(Path::new("/")).to_owned(),
             name: name.unwrap_or(&stem).to_owned(),
@@ -93,7 +98,10 @@ impl TargetFile {
             services: top.services()?,
             ports: top.ports()?,
             first_id: top.number("first-id", 0..=8000)?.unwrap_or(1),
-            brokers: top.number("brokers", 1..=9)?,
+            brokers,
+            standbys: top
+                .number("standbys", 0..=brokers.unwrap_or(3) - 1)?
+                .unwrap_or(0),
             durability,
             keeps_data: top.get("keeps-data", |it| top.switch(it))?.unwrap_or(true),
             start_timeout: top
@@ -250,8 +258,8 @@ impl<'a> Table<'a> {
         let entry = |(name, value): (&Spanned<std::borrow::Cow<'_, str>>, &Value<'_>)| {
             let text: &str = name.get_ref();
             let why = match value.get_ref() {
-                _ if PROCESS_KEYS.contains(&text)
-                    || CLUSTER_KEYS.contains(&text) && text != "aging" =>
+                _ if (PROCESS_KEYS.contains(&text) || CLUSTER_KEYS.contains(&text))
+                    && !NEWER_KEYS.contains(&text) =>
                 {
                     Some("this key is inside a table here; move it above the table's header")
                 }
@@ -304,6 +312,8 @@ impl<'a> Table<'a> {
             entrypoint: self.words("entrypoint")?,
             command: self.words("command")?,
             init: self.words("init")?,
+            ready: self.words("ready")?,
+            is_proxy: self.get("proxy", |it| self.switch(it))?.unwrap_or(false),
             env: self.texts("env", |name| {
                 let is_valid = !name.is_empty() && !name.contains(['=', '\0']);
                 (!is_valid).then_some("the name of a variable cannot be empty or contain `=`")
@@ -318,6 +328,10 @@ impl<'a> Table<'a> {
         };
         if process.image.is_none() && process.entrypoint.is_empty() && process.command.is_empty() {
             let why = format!("the {name} has neither an `image` nor a `command`; add one");
+            return Err(self.file.error_at(self.at.clone(), why));
+        }
+        if process.is_proxy && process.port.is_none() {
+            let why = format!("the proxy {name} needs the `port` to which clients connect");
             return Err(self.file.error_at(self.at.clone(), why));
         }
         Ok(process)

@@ -63,6 +63,8 @@ pub struct Launch {
     pub command: Vec<String>,
     /// A whole command line, which runs before a start on empty data directories.
     pub init: Vec<String>,
+    /// One that succeeds once the process can be used.
+    pub ready: Vec<String>,
     pub env: BTreeMap<String, String>,
     /// The texts of configuration files, by absolute path.
     pub files: BTreeMap<String, String>,
@@ -88,6 +90,19 @@ impl TargetCluster {
         image: Option<&str>,
         settings: &[Setting],
     ) -> Result<(), SourceError> {
+        self.rehearse(brokers, in_container, image, settings)
+            .map(drop)
+    }
+
+    /// The same, and returns what each node would run.
+    pub(crate) fn rehearse(
+        &self,
+        brokers: u32,
+        in_container: bool,
+        image: Option<&str>,
+        settings: &[Setting],
+    ) -> Result<Vec<Launch>, SourceError> {
+        let mut launches = Vec::new();
         let (file, ip) = (&self.file, Ipv4Addr::new(192, 0, 2, 1));
         let instances = |process: &Process| {
             let (count, first) = match process.name == file.broker.name {
@@ -104,7 +119,7 @@ impl TargetCluster {
             .collect::<BTreeMap<_, Vec<_>>>();
         for process in file.processes() {
             for &instance in &instances[&process.name] {
-                self.render(&Site {
+                launches.push(self.render(&Site {
                     process,
                     instance,
                     instances,
@@ -114,10 +129,10 @@ impl TargetCluster {
                     in_container,
                     image,
                     settings,
-                })?;
+                })?);
             }
         }
-        Ok(())
+        Ok(launches)
     }
 
     pub(crate) fn render(&self, site: &Site<'_>) -> Result<Launch, SourceError> {
@@ -140,6 +155,7 @@ impl TargetCluster {
         launch.command = line.split_off(entrypoint);
         launch.entrypoint = line;
         self.extend(&mut launch.init, &process.init, site, &variables)?;
+        self.extend(&mut launch.ready, &process.ready, site, &variables)?;
         for (name, template) in &process.env {
             launch.env.insert(name.clone(), text(template)?);
         }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::models::{
@@ -50,7 +51,7 @@ impl Containers {
         }
     }
 
-    fn launch(&self, id: NodeId) -> Result<Launch, ClusterError> {
+    pub(super) fn launch(&self, id: NodeId) -> Result<Launch, ClusterError> {
         let mut node: Node = *self.known(id)?;
         if self.is_detached() {
             node.client = self.kafka_proxies.bypass(&node);
@@ -197,17 +198,11 @@ impl Containers {
         }
         // A replaced disk lacks the subdirectories that are mounted.
         self.data_mounts(id).await?;
-        let mut launch = self.launch(id)?;
-        if !launch.init.is_empty() {
-            (launch.entrypoint, launch.command) = (launch.init.clone(), Vec::new());
-            let name = format!("{}-init", self.broker(id));
-            // An earlier attempt may have been cancelled.
-            self.remove(id, &name).await?;
-            self.create_as(id, &name, &launch).await?;
-            let started = self.start_logged(id, &name).await;
-            started.map_err(|error| refused("the target file's `init`", id, error))?;
-            let code = self.exit_code(id, &name).await?;
-            self.remove(id, &name).await?;
+        let init = self.launch(id)?.init;
+        if !init.is_empty() {
+            let code = self
+                .run_beside(id, ("init", init), self.layout.start_timeout())
+                .await?;
             if code != Some(0) {
                 return Err(self.layout.init_failed(id, code));
             }
@@ -215,12 +210,38 @@ impl Containers {
         self.layout.finish_init(id)
     }
 
-    /// Waits for a container to exit; `None` if it does not within the start timeout.
-    async fn exit_code(&self, id: NodeId, name: &str) -> Result<Option<i64>, ClusterError> {
-        let deadline = Instant::now() + self.layout.start_timeout();
+    /// Runs the command of a key of the target file in a container like the node's. Returns its
+    /// exit code, unless it outlasts `limit`.
+    pub(super) async fn run_beside(
+        &self,
+        id: NodeId,
+        (key, entrypoint): (&str, Vec<String>),
+        limit: Duration,
+    ) -> Result<Option<i64>, ClusterError> {
+        let launch = Launch {
+            entrypoint,
+            command: Vec::new(),
+            ..self.launch(id)?
+        };
+        let name = format!("{}-{key}", self.broker(id));
+        // An earlier attempt may have been cancelled.
+        self.remove(id, &name).await?;
+        self.create_as(id, &name, &launch).await?;
+        let started = self.start_logged(id, &name).await;
+        started.map_err(|error| refused(format!("the target file's `{key}`"), id, error))?;
+        let code = self.exit_code(id, &name, Instant::now() + limit).await?;
+        self.remove(id, &name).await.map(|()| code)
+    }
+
+    async fn exit_code(
+        &self,
+        id: NodeId,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<Option<i64>, ClusterError> {
         while Instant::now() < deadline {
             let state = engine::state(&self.docker, name).await;
-            let state = state.map_err(engine::on(id, "waiting for `init`"))?;
+            let state = state.map_err(engine::on(id, "waiting for a command"))?;
             if state.running != Some(true) {
                 return Ok(state.exit_code);
             }
@@ -291,6 +312,22 @@ impl Containers {
 
 fn creation_failed(id: NodeId, launch: &Launch, error: &Error) -> ClusterError {
     let image = launch.image.as_deref().unwrap_or_default();
+    refused(
+        format!("creating a container of the image {image}"),
+        id,
+        with_hint(image, error),
+    )
+}
+
+/// Fails if the engine lacks the image, or there is no engine.
+pub async fn check_image(image: &str) -> Result<(), String> {
+    let inspected = engine::connect().await?.inspect_image(image).await;
+    inspected
+        .map(drop)
+        .map_err(|error| with_hint(image, &error))
+}
+
+fn with_hint(image: &str, error: &Error) -> String {
     let (kafka, _) = KAFKA_IMAGE.split_once(':').unwrap_or_default();
     let hint = match image.split_once(':') {
         _ if !engine::is_missing(error) => String::new(),
@@ -299,6 +336,5 @@ fn creation_failed(id: NodeId, launch: &Launch, error: &Error) -> ClusterError {
         }
         _ => format!("; build it, or fetch it with `docker pull {image}`"),
     };
-    let what = format!("creating a container of the image {image}");
-    refused(what, id, engine::message(error) + &hint)
+    engine::message(error) + &hint
 }

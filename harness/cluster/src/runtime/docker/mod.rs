@@ -15,6 +15,7 @@ mod agent;
 pub mod clocks;
 mod compose;
 mod containers;
+pub(super) use containers::check_image;
 mod endpoint;
 mod engine;
 mod heal;
@@ -215,7 +216,7 @@ impl Containers {
         // None is cancelled, or the engine could create its container after the cleanup.
         let created = join_all(all.into_iter().map(|node| self.create(node))).await;
         created.into_iter().collect::<Result<(), _>>()?;
-        startup::start_all(self).await
+        startup::start_all(self, &self.layout).await
     }
 
     /// A node's host name, which also ends its containers' names.
@@ -256,6 +257,10 @@ impl Cluster for Containers {
 
     fn healing_limit(&self) -> Duration {
         self.layout.start_timeout()
+    }
+
+    fn standbys(&self) -> usize {
+        self.layout.standbys()
     }
 
     fn outlives_full_disk(&self) -> bool {

@@ -103,7 +103,20 @@ impl Runtime for Containers {
         }
         self.disks.unmount().await?;
         data::remove(&spec.dir, &mut Healed::default())?;
-        startup::start_all(self).await
+        startup::start_all(self, &self.layout).await
+    }
+
+    fn proxies_in_front(&self) -> Vec<SocketAddr> {
+        self.layout.proxies_in_front(&self.nodes)
+    }
+
+    async fn is_ready(&self, node: NodeId) -> Result<bool, ClusterError> {
+        let ready = self.launch(node)?.ready;
+        Ok(ready.is_empty()
+            || self
+                .run_beside(node, ("ready", ready), startup::READY_ATTEMPT)
+                .await?
+                == Some(0))
     }
 
     fn keep(&self) -> Result<(), RuntimeError> {
