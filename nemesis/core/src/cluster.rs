@@ -95,6 +95,11 @@ pub trait Cluster: Send + Sync {
         Duration::from_secs(15)
     }
 
+    /// How many brokers may be standbys, which run but do not listen for clients.
+    fn standbys(&self) -> usize {
+        0
+    }
+
     /// Whether the brokers must survive a full disk. A broker that exits instead, as Apache Kafka
     /// does, is restarted when there is space again.
     fn outlives_full_disk(&self) -> bool {

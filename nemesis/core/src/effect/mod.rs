@@ -217,7 +217,7 @@ impl Context {
     /// Repeats the measurement until the fault is gone or the healing limit has passed.
     pub async fn until_healed(&self, effect: &dyn Effect) -> Measured {
         let limit = self.cluster.healing_limit() + effect.extra_healing_time(self);
-        retry(limit, || effect.verify_healed(self)).await
+        retry(self, limit, || effect.verify_healed(self)).await
     }
 
     /// Repeats a measurement until it succeeds or the healing limit has passed.
@@ -225,18 +225,26 @@ impl Context {
     where
         F: Future<Output = Measured>,
     {
-        retry(self.cluster.healing_limit(), measure).await
+        retry(self, self.cluster.healing_limit(), measure).await
     }
 }
 
-async fn retry<F>(limit: Duration, measure: impl Fn() -> F) -> Measured
+/// A process that has exited, and that nothing has started for this long, is not coming back.
+const EXITED_FOR: Duration = Duration::from_secs(5);
+
+async fn retry<F>(context: &Context, limit: Duration, measure: impl Fn() -> F) -> Measured
 where
     F: Future<Output = Measured>,
 {
-    let deadline = Instant::now() + limit;
+    let (deadline, mut seen_running) = (Instant::now() + limit, Instant::now());
     loop {
         let measured = measure().await;
-        if measured.is_ok() || Instant::now() >= deadline {
+        match &measured {
+            Ok(_) => return measured,
+            Err(failure) if process::has_exited(context, failure).await => {}
+            Err(_) => seen_running = Instant::now(),
+        }
+        if Instant::now() >= deadline || seen_running.elapsed() >= EXITED_FOR {
             return measured;
         }
         sleep(HEALING_BACKOFF).await;

@@ -45,6 +45,7 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
         .await?[0];
     match probe.answer_us {
         Some(us) => Ok(json!({"process": "running", "answer-us": us})),
+        None if is_standby(context).await? => Ok(json!({"process": "running", "standby": true})),
         None => Err(Failure::Unavailable(
             node,
             format!(
@@ -53,6 +54,30 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
             ),
         )),
     }
+}
+
+/// Whether so many brokers respond that the silent ones can all be standbys.
+async fn is_standby(context: &Context) -> Result<bool, Failure> {
+    let (standbys, mut silent) = (context.cluster.standbys(), 0);
+    for node in context.cluster.nodes().into_iter().filter(|_| standbys > 0) {
+        let (listener, question) = context.cluster.question();
+        let probes = context
+            .probe(node, &[(node, listener)], RESPONSE_TIMEOUT, Some(question))
+            .await?;
+        silent += usize::from(probes[0].answer_us.is_none());
+    }
+    Ok((1..=standbys).contains(&silent))
+}
+
+/// Whether a node is unavailable because its process has failed by itself, and not by a signal.
+pub(crate) async fn has_exited(context: &Context, failure: &Failure) -> bool {
+    let Failure::Unavailable(node, _) = failure else {
+        return false;
+    };
+    matches!(
+        state(context, *node).await,
+        Ok(NodeState::Stopped { code: Some(1..128) })
+    )
 }
 
 /// A service does not speak Kafka's protocol, so it counts as up when its port is open.

@@ -91,7 +91,8 @@ async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
 async fn until_responsive(context: &Context, node: NodeId) -> Result<(), Failure> {
     let deadline = Instant::now() + context.cluster.healing_limit();
     while let Err(failure) = verify_responsive(context, node).await {
-        if Instant::now() > deadline {
+        if Instant::now() > deadline || crate::effect::process::has_exited(context, &failure).await
+        {
             return Err(failure);
         }
         sleep(POLL_INTERVAL).await;
