@@ -81,12 +81,18 @@ pub const CRATES: &[Crate] = &[
         &["broker", "harness/base", "harness/security"],
     ),
     layer("harness/cluster", &["harness/kafka"]),
+    layer("harness/conform", &["harness/kafka"]),
     layer("harness/workload", &["harness/kafka"]),
     layer("harness/results", &["harness/base"]),
     layer("harness/search", &["harness/base"]),
     layer(
         "harness/run",
-        &["harness/cluster", "harness/results", "harness/workload"],
+        &[
+            "harness/cluster",
+            "harness/conform",
+            "harness/results",
+            "harness/workload",
+        ],
     ),
     layer("harness", &["harness/run", "harness/search"]),
 ];

@@ -1,0 +1,230 @@
+//! One connection, on which a case decides what is written when. It decodes responses strictly.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use bytes::{BufMut as _, Bytes};
+use checker_base::text::clip;
+use checker_history::conformance::{Exchange, Status};
+use harness_kafka::kafka::{Conn, RequestError, name_of};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{ApiKey, ResponseHeader};
+use kafka_protocol::protocol::Decodable as _;
+use serde_json::Value as Json;
+use tokio::time::timeout;
+
+use super::problem::{Outcome, Problem};
+use super::response::{Response, Trace};
+use super::{RESPONSE_WITHIN, definition};
+
+/// A history quotes this many characters of a string, and elements of an array.
+const CHARACTERS_KEPT: usize = 600;
+const ELEMENTS_KEPT: usize = 8;
+/// The errors that say nothing about the broker's conformance.
+const LACKING_RIGHT: &str = "_AUTHORIZATION_FAILED";
+
+/// Part of the message about a response that cannot be decoded.
+pub const MALFORMED: &str = "malformed response";
+
+pub struct Connection {
+    conn: Conn,
+    trace: Rc<RefCell<Trace>>,
+    /// That of the next request.
+    pub correlation_id: i32,
+    pub client_id: Option<&'static str>,
+    pub adds_unknown_tags: bool,
+}
+
+/// A request whose response has not been read.
+pub struct Pending {
+    response: Response,
+    correlation_id: i32,
+    pub frame: Vec<u8>,
+}
+
+impl Connection {
+    pub(super) fn new(conn: Conn, trace: Rc<RefCell<Trace>>) -> Self {
+        Self {
+            conn,
+            trace,
+            correlation_id: 100,
+            client_id: Some("harness"),
+            adds_unknown_tags: false,
+        }
+    }
+
+    pub(super) fn is_to(&self, address: &str) -> bool {
+        self.conn.address() == address && self.conn.usable()
+    }
+
+    /// Encodes a request, and does not write it.
+    pub fn prepare(&mut self, api: ApiKey, version: i16, body: &Json) -> Pending {
+        let ([request, _], correlation_id) = (definition(api), self.correlation_id);
+        self.correlation_id = correlation_id.wrapping_add(1);
+        let mut frame = vec![0; 4];
+        frame.put_i16(api as i16);
+        frame.put_i16(version);
+        frame.put_i32(correlation_id);
+        frame.put_i16(self.client_id.map_or(-1, |it| it.len() as i16));
+        frame.extend(self.client_id.unwrap_or_default().bytes());
+        frame.extend(request.is_flexible(version).then_some(0));
+        let encoded = request.encode_with(version, body, self.adds_unknown_tags);
+        frame.extend(&encoded);
+        let length = frame.len() as u32 - 4;
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+
+        let mut exchange = Exchange::default();
+        exchange.api = format!("{api:?} v{version}");
+        // Decoded again, it has exactly the fields that were sent.
+        exchange.request = abridged(&request.decode(version, &encoded).unwrap_or_default().0);
+        let exchanges = &mut self.trace.borrow_mut().exchanges;
+        let response = Response {
+            api,
+            version,
+            trace: self.trace.clone(),
+            number: exchanges.len(),
+            value: Json::Null,
+        };
+        exchanges.push(exchange);
+        Pending {
+            response,
+            correlation_id,
+            frame,
+        }
+    }
+
+    /// Writes some bytes of a request.
+    pub async fn write(&mut self, request: &Pending, bytes: &[u8]) -> Outcome {
+        request.within_timeout(self.conn.send(bytes)).await
+    }
+
+    pub async fn send(&mut self, api: ApiKey, version: i16, body: &Json) -> Outcome<Pending> {
+        let request = self.prepare(api, version, body);
+        self.write(&request, &request.frame).await.map(|()| request)
+    }
+
+    /// Reads the next response, which must be that to `request`.
+    pub async fn receive(&mut self, request: Pending) -> Outcome<Response> {
+        let frame = request.within_timeout(self.conn.receive()).await?;
+        request.decode(frame)
+    }
+
+    pub async fn exchange(&mut self, api: ApiKey, version: i16, body: &Json) -> Outcome<Response> {
+        let request = self.send(api, version, body).await?;
+        self.receive(request).await
+    }
+}
+
+impl Pending {
+    async fn within_timeout<T>(
+        &self,
+        step: impl Future<Output = Result<T, RequestError>>,
+    ) -> Outcome<T> {
+        let (what, is_disconnect) = match timeout(RESPONSE_WITHIN, step).await {
+            Ok(Ok(done)) => return Ok(done),
+            Ok(Err(RequestError::Protocol { why, .. })) => (why, false),
+            Ok(Err(_)) => ("the broker closed the connection".to_owned(), true),
+            Err(_) => (
+                format!("no response within {} s", RESPONSE_WITHIN.as_secs()),
+                false,
+            ),
+        };
+        Err(Problem {
+            may_be_transient: true,
+            is_disconnect,
+            ..self.response.failure(what, "a response")
+        })
+    }
+
+    fn decode(self, mut frame: Bytes) -> Outcome<Response> {
+        let Self {
+            mut response,
+            correlation_id,
+            ..
+        } = self;
+        let (trace, number) = (response.trace.clone(), response.number);
+        let record = |value: &Json| trace.borrow_mut().exchanges[number].response = abridged(value);
+        record(&hex::encode(&frame[..frame.len().min(CHARACTERS_KEPT)]).into());
+        let ([_, schema], is_api_versions) = (
+            definition(response.api),
+            response.api == ApiKey::ApiVersions,
+        );
+        let malformed = |why: String| {
+            response.failure(format!("{MALFORMED}: {why}"), "the fields of that version")
+        };
+        if let Some(got) = frame.first_chunk() {
+            response.equal(
+                "the next response has the correlation id",
+                i32::from_be_bytes(*got),
+                correlation_id,
+            )?;
+        }
+        // A client must be able to read these before it knows the broker's versions (KIP-511).
+        let has_tags = schema.is_flexible(response.version) && !is_api_versions;
+        ResponseHeader::decode(&mut frame, has_tags.into())
+            .map_err(|_| malformed("its header is cut off".to_owned()))?;
+        let is_refusal = is_api_versions
+            && frame.starts_with(&ResponseError::UnsupportedVersion.code().to_be_bytes());
+        let decoded = schema.decode(if is_refusal { 0 } else { response.version }, &frame);
+        let trailing;
+        (response.value, trailing) = decoded.map_err(|it| malformed(it.to_string()))?;
+        normalise(&mut response.value);
+        record(&response.value);
+        response.tolerate(response.equal(
+            "the number of bytes after the last field is",
+            trailing,
+            0,
+        ));
+        // These follow an InitProducerId, which needs the same right.
+        let has_its_id = matches!(
+            response.api,
+            ApiKey::Produce | ApiKey::AddPartitionsToTxn | ApiKey::EndTxn
+        );
+        match response.error() {
+            Some("TRANSACTIONAL_ID_AUTHORIZATION_FAILED") if has_its_id => Ok(response),
+            Some(code) if code.ends_with(LACKING_RIGHT) => Err(response
+                .failure(format!("this user lacks a right ({code})"), "")
+                .merely(Status::Skipped)),
+            _ => Ok(response),
+        }
+    }
+}
+
+/// Names the error codes, and sorts partitions, whose order means nothing.
+fn normalise(value: &mut Json) {
+    match value {
+        Json::Array(elements) => {
+            elements.sort_by_key(|it| it["partition_index"].as_i64().or(it["index"].as_i64()));
+            elements.iter_mut().for_each(normalise);
+        }
+        Json::Object(fields) => {
+            for (name, field) in fields {
+                match field.as_i64().filter(|_| name.ends_with("error_code")) {
+                    Some(code) => *field = name_of(code as i16).into(),
+                    None => normalise(field),
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn abridged(value: &Json) -> Json {
+    match value {
+        Json::String(text) => clip(text, CHARACTERS_KEPT).into(),
+        Json::Array(all) => {
+            let rest = (all.len() > ELEMENTS_KEPT)
+                .then(|| format!("and {} more", all.len() - ELEMENTS_KEPT).into());
+            all.iter()
+                .take(ELEMENTS_KEPT)
+                .map(abridged)
+                .chain(rest)
+                .collect()
+        }
+        Json::Object(fields) => fields
+            .iter()
+            .map(|(name, it)| (name.clone(), abridged(it)))
+            .collect(),
+        other => other.clone(),
+    }
+}

@@ -1,0 +1,390 @@
+//! The client of one case. It chooses versions, finds leaders and coordinators, and retries what
+//! any client would retry.
+
+mod connection;
+mod groups;
+mod log;
+pub mod message_set;
+mod problem;
+mod producer;
+mod response;
+mod suite;
+mod topics;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::{Bound, RangeBounds};
+use std::rc::Rc;
+use std::time::Duration;
+
+use checker_history::conformance::Status;
+use futures_util::future::LocalBoxFuture;
+use harness_kafka::schema::Message;
+use harness_kafka::secure::claim::Names;
+use kafka_protocol::messages::ApiKey;
+use serde_json::{Value as Json, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use connection::Connection;
+pub use connection::MALFORMED;
+pub use groups::{Member, assignment, subscription};
+pub use log::*;
+pub use problem::{Outcome, Problem};
+pub use producer::Producer;
+pub use response::Response;
+use response::Trace;
+pub use suite::{Cluster, Suite};
+
+const RESPONSE_WITHIN: Duration = Duration::from_secs(15);
+/// A change shows on every broker within this time, and a retriable error passes.
+const SETTLED_WITHIN: Duration = Duration::from_secs(10);
+const CLEANED_WITHIN: Duration = Duration::from_secs(3);
+/// The errors of a coordinator or a leader that is not ready yet. No case expects them.
+const NOT_READY: [&str; 8] = [
+    "COORDINATOR_LOAD_IN_PROGRESS",
+    "COORDINATOR_NOT_AVAILABLE",
+    "NOT_COORDINATOR",
+    "CONCURRENT_TRANSACTIONS",
+    "NOT_CONTROLLER",
+    "OFFSET_NOT_AVAILABLE",
+    "NOT_ENOUGH_REPLICAS",
+    OVER_QUOTA,
+];
+const OVER_QUOTA: &str = "THROTTLING_QUOTA_EXCEEDED";
+/// The further errors that pass by themselves, if the request is right.
+const RETRIABLE: [&str; 7] = [
+    "UNKNOWN_TOPIC_OR_PARTITION",
+    "UNKNOWN_TOPIC_ID",
+    "LEADER_NOT_AVAILABLE",
+    "NOT_LEADER_OR_FOLLOWER",
+    "UNSTABLE_OFFSET_COMMIT",
+    "REQUEST_TIMED_OUT",
+    "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
+];
+
+/// The request and the response of an API.
+pub fn definition(api: ApiKey) -> &'static [Message; 2] {
+    Message::of(api as i16).expect("messages.txt has the API of every case")
+}
+
+/// A topic, and the partition of it that requests name.
+#[derive(Clone, Debug, Default)]
+pub struct Topic {
+    pub name: String,
+    /// Empty if the broker reports none.
+    pub id: String,
+    pub partition: i32,
+}
+
+/// Where a request goes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum To {
+    Any,
+    Address(String),
+    Controller,
+    Leader(String, i32),
+    /// With FindCoordinator's key type and key.
+    Coordinator(i8, String),
+}
+
+impl To {
+    pub fn group(id: &str) -> Self {
+        Self::Coordinator(0, id.to_owned())
+    }
+
+    pub fn transaction(id: &str) -> Self {
+        Self::Coordinator(1, id.to_owned())
+    }
+}
+
+type Versions = (Bound<i16>, Bound<i16>);
+
+pub struct Client {
+    suite: Rc<Suite>,
+    /// The API whose versions the case goes through, and the version of this turn.
+    pinned: Option<(ApiKey, i16)>,
+    limits: RefCell<BTreeMap<i16, Versions>>,
+    trace: Rc<RefCell<Trace>>,
+    addresses: RefCell<BTreeMap<To, String>>,
+    idle: RefCell<Vec<Connection>>,
+    /// The requests that leave its groups empty, and end its transactions.
+    deferred: RefCell<Vec<(To, ApiKey, Json)>>,
+    /// A leader has moved, so a write may have been repeated, or an epoch be out of date.
+    was_disturbed: Cell<bool>,
+}
+
+impl Client {
+    pub fn new(suite: &Rc<Suite>, pinned: Option<(ApiKey, i16)>) -> Self {
+        let client = Self {
+            suite: suite.clone(),
+            pinned,
+            limits: RefCell::default(),
+            trace: Rc::default(),
+            addresses: RefCell::default(),
+            idle: RefCell::default(),
+            deferred: RefCell::default(),
+            was_disturbed: Cell::default(),
+        };
+        // Older versions have other message formats, or keep offsets in ZooKeeper.
+        for (api, first) in [
+            (ApiKey::Produce, 3),
+            (ApiKey::Fetch, 4),
+            (ApiKey::ListOffsets, 1),
+            (ApiKey::OffsetCommit, 1),
+            (ApiKey::OffsetFetch, 1),
+        ] {
+            client.limit(api, first..);
+        }
+        client
+    }
+
+    /// Makes all further requests of an API use one of these versions, unless it is the case's own.
+    pub fn limit(&self, api: ApiKey, versions: impl RangeBounds<i16>) {
+        self.limits.borrow_mut().insert(
+            api as i16,
+            (
+                versions.start_bound().cloned(),
+                versions.end_bound().cloned(),
+            ),
+        );
+    }
+
+    /// The newest version that the case can use, and if possible one that has not failed.
+    pub fn version(&self, api: ApiKey) -> Outcome<i16> {
+        let (key, last) = (api as i16, definition(api)[0].last_version);
+        if let Some(case) = self.suite.broken.borrow().get(&key) {
+            return Err(Problem::new(
+                Status::Skipped,
+                format!("it depends on {case}, which fails"),
+            ));
+        }
+        match self.pinned.filter(|it| it.0 == api) {
+            Some((_, version)) if version <= last => return Ok(version),
+            Some(_) => {
+                return Err(Problem::new(
+                    Status::Skipped,
+                    "the harness does not know this version",
+                ));
+            }
+            None => {}
+        }
+        let lacking = |what| Problem {
+            api: Some(api),
+            ..Problem::unsupported(format!("the broker does not advertise {api:?}{what}"))
+        };
+        let advertised = self.suite.advertised(api).ok_or_else(|| lacking(""))?;
+        let (limits, avoided) = (self.limits.borrow(), self.suite.avoided.borrow());
+        let possible = (0..=last).filter(|it| {
+            advertised.contains(it) && limits.get(&key).is_none_or(|limit| limit.contains(it))
+        });
+        possible
+            .max_by_key(|it| !avoided.contains(&(key, *it)))
+            .ok_or_else(|| lacking(" in a version that has this"))
+    }
+
+    /// The newest version that the broker advertises, known to the harness or not.
+    pub fn newest_advertised(&self, api: ApiKey) -> Option<i16> {
+        self.suite.advertised(api).map(|it| *it.end())
+    }
+
+    /// Sends a request that must succeed.
+    pub async fn call(&self, to: To, api: ApiKey, body: Json) -> Outcome<Response> {
+        let response = self.request(to, api, body, &RETRIABLE).await?;
+        response.succeeded().map(|()| response)
+    }
+
+    /// Sends a request whose error code the caller judges.
+    pub async fn send(&self, to: To, api: ApiKey, body: Json) -> Outcome<Response> {
+        self.request(to, api, body, &[]).await
+    }
+
+    fn request(
+        &self,
+        to: To,
+        api: ApiKey,
+        body: Json,
+        retriable: &'static [&str],
+    ) -> LocalBoxFuture<'_, Outcome<Response>> {
+        Box::pin(async move {
+            let (version, began) = (self.version(api)?, Instant::now());
+            loop {
+                let mut connection = self.connect(&to).await?;
+                let response = connection.exchange(api, version, &body).await?;
+                self.idle.borrow_mut().push(connection);
+                let code = response.error().unwrap_or_default();
+                let has_moved = matches!(to, To::Leader(..)) && RETRIABLE[2..].contains(&code);
+                self.was_disturbed.update(|it| it || has_moved);
+                if !NOT_READY.contains(&code) && !retriable.contains(&code) {
+                    return Ok(response);
+                }
+                if !pause(began).await {
+                    let problem = response.failure(
+                        format!("the error {code} for {} s", SETTLED_WITHIN.as_secs()),
+                        "it only for a moment",
+                    );
+                    return Err(match code {
+                        OVER_QUOTA => problem.merely(Status::Skipped),
+                        _ => Problem {
+                            may_be_transient: true,
+                            ..problem
+                        },
+                    });
+                }
+                self.addresses.borrow_mut().remove(&to);
+            }
+        })
+    }
+
+    /// A connection that no other request uses meanwhile.
+    pub async fn connect(&self, to: &To) -> Outcome<Connection> {
+        let known = self.addresses.borrow().get(to).cloned();
+        let address = match known {
+            Some(address) => address,
+            None => self.find(to).await?,
+        };
+        self.addresses
+            .borrow_mut()
+            .insert(to.clone(), address.clone());
+        if let Some(idle) = self
+            .idle
+            .borrow_mut()
+            .extract_if(.., |it| it.is_to(&address))
+            .next()
+        {
+            return Ok(idle);
+        }
+        match self
+            .suite
+            .cluster
+            .brokers
+            .open(&address, RESPONSE_WITHIN)
+            .await
+        {
+            Ok(conn) => Ok(Connection::new(conn, self.trace.clone())),
+            Err(error) => Err(Problem {
+                may_be_transient: true,
+                ..Problem::new(Status::Fails, error.to_string())
+            }),
+        }
+    }
+
+    async fn find(&self, to: &To) -> Outcome<String> {
+        let (metadata, id) = match to {
+            To::Any => return Ok(self.suite.cluster.bootstrap.clone()),
+            To::Address(address) => return Ok(address.clone()),
+            To::Coordinator(kind, key) => {
+                return Ok(self.address_of(&self.coordinator(To::Any, *kind, key).await?));
+            }
+            To::Controller => {
+                let metadata = self.brokers().await?;
+                let id = metadata.number("controller_id");
+                (metadata, id)
+            }
+            To::Leader(topic, partition) => {
+                let metadata = self
+                    .call(To::Any, ApiKey::Metadata, topics::describe(topic))
+                    .await?;
+                let id = metadata
+                    .at(&format!("topics/0/partitions/{partition}"))?
+                    .number("leader_id");
+                (metadata, id)
+            }
+        };
+        match metadata
+            .each("brokers")
+            .iter()
+            .find(|it| it.number("node_id") == id)
+        {
+            Some(broker) => Ok(self.address_of(broker)),
+            None if *to == To::Controller => Ok(self.suite.cluster.bootstrap.clone()),
+            None => Err(metadata.failure(
+                format!("the leader {id} is not among the brokers"),
+                "its address",
+            )),
+        }
+    }
+
+    /// Where a broker of a response is reached, if possible without a proxy of the harness.
+    pub fn address_of(&self, broker: &Response) -> String {
+        self.suite
+            .cluster
+            .brokers
+            .route_to(&format!(
+                "{}:{}",
+                broker.text("host"),
+                broker.number("port")
+            ))
+            .to_owned()
+    }
+
+    /// Metadata about no topic, which in version 0 means all.
+    pub async fn brokers(&self) -> Outcome<Response> {
+        self.send(To::Any, ApiKey::Metadata, json!({"topics": []}))
+            .await
+    }
+
+    pub async fn coordinator(&self, asked: To, kind: i8, key: &str) -> Outcome<Response> {
+        let body = json!({"key_type": kind, "key": key, "coordinator_keys": [key]});
+        let response = self.call(asked, ApiKey::FindCoordinator, body).await?;
+        if response.version < 4 {
+            Ok(response)
+        } else {
+            response.at("coordinators/0")
+        }
+    }
+
+    /// A name that nothing has yet.
+    pub fn name(&self) -> String {
+        self.suite.names.update(|it| it + 1);
+        format!("{}{:04}", self.suite.cluster.stem, self.suite.names.get())
+    }
+
+    fn claim(&self, names: &Names) -> Outcome {
+        (self.suite.cluster.claim)(names)
+            .map_err(|error| Problem::new(Status::Skipped, format!("{error:#}")))
+    }
+
+    /// Sends a request when the case has ended, however it ends.
+    pub fn defer(&self, to: To, api: ApiKey, body: Json) {
+        self.deferred.borrow_mut().push((to, api, body));
+    }
+
+    /// Cleans up, and returns why the case did not pass.
+    pub async fn finish(self, ended: Outcome) -> Option<Problem> {
+        let mut problem = ended.err().or(self.trace.borrow_mut().difference.take());
+        problem
+            .iter_mut()
+            .for_each(|it| it.may_be_transient |= self.was_disturbed.get());
+        for (to, api, body) in self.deferred.take() {
+            // Otherwise sessions and transactions expire.
+            let _ = timeout(CLEANED_WITHIN, self.send(to, api, body)).await;
+        }
+        problem
+    }
+}
+
+/// Waits before another attempt. Returns false if there has been time enough since the first.
+async fn pause(began: Instant) -> bool {
+    sleep(Duration::from_millis(20) + began.elapsed() / 8).await;
+    began.elapsed() < SETTLED_WITHIN
+}
+
+/// Repeats a check until it passes, since Kafka spreads many changes in the background.
+pub async fn eventually<T>(mut check: impl AsyncFnMut() -> Outcome<T>) -> Outcome<T> {
+    let began = Instant::now();
+    loop {
+        match check().await {
+            Err(it) if it.is_disconnect || it.message.contains(MALFORMED) => return Err(it),
+            Err(it) if it.status == Status::Fails && pause(began).await => {}
+            ended => return ended,
+        }
+    }
+}
+
+/// `body` with the fields of `changes`.
+pub fn with(mut body: Json, changes: Json) -> Json {
+    for (name, value) in changes.as_object().into_iter().flatten() {
+        body[name] = value.clone();
+    }
+    body
+}

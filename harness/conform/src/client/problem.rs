@@ -1,0 +1,73 @@
+//! Why a case did not pass.
+
+use std::panic::Location;
+
+use checker_base::text::{clip, visible};
+use checker_history::conformance::{Exchange, Status};
+use kafka_protocol::messages::ApiKey;
+
+pub type Outcome<T = ()> = Result<T, Problem>;
+
+#[derive(Clone, Debug)]
+pub struct Problem {
+    pub status: Status,
+    pub message: String,
+    /// What Kafka returns.
+    pub expected: String,
+    /// The API whose response showed it.
+    pub api: Option<ApiKey>,
+    pub exchanges: Vec<Exchange>,
+    /// Equal for problems that one check has found, and that differ only in their numbers.
+    pub signature: String,
+    /// A timeout, a lost connection or an election was involved.
+    pub may_be_transient: bool,
+    /// The broker closed the connection instead of responding.
+    pub is_disconnect: bool,
+}
+
+impl Problem {
+    #[track_caller]
+    pub fn new(status: Status, message: impl AsRef<str>) -> Self {
+        let message = visible(&clip(message.as_ref(), 400));
+        let words = message.split(", at byte").next().unwrap_or_default();
+        Self {
+            signature: format!(
+                "{} {}",
+                Location::caller(),
+                words.replace(char::is_numeric, "")
+            ),
+            status,
+            message,
+            expected: String::new(),
+            api: None,
+            exchanges: Vec::new(),
+            may_be_transient: false,
+            is_disconnect: false,
+        }
+    }
+
+    pub fn unsupported(why: impl AsRef<str>) -> Self {
+        Self::new(Status::Unsupported, why)
+    }
+
+    /// Turns a failure into `status`.
+    pub fn merely(self, status: Status) -> Self {
+        Self {
+            status: if self.status == Status::Fails {
+                status
+            } else {
+                self.status
+            },
+            ..self
+        }
+    }
+
+    /// The same when a broker has exited while only this case ran.
+    pub fn with_exit(self) -> Self {
+        Self {
+            status: Status::Fails,
+            message: format!("{}, and a broker exited", self.message),
+            ..self
+        }
+    }
+}
