@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use broker::chaos::seeded_bug::SeededBug;
+use checker_history::conformance;
 use harness_base::exit::Exit;
-use harness_base::flag::Flag;
+use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
 use harness_kafka::kafka::TransactionVersion;
+use harness_kafka::kafka::VersionLimits;
 use harness_kafka::secure::{Access, concealed};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
@@ -32,6 +34,41 @@ harness_base::flags! {
     NO_RESTART: Flag<bool> = Flag::switch("no-restart")
         // On a real cluster they take longer than the faults do.
         .drawn(|draw, rng| draw.switch(&NO_RESTART, !draw.is_simulated && rng.percent(85)));
+}
+
+harness_base::flags! {
+    Workload;
+
+    /// Instead of a workload, run these conformance cases, or all. `harness conform` sets it.
+    CONFORM: Optional<String> = Flag::text(conformance::SETTING, "CASE,..", parse_cases)
+        .shown(String::clone)
+        .shrunk(Shrink::Keep);
+
+    /// Keep clients from using newer versions of some APIs, such as Produce=8,Fetch=12.
+    MAX_VERSIONS: Optional<VersionLimits> = Flag::text("max-versions", "API=N,..", str::parse)
+        .in_hunts(InHunts::CommandLine)
+        .shrunk(Shrink::Keep);
+
+    /// Do not record the offsets that Produce responses name, to test a broker that gets them
+    /// wrong. Consumers must still agree on each message's offset.
+    IGNORE_ACKED_OFFSETS: Flag<bool> =
+        Flag::switch("ignore-acked-offsets").in_hunts(InHunts::CommandLine).shrunk(Shrink::Keep);
+}
+
+fn parse_cases(list: &str) -> Result<String, String> {
+    list.split(',')
+        .try_for_each(harness_conform::check_pattern)
+        .map(|()| list.to_owned())
+}
+
+/// Conformance cases whose failures the user knows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AcceptedCases {
+    pub patterns: Vec<String>,
+    /// A text that the failure must contain.
+    pub signature: String,
+    pub reason: String,
 }
 
 /// Everything that decides a run, apart from its faults.
@@ -57,6 +94,8 @@ pub struct Config {
     pub branch: Option<Branch>,
     /// The simulation's flags as text, for the history.
     pub simulation: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted_cases: Vec<AcceptedCases>,
     pub fail_fast: bool,
     /// Which of `brokers`, `partitions`, `replication-factor` and `min-insync-replicas` the user
     /// set. A default adapts to an external cluster, and an explicit value does not.

@@ -15,6 +15,8 @@ extern crate harness_base;
 mod audit;
 mod backend;
 mod config;
+mod conformance;
+mod crash;
 mod driver;
 pub mod environment;
 mod event;
@@ -38,7 +40,10 @@ pub mod testbed;
 use harness_base::notice::{self, Scope};
 use nemesis_core::Schedule;
 
-pub use config::{Branch, ClientConfig, ClusterConfig, Config, MIN_ISR, NO_RESTART, TopicConfig};
+pub use config::{
+    AcceptedCases, Branch, CONFORM, ClientConfig, ClusterConfig, Config, IGNORE_ACKED_OFFSETS,
+    MAX_VERSIONS, MIN_ISR, NO_RESTART, TopicConfig,
+};
 pub use driver::OpenDriver;
 pub use event::{Event, Observer};
 pub use outcome::{MemoryHistory, Outcome, Summary};

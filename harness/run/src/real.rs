@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 use crate::audit::{self, Topics};
 use crate::backend::{Backend, Stop};
-use crate::config::Config;
+use crate::config::{Config, MAX_VERSIONS};
 use crate::event::{Event, Observer};
 use crate::outcome::{self, Outcome, Summary};
 use crate::phases::Session;
@@ -82,6 +82,12 @@ pub async fn run_on(
     (shutdown, sharing): (ShutdownSignal, Sharing),
 ) -> anyhow::Result<Outcome> {
     let (folder, began) = (config.open_folder()?, Instant::now());
+    config
+        .workload
+        .flags
+        .get(&MAX_VERSIONS)
+        .unwrap_or_default()
+        .enforce();
     let reason = match source {
         ClusterSource::Managed(managed) => Some(managed.why.clone()),
         ClusterSource::Driver(open) => Some(format!("controlled by {}", open.driver.name())),
@@ -119,10 +125,13 @@ pub async fn run_on(
             None => cluster.insert(RealCluster::start(config, schedule, source, &folder).await?),
         };
         let run = RealRun::new(config, schedule, cluster, (&folder, &session.sharing));
-        summary = session.run(&cluster.testbed, &run, began).await;
+        let ended = session
+            .unless_crashed(&cluster.testbed, session.run(&cluster.testbed, &run, began))
+            .await;
+        let ended = ended.map(|it| summary = it);
         session.sharing.await_secondaries().await;
         run.tidy_up(&mut summary).await;
-        anyhow::Ok(())
+        ended.map_err(anyhow::Error::msg)
     };
     let result = session.supervise(work, || violation.borrow().clone()).await;
     summary.settings = session.config_event.recorded().clone();
@@ -205,6 +214,8 @@ impl RealCluster {
             let journal = Journal::open(&journal_dir(&config.out), &owner);
             journal.context("the fault journal cannot be written")
         };
+        let needs_wire =
+            schedule.needs_wire() || config.workload.flags.get(&MAX_VERSIONS).is_some();
         let (testbed, journal) = match source {
             ClusterSource::Managed(managed) => {
                 let (journal, cluster) = (open_journal()?, &config.cluster);
@@ -217,7 +228,7 @@ impl RealCluster {
                     image: cluster.image.clone(),
                     disks: schedule.needs_disks(),
                     clocks: schedule.needs_clocks(),
-                    wire: schedule.needs_wire() || !cluster.odd.is_empty(),
+                    wire: needs_wire || !cluster.odd.is_empty(),
                     odd: Odd::new(&cluster.odd, config.seed),
                     broker_args: testbed::broker_args(config),
                     connector: None,
@@ -240,7 +251,7 @@ impl RealCluster {
                 (testbed, Some(journal))
             }
             ClusterSource::Bootstrap(at) => {
-                let (clients, proxied) = (&config.clients, schedule.needs_wire());
+                let (clients, proxied) = (&config.clients, needs_wire);
                 let testbed = Testbed::external_with(at, clients, &config.out, proxied).await;
                 (testbed, None)
             }

@@ -102,6 +102,12 @@ pub async fn wait(
             }
             None => NOT_ACKNOWLEDGED.to_owned(),
         };
+        if began.elapsed() >= EAGER
+            && let Some((_, what)) = testbed.exited().await
+        {
+            missing = what;
+            break;
+        }
         tokio::time::sleep(testbed.pause() * 2).await;
     }
     unknown_since.retain(|_, since| limit.is_full && since.elapsed() >= limit.time);
@@ -145,12 +151,7 @@ fn what_is_missing(
     testbed: &Testbed,
     views: &BTreeMap<i32, ClusterView>,
 ) -> Option<String> {
-    let silent: Vec<i32> = testbed
-        .brokers
-        .ids()
-        .into_iter()
-        .filter(|id| !views.contains_key(id))
-        .collect();
+    let silent = testbed.silent(views);
     if !silent.is_empty() {
         return Some(format!("brokers {silent:?} do not respond"));
     }

@@ -23,7 +23,7 @@ use nemesis_core::{Fault, FaultKind, NodeState, Schedule};
 use rand::SeedableRng as _;
 use serde_json::{Value as Json, json};
 
-use crate::config::Config;
+use crate::config::{Config, MAX_VERSIONS};
 use crate::event::{Event, Observer};
 use crate::outcome::Outcome;
 use crate::real::{self, RealCluster};
@@ -37,6 +37,8 @@ const WITHIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Features {
+    /// The brokers without the standbys.
+    pub active_brokers: usize,
     pub record_batches: bool,
     pub idempotence: bool,
     pub transactions: bool,
@@ -96,14 +98,17 @@ impl ReusedCluster {
         let testbed = &running.cluster.testbed;
         let features = tokio.block_on(async {
             testbed.started(|| shutdown.is_requested()).await?;
-            let (_, address) = testbed.direct.addresses().next().context("no broker")?;
-            let conn = testbed.direct.open(address, WITHIN).await?;
+            let conn = testbed
+                .direct
+                .open(&testbed.any_address().await, WITHIN)
+                .await?;
             let any = i16::MAX;
             let transactions = conn.version_of::<api::EndTxnRequest>(any).is_ok();
             let heartbeat = conn.version_of::<api::ConsumerGroupHeartbeatRequest>(any);
             Ok(Features {
                 record_batches: conn.version_of::<api::ProduceRequest>(any).is_ok()
                     && conn.version_of::<api::FetchRequest>(any).is_ok(),
+                active_brokers: testbed.active_brokers(),
                 idempotence: conn.version_of::<api::InitProducerIdRequest>(any).is_ok(),
                 transactions,
                 transaction_version_2: transactions
@@ -190,7 +195,14 @@ impl ReusedCluster {
         let min_isr = &mut config.topic.min_insync_replicas;
         *min_isr = *self.min_isr.get_or_insert(*min_isr);
         let (config, cluster) = (&config, &config.cluster);
-        let settings = json!([cluster.brokers, cluster.durability, cluster.broker_config]);
+        // Limits on versions need proxies.
+        let limits = config.workload.flags.0.get(MAX_VERSIONS.name);
+        let settings = json!([
+            cluster.brokers,
+            cluster.durability,
+            cluster.broker_config,
+            limits
+        ]);
         if self.running.iter().any(|it| it.settings != settings) {
             self.take_down();
         }

@@ -48,7 +48,10 @@ impl MetadataRoles {
     pub(crate) fn of(self, clients: &Clients, connector: Option<Arc<Connector>>) -> Self {
         let addresses = self.brokers.addresses().map(|(id, at)| (id, at.to_owned()));
         Self {
-            watched: Some((clients.clone(), Brokers::new(addresses).secured(connector))),
+            watched: Some((
+                clients.clone(),
+                self.brokers.at(addresses).secured(connector),
+            )),
             stem: clients.stem().clone(),
             partitions: u32::try_from(clients.partitions).ok(),
             ..self

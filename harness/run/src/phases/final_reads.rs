@@ -78,7 +78,11 @@ impl Run<'_> {
         self.nothing_to_read |= is_gone && self.topics.len() == 1;
         if !found.whole {
             self.emit(Event::NotRecovered(&found.missing));
-            let what = format!("{time:?} after the last fault {}", found.missing);
+            let what = format!(
+                "{:.0?} after the last fault {}",
+                found.after.min(time),
+                found.missing
+            );
             self.summary.violated(NOT_RECOVERED, what);
         }
         let seconds = found.after.as_secs_f64();

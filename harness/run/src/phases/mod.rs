@@ -3,6 +3,7 @@
 //! In a simulation, the order in which this code spawns tasks and sends requests decides what every
 //! seed's history is. Prefer `biased` selects, which draw no random number.
 
+mod cases;
 mod cleaning;
 mod failover;
 mod failures;
@@ -29,7 +30,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::backend::Backend;
-use crate::config::Config;
+use crate::config::{CONFORM, Config, IGNORE_ACKED_OFFSETS};
 use crate::event::{Event, Observer};
 use crate::outcome::Summary;
 use crate::settings::ConfigEvent;
@@ -104,7 +105,20 @@ impl Session<'_> {
         backend.add_activities(&mut run.activities);
         if let Err(error) = run.phases(began).await {
             run.summary.settings_refused = error.downcast_ref().map(SettingsRefused::to_string);
-            run.testbed_failed(format!("{error:#}"));
+            // The cluster responds, but the run could not begin on it.
+            let is_up = run.summary.notes.contains_key("ready-seconds");
+            let may_be_a_defect = is_up
+                && run.topics.is_empty()
+                && !self.config.is_reference_broker()
+                && !run.is_interrupted()
+                && self.config.workload.existing_topic().is_none()
+                && self.config.workload.flags.text(&CONFORM).is_none();
+            let hint = if may_be_a_defect {
+                "; `harness conform` shows what works on this cluster"
+            } else {
+                ""
+            };
+            run.testbed_failed(format!("{error:#}{hint}"));
         }
         run.record_crashes();
         let mut summary = run.summary;
@@ -112,7 +126,7 @@ impl Session<'_> {
         let topics = run.topics.iter().map(|clients| clients.topic.to_string());
         let created = run.activities.iter().flat_map(|it| it.created());
         let created = created.filter(|name| run.topics.iter().all(|it| *it.topic != **name));
-        summary.topics = topics.chain(created).collect();
+        summary.topics.extend(topics.chain(created));
         if let Some(clients) = run.topics.first() {
             summary.codec_refused = clients.was_codec_refused.load(Ordering::Relaxed);
             summary.acknowledged = clients.stats.acknowledged.load(Ordering::Relaxed);
@@ -153,6 +167,9 @@ impl Run<'_> {
         self.summary.note("ready-seconds", json!(seconds));
         if !self.config.is_simulated() {
             self.emit(Event::Ready(&self.testbed.bootstrap));
+        }
+        if let Some(cases) = self.config.workload.flags.get(&CONFORM) {
+            return self.conform(&cases).await;
         }
         let workload = self.create_topics().await?;
 
@@ -207,8 +224,9 @@ impl Run<'_> {
 
     /// Creates the topics, and begins the history with the settings in force.
     async fn create_topics(&mut self) -> anyhow::Result<Context> {
-        let (config, session) = (self.config, self.session);
-        let spec = self.settle_protocols().await?;
+        let (mut config, session) = (self.config.clone(), self.session);
+        let lacking = self.leave_out_what_is_lacking(&mut config).await?;
+        let (config, spec) = (&config, self.settle_protocols(&config).await?);
         let (mut replicas, mut accepted) = Default::default();
         for name in self.backend.claim_topics()? {
             let topic = self
@@ -222,6 +240,8 @@ impl Run<'_> {
                 continue;
             }
             let mut settings = session.config_event.planned.clone();
+            (settings["idempotence"], settings["profile"]) =
+                (json!(spec.idempotence), json!(config.profile()));
             if let Some(version) = spec.transaction_version() {
                 settings[workloads::TRANSACTION_VERSION.name] = json!(version.level());
             }
@@ -235,7 +255,7 @@ impl Run<'_> {
             }
             let notes = self.backend.query_settings(&mut settings, &topic).await;
             session.config_event.record(settings);
-            for note in notes {
+            for note in notes.iter().chain(&lacking) {
                 notice!("note: {note}");
                 session.recorder.observe(NOTE, note);
             }
@@ -243,7 +263,9 @@ impl Run<'_> {
             let mut settings = config.client_settings(&self.testbed.bootstrap, access);
             settings.manners.breaches = self.violations.clone();
             let (recorder, identity) = (session.recorder.clone(), self.backend.identity());
-            let clients = Clients::new(recorder, settings, topic.name, topic.partitions, identity);
+            let mut clients =
+                Clients::new(recorder, settings, topic.name, topic.partitions, identity);
+            clients.trusts_acked_offsets = !spec.flags.get(&IGNORE_ACKED_OFFSETS);
             self.topics.push(clients.sharing(topic.shared));
         }
         let clients = self.topics[0].clone().in_subprocesses(self.client_slots());

@@ -8,10 +8,11 @@ use anyhow::{bail, ensure};
 use harness_base::flag::Setting;
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::workloads::{TRANSACTION_VERSION, WorkloadSpec};
-use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
+use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest};
 use tokio::time::{Instant, sleep};
 
 use super::{Run, TICK};
+use crate::config::Config;
 use crate::event::Event;
 
 /// Brokers learn the cluster's features a moment after it has formed.
@@ -23,10 +24,67 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
 const MARGIN: Duration = Duration::from_secs(3);
 
 impl Run<'_> {
+    /// Adapts the defaults to another broker than ours, and returns notes for the verdict. Fails if
+    /// that broker lacks what a flag asks for.
+    pub(super) async fn leave_out_what_is_lacking(
+        &self,
+        config: &mut Config,
+    ) -> anyhow::Result<Vec<String>> {
+        let (brokers, mut notes) = (&self.testbed.brokers, Vec::new());
+        if config.is_reference_broker() {
+            return Ok(notes);
+        }
+        let renumbered = brokers
+            .ids()
+            .into_iter()
+            .filter(|it| brokers.kafka_id(*it) != *it);
+        let ids = Vec::from_iter(
+            renumbered.map(|it| format!("broker {it} had the id {}", brokers.kafka_id(it))),
+        );
+        if !ids.is_empty() {
+            notes.push(format!(
+                "Brokers are numbered as the harness started them. In Metadata, {}.",
+                ids.join(", ")
+            ));
+        }
+        let Ok(conn) = brokers
+            .open(&self.testbed.any_address().await, RESPONSE_WITHIN)
+            .await
+        else {
+            return Ok(notes);
+        };
+        let (spec, has) = (&mut config.workload, |api| {
+            conn.advertised(api as i16).is_some()
+        });
+        for (is_needed, api, flags) in [
+            (spec.transactions, ApiKey::EndTxn, "--transactions"),
+            (
+                spec.has_group(),
+                ApiKey::OffsetCommit,
+                "--members and --sub-via",
+            ),
+            (
+                spec.has_group() && !spec.uses_consumer_protocol(),
+                ApiKey::JoinGroup,
+                "--members and --sub-via",
+            ),
+        ] {
+            ensure!(
+                !is_needed || has(api),
+                "the broker does not advertise {api:?}; leave out {flags}"
+            );
+        }
+        if spec.idempotence && !has(ApiKey::InitProducerId) {
+            spec.idempotence = false;
+            notes.push("The broker does not advertise InitProducerId, so the producers are not idempotent.".to_owned());
+        }
+        Ok(notes)
+    }
+
     /// Returns the workload with the transaction version in force. Fails if the cluster lacks a
     /// protocol that the run needs.
-    pub(super) async fn settle_protocols(&self) -> anyhow::Result<WorkloadSpec> {
-        let (mut spec, brokers) = (self.config.workload.clone(), &self.testbed.brokers);
+    pub(super) async fn settle_protocols(&self, config: &Config) -> anyhow::Result<WorkloadSpec> {
+        let (mut spec, brokers) = (config.workload.clone(), &self.testbed.brokers);
         if spec.uses_consumer_protocol()
             && let Some((id, address)) = brokers.addresses().next()
             && let Ok(conn) = brokers.open(address, RESPONSE_WITHIN).await

@@ -89,6 +89,12 @@ impl Comparison<'_> {
         preferred: &[i32],
     ) -> Result<(), RequestError> {
         let (brokers, topic) = (&self.sampler.brokers, &self.clients.topic);
+        let ids = |nodes: &[i32]| nodes.iter().map(|it| brokers.kafka_id(*it)).collect();
+        let reordered = &BTreeMap::from_iter(
+            reordered
+                .iter()
+                .map(|(partition, it)| (*partition, ids(it))),
+        );
         let mut result = Ok(());
         for (_, address) in brokers.addresses() {
             let attempt = async {

@@ -3,29 +3,31 @@
 mod access;
 mod broker_args;
 mod existing_topic;
+mod readiness;
 mod rights;
 mod startup;
 mod topic;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use nemesis_core::{Cluster, Journal, NodeId, NodeState};
+use nemesis_core::{Cluster, Journal, Listener, NodeId, NodeState};
 use tokio::time::Instant;
 
 use harness_cluster::artifacts::{Artifacts, Choice};
 use harness_cluster::runtime::driver::{self, Driven, Driver, DriverRun, ProxiedCluster};
-use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime};
+use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime, RuntimeKind};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
-use harness_kafka::kafka::{Brokers, ClusterView, RequestError};
+use harness_kafka::kafka::{Brokers, RequestError};
 use harness_kafka::secure::admission;
 use harness_kafka::secure::claim::Claim;
 use harness_kafka::wire::Addresses;
 
-use crate::config::{ClientConfig, Config};
+use crate::config::{ClientConfig, Config, MAX_VERSIONS};
 use crate::source::{ManagedRuntime, journal_dir};
 pub use access::ClientAccess;
 use access::without_protocols;
@@ -34,12 +36,8 @@ pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
 pub(crate) use topic::{SettingsRefused, Topic};
 
 pub const UP_WITHIN: Duration = Duration::from_secs(120);
-/// A starting broker has loaded its users within this time.
-const ADMITS_WITHIN: Duration = Duration::from_secs(10);
 /// A broker that is listed in Metadata can be reached at its advertised address within this time.
 const ADVERTISED_WITHIN: Duration = Duration::from_secs(5);
-/// An external cluster that reports no controller for this long is assumed to expose none.
-const CONTROLLER_WITHIN: Duration = Duration::from_secs(10);
 const WITHIN: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(100);
 #[derive(Debug, thiserror::Error)]
@@ -139,7 +137,23 @@ impl Testbed {
                 admin.push((id, runtime.admin_address(node)?.to_string()));
             }
         }
-        let brokers = Brokers::new(addresses).secured(client_access.access.connector.clone());
+        let mut brokers = Brokers::new(addresses).secured(client_access.access.connector.clone());
+        // A driver's ids are checked instead.
+        if runtime.kind() != RuntimeKind::External {
+            let mut advertised = BTreeMap::new();
+            for node in runtime.nodes() {
+                let own = runtime
+                    .endpoint(node, Listener::Client)
+                    .ok()
+                    .filter(|_| program == Program::Kafka);
+                let all = own
+                    .map(Into::into)
+                    .into_iter()
+                    .chain([runtime.client_address(node)?]);
+                advertised.extend(all.map(|it: SocketAddr| (it.to_string(), node.0.cast_signed())));
+            }
+            brokers = brokers.recognised_by(advertised);
+        }
         Ok(Self {
             bootstrap: runtime.bootstrap(),
             admin,
@@ -158,7 +172,7 @@ impl Testbed {
         let addresses: anyhow::Result<Vec<_>> =
             self.brokers.ids().into_iter().map(address).collect();
         Ok(Self {
-            brokers: Arc::new(Brokers::new(addresses?)),
+            brokers: Arc::new(self.brokers.at(addresses?)),
             ..self
         })
     }
@@ -196,7 +210,9 @@ impl Testbed {
                 testbed.direct = testbed.brokers.clone();
             }
             testbed.check_ids(&named).await?;
-            if run.kinds.iter().any(|kind| kind.is_of_the_wire()) {
+            if run.kinds.iter().any(|kind| kind.is_of_the_wire())
+                || config.workload.flags.get(&MAX_VERSIONS).is_some()
+            {
                 driven.use_proxies(testbed.proxy_clients(&named).await?);
             }
             // The topics of a disposable cluster go with its data, and so must their claim.
@@ -209,15 +225,6 @@ impl Testbed {
             driven.down().await?;
         }
         testbed
-    }
-
-    /// From `time` on, fails if a broker rejects the clients, so that the caller stops waiting.
-    async fn admitted_by(&self, time: Instant) -> Result<(), RequestError> {
-        if Instant::now() >= time {
-            let addresses: Vec<&str> = self.direct.addresses().map(|(_, at)| at).collect();
-            admission::check(&addresses, self.client_access.access.connector.as_deref()).await?;
-        }
-        Ok(())
     }
 
     /// Removes what killed runs left on this cluster, and opens this run's claim.
@@ -276,7 +283,7 @@ impl Testbed {
             if known == ids {
                 break;
             }
-            self.admitted_by(deadline - UP_WITHIN + ADMITS_WITHIN)
+            self.check_admission(deadline - UP_WITHIN, UP_WITHIN)
                 .await?;
             if !known.is_subset(&ids) || Instant::now() > deadline {
                 bail!(
@@ -381,45 +388,6 @@ impl Testbed {
         let discovered = Brokers::discover(&self.bootstrap, ADVERTISED_WITHIN).await;
         discovered.context("the cluster does not respond through the Kafka proxy")?;
         Ok(proxies)
-    }
-
-    /// Waits until every broker responds, and knows all other brokers and a controller. On a
-    /// timeout, the error describes the last state seen.
-    pub async fn ready(&self, limit: Duration) -> Result<(), NotReady> {
-        let all: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
-        let began = Instant::now();
-        loop {
-            let views = self.brokers.views(None, WITHIN).await;
-            let known = |view: &ClusterView| BTreeSet::from_iter(view.brokers.iter().map(|b| b.id));
-            let optional = self.claim.is_some() && began.elapsed() >= CONTROLLER_WITHIN;
-            let lacking = views
-                .iter()
-                .find(|(_, view)| known(view) != all || (view.controller.is_none() && !optional));
-            let silent = self
-                .brokers
-                .addresses()
-                .find(|(id, _)| !views.contains_key(id));
-            let seconds = limit.as_secs();
-            let what = match (silent, lacking) {
-                (None, None) => return Ok(()),
-                (Some((id, at)), _) => {
-                    format!("broker {id} did not respond at {at} within {seconds} s")
-                }
-                (None, Some((id, view))) if known(view) == all => {
-                    format!("broker {id} reported no controller within {seconds} s")
-                }
-                (None, Some((id, view))) => format!(
-                    "broker {id} listed only brokers {:?} of {all:?} for {seconds} s",
-                    known(view)
-                ),
-            };
-            self.admitted_by(began + ADMITS_WITHIN).await?;
-            if began.elapsed() > limit {
-                let silent = silent.and_then(|(id, _)| u32::try_from(id).ok());
-                return Err(NotReady::Late { silent, what });
-            }
-            tokio::time::sleep(self.pause()).await;
-        }
     }
 
     /// Marks the cluster as kept for the user, and starts any stopped brokers.

@@ -66,12 +66,15 @@ impl Testbed {
                 bail!("the run was interrupted while the cluster was starting");
             }
             let views = self.direct.views(None, WITHIN).await;
-            let listed = views.values().flat_map(|view| &view.brokers);
-            let listed = BTreeSet::from_iter(listed.map(|broker| broker.id));
-            if let (false, Some(first)) = (listed.is_subset(&expected), listed.first()) {
+            let mut brokers = views.values().flat_map(|view| &view.brokers);
+            if let Some(stranger) =
+                brokers.find(|it| !expected.contains(&it.id) && !self.may_hide_brokers())
+            {
+                let (id, address) = (stranger.id, &stranger.address);
                 bail!(
-                    "the cluster lists brokers {listed:?}, but {expected:?} were started; pass \
-                     `{{{{ id }}}}` to the broker, or set `first-id = {first}` in the target file"
+                    "the cluster lists broker {id} at {address}, which is neither the id nor the \
+                     address of a broker that was started; pass `{{{{ advertised }}}}` or \
+                     `{{{{ id }}}}` to the broker in the target file"
                 );
             }
             let all_respond = views.len() == expected.len();

@@ -86,7 +86,7 @@ impl Testbed {
     /// partition. Fails if that takes longer than [`UP_WITHIN`].
     async fn create_topic(&self, name: &str, config: &Config) -> anyhow::Result<Topic> {
         // The size of an external cluster is known only after discovery.
-        let brokers = i16::try_from(self.brokers.ids().len()).unwrap_or(i16::MAX);
+        let brokers = i16::try_from(self.active_brokers()).unwrap_or(i16::MAX);
         let (wanted, is_explicit) = (&config.topic, |flag| config.explicit.contains(flag));
         let factor = match is_explicit("replication-factor") {
             true => wanted.replication_factor,
@@ -110,10 +110,23 @@ impl Testbed {
         };
         let mut notes = Vec::new();
         let mut created = self.brokers.create_topic(&topic, WITHIN * 5).await;
+        if created
+            .as_ref()
+            .is_err_and(|it| it.code() == "INVALID_REPLICATION_FACTOR")
+            && !is_explicit("replication-factor")
+            && !config.is_reference_broker()
+            && self.ready(WITHIN).await.is_ok()
+        {
+            (topic.replication_factor, topic.min_insync_replicas) = (-1, None);
+            notes.push(format!(
+                "The cluster refused {factor} replicas, so the topic has the cluster's default."
+            ));
+            created = self.brokers.create_topic(&topic, WITHIN * 5).await;
+        }
+        if !is_explicit("min-insync-replicas") {
+            notes.extend(self.retry_without_min_isr(&mut topic, &mut created).await);
+        }
         if config.is_external() {
-            if !is_explicit("min-insync-replicas") {
-                notes.extend(self.retry_without_min_isr(&mut topic, &mut created).await);
-            }
             let mut missing = rights::missing(&self.direct, config, name, name).await;
             if created
                 .as_ref()
@@ -137,7 +150,17 @@ impl Testbed {
                     advice(&error, config)
                 );
                 match REFUSED_SETTING.contains(&error.code()) {
-                    true => bail!(SettingsRefused(why)),
+                    true => {
+                        let sent = Vec::from_iter(
+                            topic
+                                .settings
+                                .iter()
+                                .map(|it| &*it.0)
+                                .chain(topic.min_insync_replicas.map(|_| MIN_ISR)),
+                        );
+                        return Err(anyhow::Error::msg(SettingsRefused(why))
+                            .context(format!("with the settings [{}]", sent.join(", "))));
+                    }
                     false => bail!(why),
                 }
             }
@@ -149,13 +172,13 @@ impl Testbed {
                 self.brokers.touch_topic(name, WITHIN).await;
             }
             let views = self.brokers.views(Some(name), WITHIN).await;
-            if let Some(partitions) = served(&views, self.brokers.ids().len(), wanted) {
+            if let Some(partitions) = served(&views, self.active_brokers(), wanted) {
                 let min_isr = topic
                     .min_insync_replicas
                     .map(|it| (MIN_ISR.to_owned(), it.to_string()));
                 return Ok(Topic {
                     created_with: (
-                        factor,
+                        topic.replication_factor,
                         topic.settings.iter().cloned().chain(min_isr).collect(),
                     ),
                     auto_created: auto_create,
@@ -219,5 +242,5 @@ pub(super) fn served(
             })
     };
     let enough = count > 0 && wanted.is_none_or(|wanted| wanted == count);
-    (enough && views.len() == brokers && views.values().all(full)).then_some(count)
+    (enough && views.len() >= brokers && views.values().all(full)).then_some(count)
 }

@@ -86,6 +86,9 @@ impl<'a> Chains<'a> {
     }
 
     fn follower(&mut self) -> Target {
+        if self.facts.brokers == 1 && !self.capabilities.is_simulated {
+            return self.leader();
+        }
         // The first follower is the next leader, so what it lacks is lost.
         let roles = [(2, Replica::FirstFollower), (1, Replica::LastFollower)];
         let which = self.rng.weighted(&roles);

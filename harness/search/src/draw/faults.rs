@@ -25,7 +25,10 @@ pub(super) fn draw(
 ) -> Plan {
     let mut chains = Chains::new(rng, capabilities, facts, speed);
     let pace_ms = speed.slowest_ms();
-    let push = |plan: &mut Plan, chains: &mut Chains<'_>, steps: Vec<Step>| {
+    let push = |plan: &mut Plan, chains: &mut Chains<'_>, mut steps: Vec<Step>| {
+        if facts.brokers == 1 && !capabilities.is_simulated {
+            steps.iter_mut().for_each(without_replication);
+        }
         let chain = Chain::new(chains.partition, pace_ms * 3 / 2 + 1_500);
         plan.push_chain(plan.end_ms().max(LEAD_IN_MS) + 100, chain, steps);
         chains.next_chain();
@@ -81,6 +84,21 @@ pub(super) fn draw(
         };
     }
     plan
+}
+
+/// A single broker has no election and no change of its ISR, so waiting for one wastes real time.
+fn without_replication(step: &mut Step) {
+    use Trigger::{IsrExpanded, IsrShrunk, LeaderAlone, NewController, NewLeader};
+    let never = |it: &Trigger| {
+        matches!(
+            it,
+            NewLeader | NewController | IsrShrunk | IsrExpanded | LeaderAlone
+        )
+    };
+    step.timing.until.take_if(|it| never(it));
+    if never(&step.timing.when) {
+        step.timing.when = Trigger::PreviousHealed;
+    }
 }
 
 /// Adds a fault of a kind that cannot be part of a chain.

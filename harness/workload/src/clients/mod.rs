@@ -10,6 +10,7 @@
 //! [`Reader`] and [`Member`] are either these, or the same in a [`subprocess`] that can be killed
 //! and paused, or our [`own`] clients.
 
+pub mod crash;
 mod group;
 mod library;
 mod native;

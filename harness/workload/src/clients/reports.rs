@@ -131,11 +131,7 @@ impl Reports {
     /// Makes librdkafka log the result of each batch, and a transactional producer's requests,
     /// unless the configuration says what to log.
     pub fn listen(config: &mut ClientConfig) {
-        let usual = match config.get("transactional.id") {
-            Some(_) => "msg,eos,protocol",
-            None => "msg,eos",
-        };
-        let contexts = config.get("debug").unwrap_or(usual).to_owned();
+        let contexts = config.get("debug").unwrap_or("msg,eos,protocol").to_owned();
         config
             .set("debug", contexts)
             .set("statistics.interval.ms", STATISTICS_INTERVAL_MS)

@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use checker_history::observation::NOTE;
+use kafka_protocol::ResponseError::{GroupIdNotFound, IllegalGeneration, UnknownMemberId};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
@@ -52,7 +54,8 @@ pub(crate) async fn begin_at(
     let over = || Instant::now() >= deadline || enough();
     let refused = |error| {
         format!(
-            "group {} cannot commit offsets: {error}; does the cluster have a group coordinator?",
+            "group {} cannot commit offsets: {error}; does the cluster have a group coordinator? \
+             `harness conform --only offsets` tells",
             clients.group_name()
         )
     };
@@ -65,7 +68,17 @@ pub(crate) async fn begin_at(
         fetch_with_retries(clients, &mut coordinator, &over)
             .await
             .map_err(refused)?;
-        let Err(error) = reset(clients, &mut coordinator, &beginning).await else {
+        let mut committed = reset(clients, &mut coordinator, &beginning).await;
+        if let Err(
+            refusal @ GroupError::Refused(UnknownMemberId | IllegalGeneration | GroupIdNotFound),
+        ) = committed
+        {
+            committed = commit_as_member(clients, &mut coordinator, &beginning).await.inspect(|()| {
+                let note = format!("Unlike Kafka, the broker refuses a commit from outside an empty group ({refusal}).");
+                clients.recorder.observe(NOTE, note);
+            });
+        }
+        let Err(error) = committed else {
             return Ok(());
         };
         if over() {
@@ -73,6 +86,27 @@ pub(crate) async fn begin_at(
         }
         sleep(BACKOFF).await;
     }
+}
+
+/// Joins an empty group, commits and leaves.
+async fn commit_as_member(
+    clients: &Clients,
+    coordinator: &mut Coordinator,
+    offsets: &[(i32, i64)],
+) -> Result<(), GroupError> {
+    let mut membership = Membership::none();
+    coordinator
+        .join(&mut membership, clients.partitions, REQUEST_TIMEOUT)
+        .await?;
+    let committed = change(
+        clients,
+        value(clients, offsets),
+        coordinator.commit(&membership, offsets),
+    )
+    .await;
+    // Otherwise its session expires.
+    let _ = coordinator.leave(&membership).await;
+    committed
 }
 
 /// Commits once without being a member, as `kafka-consumer-groups.sh --reset-offsets` does.

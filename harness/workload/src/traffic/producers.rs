@@ -197,7 +197,9 @@ pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) 
             DeliveryOutcome::NotPersisted(_) => failed += 1,
             DeliveryOutcome::Unknown(_) => unknown += 1,
         }
-        if let DeliveryOutcome::Acknowledged(Some(offset)) = delivery {
+        if let DeliveryOutcome::Acknowledged(Some(offset)) = delivery
+            && clients.trusts_acked_offsets
+        {
             clients.note_acknowledged(message.partition, *offset);
         }
     }
@@ -208,7 +210,14 @@ pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) 
     stats.failed.fetch_add(failed, Ordering::Relaxed);
     stats.unknown.fetch_add(unknown, Ordering::Relaxed);
     note_refused_codec(clients, &outcome.fates);
-    offsets(batch, &outcome.fates)
+    offsets(
+        batch,
+        if clients.trusts_acked_offsets {
+            &outcome.fates
+        } else {
+            &[]
+        },
+    )
 }
 
 pub(super) fn note_refused_codec(clients: &Clients, outcomes: &[DeliveryOutcome]) {

@@ -82,6 +82,8 @@ pub struct Clients {
     pub(crate) is_group_stopped: Arc<AtomicBool>,
     /// A broker responded with UNSUPPORTED_COMPRESSION_TYPE.
     pub was_codec_refused: Arc<AtomicBool>,
+    /// Whether the offsets of acknowledgements are recorded.
+    pub trusts_acked_offsets: bool,
     control: Arc<Control>,
     /// The name of their group, unless it is the run's main one.
     other_group: Option<String>,
@@ -141,6 +143,7 @@ impl Clients {
             run,
             stats: Arc::new(Stats::default()),
             places: None,
+            trusts_acked_offsets: true,
             throttling: Arc::default(),
             failed_sends: Arc::default(),
             producer_lifetime: 0,

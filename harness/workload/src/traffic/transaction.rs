@@ -284,7 +284,12 @@ impl Transaction<'_> {
         let (kind, session) = (self.kind, self.session);
         let clients = &session.clients;
         note_refused_codec(clients, &self.outcomes);
-        let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, &self.outcomes));
+        let outcomes = if clients.trusts_acked_offsets {
+            &self.outcomes[..]
+        } else {
+            &[]
+        };
+        let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, outcomes));
         if self.polled.is_some() || self.offsets.is_some() {
             let micro_ops = [self.polled, Some(value), self.offsets];
             value = Value::concat(&Vec::from_iter(micro_ops.into_iter().flatten()));

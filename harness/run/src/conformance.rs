@@ -1,0 +1,44 @@
+//! Gives the conformance suite a test bed, and keeps track of what it creates there.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use harness_conform::{Cluster, Listener};
+use harness_kafka::secure::claim::{Claim, Names};
+
+use crate::config::Config;
+use crate::testbed::Testbed;
+
+impl Testbed {
+    /// Runs the cases that match any of the patterns. Their topics are added to `topics`.
+    pub(crate) async fn conform(
+        &self,
+        config: &Config,
+        (patterns, topics): (&[&str], Rc<RefCell<Vec<String>>>),
+        listener: &mut dyn Listener,
+    ) -> anyhow::Result<()> {
+        let claim = self.claim.as_ref().map(Claim::try_clone).transpose()?;
+        let random = || format!("{}-", &harness_security::secrets::random()[..6]);
+        let stem = format!(
+            "{}conform-",
+            claim
+                .as_ref()
+                .map_or_else(random, |it| it.stem().to_owned())
+        );
+        let add = move |names: &Names| {
+            topics.borrow_mut().extend(names.topics.iter().cloned());
+            claim.iter().try_for_each(|it| it.add(names))
+        };
+        let replicas = match config.explicit.contains("replication-factor") {
+            true => config.topic.replication_factor,
+            false => self.active_brokers().min(3) as i16,
+        };
+        let cluster = Cluster::new(
+            (self.brokers.clone(), self.any_address().await),
+            replicas,
+            stem,
+            Box::new(add),
+        );
+        harness_conform::run(cluster, patterns, listener).await
+    }
+}

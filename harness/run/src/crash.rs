@@ -1,0 +1,73 @@
+//! Ends a run in which librdkafka has crashed, and looks for the response that made it crash.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use checker_history::conformance::CaseResult;
+use checker_history::observation::MALFORMED_RESPONSE;
+use harness_conform::Listener;
+use harness_workload::clients::crash;
+use tokio::time::timeout;
+
+use crate::outcome::Summary;
+use crate::phases::Session;
+use crate::shutdown::Shutdown;
+use crate::testbed::Testbed;
+
+/// The time for healing the faults. The clients may never end, since they wait for a dead thread.
+const ENDED_WITHIN: Duration = Duration::from_secs(5);
+const EXAMINED_WITHIN: Duration = Duration::from_secs(20);
+/// The cases that exchange what librdkafka sends in every run.
+const CASES: [&str; 5] = [
+    "metadata/partitions",
+    "produce/acknowledges",
+    "fetch/returns-records",
+    "list-offsets/earliest",
+    "idempotence/producer-id",
+];
+
+impl Session<'_> {
+    /// Awaits `run`, unless librdkafka crashes. Then the error describes that.
+    pub async fn unless_crashed(
+        &self,
+        testbed: &Testbed,
+        run: impl Future<Output = Summary>,
+    ) -> Result<Summary, String> {
+        let (crashed, mut run) = (crash::next(), std::pin::pin!(run));
+        let what = tokio::select! {
+            summary = &mut run => return Ok(summary),
+            what = crashed => what,
+        };
+        notice!("{what}");
+        self.shutdown.request(Shutdown::Abort);
+        let _ = timeout(ENDED_WITHIN, run).await;
+        if self.config.workload.existing_topic().is_none() && self.sharing.is_primary() {
+            // Whatever it finds by then is recorded.
+            let _ = timeout(
+                EXAMINED_WITHIN,
+                testbed.conform(self.config, (&CASES, Rc::default()), &mut Examiner(self)),
+            )
+            .await;
+        }
+        Err(format!(
+            "{what}; `harness conform` looks for the cause, and --max-versions can avoid it"
+        ))
+    }
+}
+
+struct Examiner<'a>(&'a Session<'a>);
+
+#[async_trait(?Send)]
+impl Listener for Examiner<'_> {
+    /// A fault may still explain any other failure.
+    fn record(&mut self, case: CaseResult) {
+        if case.message.contains(harness_conform::MALFORMED) {
+            self.0.recorder.observe(MALFORMED_RESPONSE, &case.message);
+        }
+    }
+
+    async fn restart_exited(&mut self) -> bool {
+        false
+    }
+}

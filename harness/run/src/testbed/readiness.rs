@@ -1,0 +1,174 @@
+//! Waits until a cluster serves clients, and gives up early on one that never will.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use harness_cluster::runtime::RuntimeKind;
+use harness_kafka::kafka::{ClusterView, RequestError};
+use harness_kafka::secure::admission;
+use nemesis_core::NodeState;
+use tokio::time::Instant;
+
+use super::{NotReady, Testbed, WITHIN};
+
+/// A starting broker has loaded its users within this time.
+const ADMITS_WITHIN: Duration = Duration::from_secs(10);
+/// A cluster that reports no controller for this long is assumed to expose none.
+const CONTROLLER_WITHIN: Duration = Duration::from_secs(10);
+/// From then on, a silent broker is examined.
+const EXAMINED_AFTER: Duration = Duration::from_secs(3);
+
+type Views = BTreeMap<i32, ClusterView>;
+
+impl Testbed {
+    /// Waits until every broker responds, and knows all other brokers and a controller. On a
+    /// timeout, the error describes the last state seen.
+    pub async fn ready(&self, limit: Duration) -> Result<(), NotReady> {
+        let all: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
+        let is_foreign = self.claim.is_some() || self.runtime.is_some() && self.admin.is_empty();
+        let began = Instant::now();
+        loop {
+            let views = self.brokers.views(None, WITHIN).await;
+            let known = |view: &ClusterView| BTreeSet::from_iter(view.brokers.iter().map(|b| b.id));
+            let is_whole =
+                |view| known(view) == all || self.may_hide_brokers() && !known(view).is_empty();
+            let optional = is_foreign && began.elapsed() >= CONTROLLER_WITHIN;
+            let lacking = views
+                .iter()
+                .find(|(_, view)| !is_whole(view) || (view.controller.is_none() && !optional));
+            let silent = self.silent(&views);
+            let silent = self.brokers.addresses().find(|(id, _)| silent.contains(id));
+            let seconds = limit.as_secs();
+            let mut what = match (silent, lacking) {
+                (None, None) => return Ok(()),
+                (Some((id, at)), _) => {
+                    format!("broker {id} did not respond at {at} within {seconds} s")
+                }
+                (None, Some((id, view))) if is_whole(view) => {
+                    format!("broker {id} reported no controller within {seconds} s")
+                }
+                (None, Some((id, view))) => format!(
+                    "broker {id} listed only brokers {:?} of {all:?} for {seconds} s",
+                    known(view)
+                ),
+            };
+            let mut is_over = began.elapsed() > limit;
+            self.check_admission(began, limit).await?;
+            let silent = silent
+                .map(|it| it.0)
+                .filter(|_| is_over || began.elapsed() >= EXAMINED_AFTER);
+            if silent.is_some()
+                && let Some((id, what)) = self.exited().await
+            {
+                return Err(NotReady::Late {
+                    silent: Some(id),
+                    what,
+                });
+            }
+            if let Some(id) = silent.filter(|_| is_foreign) {
+                match self.direct.view(id, None, WITHIN).await {
+                    Err(
+                        error @ (RequestError::Malformed { .. } | RequestError::Protocol { .. }),
+                    ) => (what, is_over) = (error.to_string(), true),
+                    Err(error) => what += &format!(" ({error})"),
+                    Ok(_) => {}
+                }
+            }
+            if is_over {
+                let silent = silent.and_then(|id| u32::try_from(id).ok());
+                return Err(NotReady::Late { silent, what });
+            }
+            tokio::time::sleep(self.pause()).await;
+        }
+    }
+
+    /// The brokers that have no view, unless all of them can be standbys.
+    pub(crate) fn silent(&self, views: &Views) -> Vec<i32> {
+        let silent = Vec::from_iter(
+            self.brokers
+                .ids()
+                .into_iter()
+                .filter(|it| !views.contains_key(it)),
+        );
+        if silent.len() > self.standbys() {
+            silent
+        } else {
+            Vec::new()
+        }
+    }
+
+    fn standbys(&self) -> usize {
+        self.runtime.as_ref().map_or(0, |it| it.standbys())
+    }
+
+    /// The least number of brokers that serve clients.
+    pub(crate) fn active_brokers(&self) -> usize {
+        self.brokers.ids().len() - self.standbys()
+    }
+
+    /// Whether Metadata need not list each broker at its own address.
+    pub(super) fn may_hide_brokers(&self) -> bool {
+        self.standbys() > 0
+            || self
+                .runtime
+                .iter()
+                .any(|it| !it.proxies_in_front().is_empty())
+    }
+
+    /// The address of a broker that responds, or of the proxy in front.
+    pub(crate) async fn any_address(&self) -> String {
+        let front = self
+            .runtime
+            .iter()
+            .flat_map(|it| it.proxies_in_front())
+            .next();
+        let active = match self.standbys() {
+            0 => None,
+            _ => self.direct.views(None, WITHIN).await.into_keys().next(),
+        };
+        let broker = self
+            .brokers
+            .addresses()
+            .find(|(id, _)| active.is_none_or(|it| it == *id));
+        front.map_or_else(
+            || broker.unwrap_or_default().1.to_owned(),
+            |it| it.to_string(),
+        )
+    }
+
+    /// A broker that has exited by itself. Nobody but the harness would start it again.
+    pub(crate) async fn exited(&self) -> Option<(u32, String)> {
+        let runtime = self
+            .runtime
+            .as_ref()
+            .filter(|it| it.kind() != RuntimeKind::External)?;
+        for node in runtime.nodes() {
+            if let Ok(NodeState::Stopped { code: Some(code) }) = runtime.state(node).await {
+                return Some((node.0, format!("{node:#} exited with code {code}")));
+            }
+        }
+        None
+    }
+
+    /// Fails if a broker rejects the clients, so that the caller stops waiting. Without a login,
+    /// that looks like a slow start, so a broker that the harness starts gets all of `limit`.
+    pub(super) async fn check_admission(
+        &self,
+        began: Instant,
+        limit: Duration,
+    ) -> Result<(), RequestError> {
+        let connector = self.client_access.access.connector.as_deref();
+        let may_be_starting = connector.is_none() && self.runtime.is_some();
+        if began.elapsed()
+            >= if may_be_starting {
+                limit
+            } else {
+                ADMITS_WITHIN
+            }
+        {
+            let addresses: Vec<&str> = self.direct.addresses().map(|(_, at)| at).collect();
+            admission::check(&addresses, connector).await?;
+        }
+        Ok(())
+    }
+}
