@@ -8,12 +8,15 @@ use checker_report::glossary;
 use checker_verdict::{Incident, Verdict};
 use harness_base::flag::Settings;
 use harness_base::source::{self, Text};
+use harness_run::AcceptedCases;
 use nemesis_core::FaultKind;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::executor::Ran;
 use crate::options::flags;
+
+const NONCONFORMANCE: &str = "nonconformance";
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -25,7 +28,10 @@ struct File {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entry {
-    anomalies: Spanned<Vec<Spanned<String>>>,
+    anomalies: Option<Spanned<Vec<Spanned<String>>>>,
+    /// Conformance cases, or their areas.
+    #[serde(default)]
+    cases: Vec<Spanned<String>>,
     /// The entry holds only for plans that have all these fault kinds,
     #[serde(default)]
     faults: Vec<Spanned<String>>,
@@ -34,7 +40,16 @@ struct Entry {
     settings: Vec<Spanned<String>>,
     /// Every incident of the anomaly must contain this text.
     signature: Option<String>,
-    reason: String,
+    reason: Spanned<String>,
+}
+
+impl Entry {
+    fn has(&self, anomaly: &str) -> bool {
+        self.anomalies
+            .iter()
+            .flat_map(Spanned::get_ref)
+            .any(|it| it.get_ref() == anomaly)
+    }
 }
 
 #[derive(Default)]
@@ -58,15 +73,24 @@ impl Accepted {
         };
         for entry in &mut file.accepted {
             // It is printed inside a line, where it cannot pass for a command of a CI runner.
-            entry.reason = visible(&Vec::from_iter(entry.reason.lines()).join(" "));
+            *entry.reason.get_mut() =
+                visible(&Vec::from_iter(entry.reason.get_ref().lines()).join(" "));
             for setting in &entry.settings {
                 validate(setting.get_ref()).map_err(|why| wrong(setting.span(), why))?;
             }
-            let anomalies = entry.anomalies.get_ref();
-            if anomalies.is_empty() {
+            for case in &entry.cases {
+                harness_conform::check_pattern(case.get_ref())
+                    .map_err(|why| wrong(case.span(), why))?;
+            }
+            let anomalies = entry.anomalies.as_ref().map_or(&[][..], |it| it.get_ref());
+            if anomalies.is_empty() && entry.cases.is_empty() {
                 return Err(wrong(
-                    entry.anomalies.span(),
-                    "name at least one anomaly".to_owned(),
+                    entry
+                        .anomalies
+                        .as_ref()
+                        .map_or(entry.reason.span(), Spanned::span),
+                    "name at least one anomaly in `anomalies`, or a conformance case in `cases`"
+                        .to_owned(),
                 ));
             }
             if let Some(word) = anomalies
@@ -103,7 +127,8 @@ impl Accepted {
             }
         };
         let holds = |entry: &&Entry| {
-            (entry.anomalies.get_ref().iter()).any(|it| it.get_ref() == anomaly)
+            entry.has(anomaly)
+                && (anomaly != NONCONFORMANCE || entry.cases.is_empty())
                 && (entry.faults.iter())
                     .all(|it| kinds.iter().any(|kind| kind.name() == it.get_ref()))
                 && entry.settings.iter().all(has_setting)
@@ -112,11 +137,35 @@ impl Accepted {
                     .iter()
                     .all(|it| has_signature(&ran.outcome.verdict, anomaly, it))
         };
-        self.0.iter().find(holds).map(|entry| entry.reason.as_str())
+        self.0
+            .iter()
+            .find(holds)
+            .map(|entry| entry.reason.get_ref().as_str())
+    }
+
+    /// The entries that accept conformance cases.
+    pub fn cases(&self) -> Vec<AcceptedCases> {
+        let of_entry = |entry: &Entry| {
+            let mut cases = AcceptedCases::default();
+            cases.patterns = entry.cases.iter().map(|it| it.get_ref().clone()).collect();
+            if cases.patterns.is_empty()
+                && entry.has(NONCONFORMANCE)
+                && entry.faults.is_empty()
+                && entry.settings.is_empty()
+            {
+                cases.patterns.push("all".to_owned());
+            }
+            (cases.signature, cases.reason) = (
+                entry.signature.clone().unwrap_or_default(),
+                entry.reason.get_ref().clone(),
+            );
+            cases
+        };
+        self.0.iter().map(of_entry).collect()
     }
 
     pub fn reasons(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|entry| entry.reason.as_str())
+        self.0.iter().map(|entry| entry.reason.get_ref().as_str())
     }
 }
 
