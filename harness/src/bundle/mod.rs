@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use checker::command_line::Explain;
 use checker_report::broker_log;
+use checker_report::conformance::transcript;
 use checker_verdict::Verdict;
 use clap::{Args, Parser};
 use flate2::Compression;
@@ -136,7 +137,20 @@ fn collect(dir: &Path, verdict: &Verdict, shrunk: Option<&ShrinkFile>) -> anyhow
         files.push((format!("{folder}{name}"), excerpt.into_bytes()));
     }
     files.push(("settings.json".to_owned(), settings.into_bytes()));
-    files.extend(explained(dir, verdict)?);
+    let failures = Vec::from_iter(
+        verdict
+            .cases
+            .iter()
+            .filter(|it| it.is_failure())
+            .map(transcript),
+    );
+    match failures.is_empty() {
+        true => files.extend(explained(dir, verdict)?),
+        false => files.push((
+            "cases.txt".to_owned(),
+            redacted(&failures.join("\n")).into_bytes(),
+        )),
+    }
     let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
     let text = redacted(&text::report(verdict, &run, shrunk, &names));
     files.insert(0, ("README.md".to_owned(), text.into_bytes()));

@@ -30,7 +30,11 @@ const SETTINGS: [&str; 16] = [
     "seeded-bug",
 ];
 
-const CONTENTS: [(&str, &str); 8] = [
+const CONTENTS: [(&str, &str); 9] = [
+    (
+        "cases.txt",
+        "each conformance case that fails, with its requests and responses",
+    ),
     ("incident.png", "the steps above, on a time axis"),
     ("finding.txt", "the first finding, operation by operation"),
     ("finding.png", "the same as a picture"),
@@ -109,6 +113,7 @@ pub(super) fn report(
                 let sentence = prose(&format!("The schedule is shrunk: {}.", it.sentence()));
                 format!("{sentence}\n\n{faults}")
             }
+            None if !verdict.cases.is_empty() => "It needs no fault.".to_owned(),
             None => "Outside a simulation, the failure may need several attempts.".to_owned(),
         });
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use checker::command_line::Explain;
 use clap::{Arg, Parser, Subcommand};
 
+use super::conform::ConformArgs;
 use super::diff::DiffArgs;
 use super::exec::ExecArgs;
 use super::help;
@@ -48,6 +49,10 @@ pub enum Command {
     /// Start a cluster, inject faults, check the history and report (the default).
     #[command(mut_args = help::arrange, after_help = help::FOOTER, after_long_help = exit::table())]
     Run(Box<RunOptions>),
+    /// Check within a minute, without faults, that a broker follows Kafka's protocol.
+    ///
+    /// See docs/conformance.md.
+    Conform(Box<ConformArgs>),
     /// Search for failures: each run draws its own faults and settings.
     ///
     /// Failures are grouped, and the first of each group is stored and shrunk. The hunt goes on

@@ -16,8 +16,8 @@ Exit codes: 0 valid, 1 invalid, 2 unknown, 3 vacuous, 4 stalled, 5 infrastructur
 /// Each command, and its purpose.
 const EXAMPLES: [(&str, &str); 6] = [
     (
-        "harness list nemeses --target my.toml",
-        "check your broker's target file",
+        "harness conform --target my.toml",
+        "check your broker's protocol",
     ),
     (
         "harness hunt --target my.toml --for 20m",

@@ -5,6 +5,7 @@
 
 mod check;
 mod command;
+mod conform;
 mod diff;
 mod exec;
 mod help;
@@ -71,6 +72,7 @@ fn dispatch(command: Command) -> Result<Exit, (Exit, String)> {
     Ok(match command {
         Command::Run(options) => runs::main(&options),
         Command::Exec(_) => unreachable!("`exec` is parsed as `run --exec`"),
+        Command::Conform(args) => conform::main(*args)?,
         Command::Hunt { args, flags } => search::hunt_command(&args, &flags.0)?,
         Command::Shrink(args) => search::shrink(&args)?,
         Command::Cause(args) => search::cause(&args)?,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
-use harness_base::flag::InHunts;
+use harness_base::flag::{Definition, InHunts};
 
 use super::command::{Cli, Command};
 use crate::options::settings::{self, Layer, Origin, RUN, Setting, SettingError, Surroundings};
@@ -50,9 +50,14 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
             let listed = settings::list(&clap, own, &off, &layers);
             return Ok(Command::Config { run, listed });
         }
-        Command::Hunt { .. } => {
+        command @ (Command::Hunt { .. } | Command::Conform(_)) => {
+            let has = |flag: &Definition| {
+                matches!(command, Command::Hunt { .. }) || flags::is_of_conform(flag)
+            };
             let mut all = settings::resolve(&clap, RUN, None, &[], &layers()?);
-            all.retain(|it, _| flags::named(it).is_some_and(|it| it.in_hunts == InHunts::Anywhere));
+            all.retain(|it, _| {
+                flags::named(it).is_some_and(|it| it.in_hunts == InHunts::Anywhere && has(it))
+            });
             all.extend(resolve(name, &[]));
             return Ok(with(name, &all)?);
         }

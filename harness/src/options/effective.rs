@@ -49,7 +49,9 @@ impl RunOptions {
     #[must_use]
     pub fn nemesis(&self) -> NemesisList {
         let is_external = self.runtime() == RuntimeName::External;
-        let bare = self.get(&flags::WORKLOAD) == Workload::LargeBatch || is_external;
+        let bare = self.get(&flags::WORKLOAD) == Workload::LargeBatch
+            || is_external
+            || self.is_given(&flags::CONFORM);
         match &self.get(&flags::NEMESIS) {
             Some(NemesisList(named, Choice::Named)) => NemesisList(named.clone(), Choice::Named),
             Some(NemesisList(_, choice)) => {
@@ -73,7 +75,14 @@ impl RunOptions {
                 NemesisList(kinds.collect(), *choice)
             }
             None if bare => NemesisList::default(),
-            None => NemesisList(vec![FaultKind::Partition], Choice::Named),
+            None => {
+                let is_possible = |kind: &FaultKind| {
+                    (self.get(&flags::BROKERS) > 1 || self.layout().rules_out(*kind).is_none())
+                        && self.why_not_on_target(*kind).is_none()
+                };
+                let kinds = [FaultKind::Partition, FaultKind::Kill, FaultKind::Pause].into_iter();
+                NemesisList(kinds.filter(is_possible).take(1).collect(), Choice::Named)
+            }
         }
     }
 

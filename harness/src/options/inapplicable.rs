@@ -24,6 +24,13 @@ impl RunOptions {
         let has_pipeline = has_command && values.text(&GUARANTEE).is_some();
         let needs_own_records = OF_MAIN_PHASE.contains(&flag) || flag == "random-records";
         Some(match flag {
+            "conform" | "max-versions" if self.runtime() == RuntimeName::Sim => {
+                "it needs a real cluster, not --runtime sim"
+            }
+            "conform" if self.has_existing_topic() => {
+                "its cases create topics, which --topic rules out"
+            }
+            "conform" if !self.nemesis().0.is_empty() => "its cases run without faults",
             "durability" if external => {
                 "the brokers of an external cluster are configured by whoever runs them"
             }

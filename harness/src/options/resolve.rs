@@ -100,6 +100,7 @@ impl RunOptions {
         if self.runtime() == super::RuntimeName::Sim || !self.own_client_only().is_empty() {
             config.simulation = self.simulation_flags();
         }
+        config.accepted_cases.clone_from(&self.accepted_cases);
         config.fail_fast = self.get(&FAIL_FAST);
         config.keep = self.get(&KEEP);
         config.out = self.get(&OUT);

@@ -27,6 +27,7 @@ pub struct RunOptions {
     pub faults: Option<Vec<Fault>>,
     /// Which of them wait for triggers.
     pub chains: Vec<Chain>,
+    pub accepted_cases: Vec<harness_run::AcceptedCases>,
 }
 
 clap_args!(RunOptions, flags::ALL.iter().copied(), |_, arg| arg, |it| {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use harness_base::source::SourceError;
-use harness_cluster::runtime::RuntimeKind;
+use harness_base::threads::block_on;
+use harness_cluster::runtime::{RuntimeKind, missing_programs};
 use harness_cluster::target_file::TargetFile;
 use nemesis_core::{FaultKind, Platform};
 
@@ -52,6 +53,28 @@ impl RunOptions {
     /// Why the target file rules out a kind of fault, if it does.
     pub(crate) fn why_not_on_target(&self, kind: FaultKind) -> Option<String> {
         self.target_file()?.why_not(kind)
+    }
+
+    /// The images or programs of the target file that this machine lacks, each with its fix.
+    pub(crate) fn missing_programs(&self) -> Vec<String> {
+        let Some(target) = self
+            .target_file()
+            .and_then(|_| self.resolve(0).target().ok()?)
+        else {
+            return Vec::new();
+        };
+        let (image, in_container) = (self.get(&flags::IMAGE), self.platform() == Platform::Docker);
+        let missing = block_on(missing_programs(
+            &target,
+            self.get(&flags::BROKERS),
+            in_container,
+            image.as_deref(),
+        ));
+        missing
+            .into_iter()
+            .flatten()
+            .map(|it| format!("{} cannot start: {it}", self.target_flag()))
+            .collect()
     }
 
     /// Rejects flags that the target file cannot honour, and mistakes in its templates.

@@ -70,6 +70,9 @@ pub(crate) fn examine(
     if open.is_none() {
         find_cluster(&mut args).map_err(|why| (Exit::Infrastructure, why))?;
     }
+    if try_agents && let missing @ [_, ..] = &args.missing_programs()[..] {
+        return Err((Exit::Infrastructure, missing.join("\n")));
+    }
     let agents = open.as_ref().filter(|_| try_agents).and_then(agents_fail);
     args.set_nemesis(Vec::new(), Choice::All);
     let all = args.nemesis().0;

@@ -74,6 +74,10 @@ fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {
         };
         to_stdout_raw!("{}", shown(args, &schedule, form));
         args.access.report();
+        // Schedules are also printed where they are not run, so the exit code stays 0.
+        args.missing_programs()
+            .iter()
+            .for_each(|it| to_stderr!("warning: {it}"));
         if args.runtime() == RuntimeName::External {
             // Standard output has only the schedule.
             to_stderr!("{}", footprint::describe(&config));

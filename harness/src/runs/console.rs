@@ -1,12 +1,13 @@
 //! Shows the events of a run on the terminal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use checker::command_line::print;
-use checker_base::text::plural;
+use checker_base::text::{capitalised, plural, visible};
+use checker_history::conformance::Status;
 use checker_verdict::Verdict;
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
@@ -205,10 +206,41 @@ impl Console {
 
 /// Prints the headline after `prefix`, and the incidents.
 pub fn print_verdict(verdict: &Verdict, prefix: &str) {
+    if !verdict.cases.is_empty() {
+        return print_cases(verdict, prefix);
+    }
     to_stdout_raw!(
         "{prefix}{}",
         print::incidents(verdict, print::INCIDENTS_SHOWN)
     );
+}
+
+/// Prints each conformance case that fails, and why others were not tried.
+fn print_cases(verdict: &Verdict, prefix: &str) {
+    for incident in &verdict.incidents {
+        to_stdout!("{}", visible(&capitalised(&incident.headline)));
+        incident
+            .story
+            .iter()
+            .for_each(|it| to_stdout!("  {}", visible(&it.says)));
+    }
+    let mut counts = BTreeMap::<_, u64>::new();
+    for case in &verdict.cases {
+        let accepted = case.accepted.as_ref().map(|it| ("accepted", it));
+        if let Some(why) =
+            accepted.or((case.status == Status::Skipped).then_some(("skipped", &case.message)))
+        {
+            *counts.entry(why).or_default() += 1;
+        }
+    }
+    for ((word, why), count) in counts {
+        to_stdout!(
+            "{} {word}: {}",
+            plural(count, "case", "cases"),
+            visible(why)
+        );
+    }
+    to_stdout!("{prefix}{}", verdict.sentence);
 }
 
 /// Prints the commands that lead from a failed run to a bug report.
@@ -224,7 +256,9 @@ pub fn print_next_steps(verdict: &Verdict, folder: &Folder) {
         ("shrink", "the fewest faults that cause it"),
         ("bundle", "an archive for a bug report"),
     ] {
-        if command != "shrink" || !verdict.faults.is_empty() {
+        if command == "bundle"
+            || verdict.cases.is_empty() && (command != "shrink" || !verdict.faults.is_empty())
+        {
             to_stdout!("  {} {command:7} {folder}  # {purpose}", called());
         }
     }

@@ -42,8 +42,17 @@ pub fn replay_command(args: &RunOptions, seed: u64, folder: &str) -> String {
         return format!("{} replay {}", called(), quoted(folder));
     }
     let nemesis = args.nemesis();
-    let mut command = format!("{} --nemesis {nemesis} --seed {seed}", called());
-    for Setting { flag, text, .. } in lasting(args).iter().filter(|it| !it.is(&flags::NEMESIS)) {
+    let mut settings = lasting(args);
+    let is_conform = settings
+        .iter()
+        .all(|it| it.is(&flags::CONFORM) || flags::is_of_conform(it.flag));
+    let mut command = match args.get(&flags::CONFORM).filter(|_| is_conform) {
+        Some(all) if all == "all" => format!("{} conform", called()),
+        Some(cases) => format!("{} conform --only {}", called(), quoted(&cases)),
+        None => format!("{} --nemesis {nemesis} --seed {seed}", called()),
+    };
+    settings.retain(|it| !(it.is(&flags::NEMESIS) || is_conform && it.is(&flags::CONFORM)));
+    for Setting { flag, text, .. } in settings.iter() {
         command += &format!(" --{}", flag.name);
         if !flag.is_switch() {
             command += &format!(" {}", quoted(text));

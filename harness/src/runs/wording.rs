@@ -31,6 +31,7 @@ pub fn phase(name: &str) -> Phase<'_> {
             "recovery: waiting for leaders, full ISRs and acknowledged writes",
             0.85,
         ),
+        "conformance" => ("conformance cases", "running the conformance cases", 0.5),
         "drain" => ("final read", "final read of every partition", 0.88),
         "restart" => ("restart", "restart: killing and starting all brokers", 0.91),
         "drain-again" => ("final read", "second final read, after the restart", 0.94),

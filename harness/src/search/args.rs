@@ -26,6 +26,9 @@ pub struct HuntArgs {
     /// A TOML file of findings that are known, and do not fail the hunt.
     #[arg(long, value_name = "FILE")]
     pub accepted: Option<PathBuf>,
+    /// On a real cluster, do not begin with the cases of `harness conform`.
+    #[arg(long)]
+    pub no_conform: bool,
     /// Stop at the first failure that is not accepted.
     #[arg(long)]
     pub fail_fast: bool,

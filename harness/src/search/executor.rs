@@ -79,6 +79,7 @@ impl Subject {
             args.driven.clone_from(&self.args.driven);
             args.driver_services.clone_from(&self.args.driver_services);
         }
+        args.accepted_cases.clone_from(&self.args.accepted_cases);
         args.set_faults(Vec::new());
         args.drop_inapplicable(|_| None)?;
         Ok(args)

@@ -26,6 +26,9 @@ pub fn anomalies(verdict: &Verdict) -> Vec<String> {
 pub struct Group {
     /// The anomalies of its first failure, the most severe first.
     pub anomalies: Vec<String>,
+    /// The conformance cases that fail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cases: Vec<String>,
     pub verdict: Conclusion,
     pub sentence: String,
     pub runs: u64,
@@ -58,9 +61,10 @@ impl Group {
     /// the shrunk plan needs.
     pub fn covers(&self, anomalies: &[String], plan: &Plan) -> bool {
         let sorts = |kinds: &[FaultKind]| BTreeSet::from_iter(kinds.iter().flat_map(sorts));
-        anomalies
-            .first()
-            .is_some_and(|it| self.anomalies.contains(it))
+        self.cases.is_empty()
+            && anomalies
+                .first()
+                .is_some_and(|it| self.anomalies.contains(it))
             && sorts(&self.faults).is_subset(&sorts(&plan.kinds()))
     }
 }

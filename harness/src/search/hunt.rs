@@ -1,6 +1,7 @@
 //! `harness hunt`: runs drawn plans until its time is up, and stores and shrinks what fails.
 
 mod clients;
+mod conformance;
 mod machine;
 mod refusals;
 mod summary;
@@ -113,6 +114,7 @@ pub(crate) fn hunt(
         progress_due: is_verbose.then(Instant::now),
         broken_in_a_row: 0,
         unshrunk: Vec::new(),
+        suspects: Vec::new(),
         has_warned_of_load: false,
     };
     let searched = hunt.search(&mut executor, first, shard);
@@ -175,7 +177,7 @@ fn command(args: &HuntArgs, settings: &Settings) -> String {
 struct Hunt<'a> {
     args: &'a HuntArgs,
     accepted: Accepted,
-    /// The findings that are true of the `--odd` brokers.
+    /// The findings that are true of the `--odd` brokers, or that a failed case explains.
     truths: Vec<&'static str>,
     capabilities: Capabilities,
     record: Record,
@@ -186,6 +188,8 @@ struct Hunt<'a> {
     broken_in_a_row: u32,
     /// The newest groups with their first failures, until those have been shrunk.
     unshrunk: Vec<(usize, Trial)>,
+    /// The flags whose area has a failed conformance case, and which case.
+    suspects: Vec<(&'static str, String)>,
     has_warned_of_load: bool,
 }
 
@@ -199,7 +203,13 @@ impl Hunt<'_> {
             kinds.join(", ")
         ));
         if !self.capabilities.is_simulated {
-            self.calibrate(executor, first)?;
+            let args = &executor.subject.args;
+            if !self.args.no_conform && !args.is_given(&flags::TOPIC) && args.odd().is_empty() {
+                self.conform(executor, first)?;
+            }
+            if self.summary.groups.is_empty() || !self.args.fail_fast {
+                self.calibrate(executor, first)?;
+            }
         } else if let Some(warning) = machine::unoptimised() {
             self.say(&warning);
         }
@@ -280,6 +290,7 @@ impl Hunt<'_> {
             );
         for (number, ran) in [primary].into_iter().chain(secondaries).enumerate() {
             self.summary.clients.count(&ran);
+            self.leave_out_suspects(&ran);
             let (verdict, is_refused) = (&ran.outcome.verdict, self.note_refusal(&ran));
             let is_counted = match verdict.verdict {
                 Conclusion::Invalid => true,
@@ -309,15 +320,20 @@ impl Hunt<'_> {
         let Some((settings, why)) = refusals::of(ran) else {
             return false;
         };
-        for setting in settings {
-            let shown = format!("--{} {}", setting.0, setting.1).trim().to_owned();
-            if !self.capabilities.refused.contains(&setting) {
-                self.say(&format!("{shown} is not drawn again: {why}"));
-                self.summary.clients.refused.insert(shown, why.clone());
-                self.capabilities.refused.push(setting);
-            }
-        }
+        settings.into_iter().for_each(|it| self.leave_out(it, &why));
         true
+    }
+
+    /// Stops drawing a flag, or those of its values that contain a text.
+    fn leave_out(&mut self, setting: (&'static str, String), why: &str) {
+        let shown = format!("--{} {}", setting.0, setting.1).trim().to_owned();
+        if !self.capabilities.refused.contains(&setting)
+            && !self.capabilities.fixed.contains(&setting.0)
+        {
+            self.say(&format!("{shown} is not drawn again: {why}"));
+            self.summary.clients.refused.insert(shown, why.to_owned());
+            self.capabilities.refused.push(setting);
+        }
     }
 
     /// Counts a run, and stores it if it is the first of its group.
@@ -375,6 +391,14 @@ impl Hunt<'_> {
                     .push((self.summary.groups.len(), ran.trial.clone()));
                 self.summary.groups.push(Group {
                     anomalies: new,
+                    cases: ran
+                        .outcome
+                        .verdict
+                        .cases
+                        .iter()
+                        .filter(|it| it.is_failure())
+                        .map(|it| it.name.clone())
+                        .collect(),
                     verdict,
                     sentence: ran.outcome.verdict.headline(),
                     runs: 1,

@@ -23,6 +23,7 @@ mod survey;
 
 use harness_base::exit::Exit;
 
+pub(crate) use accepted::Accepted;
 pub use args::{HuntArgs, HuntFlags, OnRunArgs};
 pub(crate) use files::{SHRUNK, ShrinkFile};
 pub(crate) use {

@@ -109,6 +109,12 @@ pub fn capabilities(
     if features.is_some_and(|it| !it.idempotence) {
         subject.given.set(&flags::NO_IDEMPOTENCE, true);
     }
+    if features.is_some_and(|it| it.active_brokers < args.get(&flags::BROKERS) as usize) {
+        cluster.fixed.extend([
+            flags::REPLICATION_FACTOR.name,
+            flags::MIN_INSYNC_REPLICAS.name,
+        ]);
+    }
     for flag in flags::ALL {
         let is_possible = flag.needs.iter().all(|it| is_met(*it, args, features));
         if !is_possible || subject.given.is_given(flag) {

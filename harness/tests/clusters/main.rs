@@ -4,10 +4,12 @@
 
 mod compose;
 mod compose_faults;
+mod conform;
 mod driver;
 mod end_to_end;
 mod exec;
 mod external;
+mod first_attempt;
 mod hunt;
 mod image;
 mod kernel;

@@ -7,7 +7,10 @@ use harness_cluster::runtime::{RuntimeKind, docker};
 use test_needs::needs;
 
 use crate::compose_faults::POWER_LOSS;
-use crate::support::{HARNESS, LIGHT, assert_exit, healed_faults, run, schedule, stored};
+use crate::support::{
+    HARNESS, LIGHT, assert_exit, assert_runs, harness, healed_faults, run, schedule, stored,
+    stored_text,
+};
 
 const SOLE_REPLICA: &str = "--replication-factor 1 --min-insync-replicas 1 --no-idempotence";
 
@@ -44,10 +47,32 @@ impl Target {
     #[track_caller]
     fn assert_edited(&self, (from, to): (&str, &str), code: i32, text: &str) {
         let original = std::fs::read_to_string(&self.file).expect("a file");
-        assert!(original.contains(from), "{from}");
-        std::fs::write(&self.file, original.replacen(from, to, 1)).expect("written");
+        self.edit(from, to);
         self.assert_run("--nemesis none", code, text);
         std::fs::write(&self.file, original).expect("written");
+    }
+
+    fn edit(&self, from: &str, to: &str) {
+        let text = std::fs::read_to_string(&self.file).expect("a file");
+        assert!(text.contains(from), "{from}");
+        std::fs::write(&self.file, text.replacen(from, to, 1)).expect("written");
+    }
+
+    /// Starts each broker through a shell script, which ends by running it.
+    fn wrap(&self, script: &str) {
+        self.edit(
+            "entrypoint = [",
+            &format!(
+                "env.DATA = '{{{{ data }}}}'\nentrypoint = ['sh', '-c', '{script} \"$0\" \"$@\"', "
+            ),
+        );
+    }
+
+    fn kill_of_leader(&self) -> String {
+        format!(
+            "--schedule {}",
+            schedule(self.dir.path(), &[("kill", "leader", 4_000)]).display()
+        )
     }
 
     fn power_loss(&self) -> String {
@@ -68,6 +93,18 @@ async fn what_does_not_start_is_reported_with_its_log(kind: RuntimeKind) {
         ("'echo'", "'ecko'"),
         5,
         "the service store exited with code",
+    );
+    let program = if kind == RuntimeKind::Docker {
+        "/broker"
+    } else {
+        HARNESS
+    };
+    target.edit("name = \"reference\"", "start-timeout-seconds = 4");
+    let ready = format!("port = 7000\nready = ['{program}', '--not-ready']");
+    target.assert_edited(
+        ("port = 7000", &ready),
+        5,
+        "the `ready` command of the service store did not succeed",
     );
     assert!(!target.out().join("latest/data").exists());
 }
@@ -97,7 +134,70 @@ async fn mistakes_are_reported_before_anything_starts() {
     target.assert_run("--secure", 64, "uses `secure`");
     target.assert_run("--runtime docker", 64, "has no `image`");
     target.assert_run("--runtime sim", 64, "needs --runtime docker or namespaces");
+    target.edit(HARNESS, "no-such-broker");
+    target.assert_run(
+        "--dry-run --brokers 1",
+        0,
+        "there is no program `no-such-broker`",
+    );
+    assert_runs(
+        harness("doctor --target").arg(&target.file),
+        5,
+        "there is no program `no-such-broker`",
+    );
     assert!(!target.out().exists());
+}
+
+#[needs(namespaces)]
+#[tokio::test]
+async fn a_fault_finds_the_leader_whatever_id_it_has() {
+    let target = Target::new(RuntimeKind::Namespaces).await;
+    target.edit("--id={{ id }}", "--id={{ id % 3 + 1 }}");
+    target.edit("{{ brokers | commas('{id}@{ip}:9094') }}", "{% for it in brokers %}{{ it.id % 3 + 1 }}@{{ it.ip }}:9094{{ '' if loop.last else ',' }}{% endfor %}");
+    target.assert_run(&target.kill_of_leader(), 0, "broker 1 had the id 2");
+    let history = stored_text(&target.out(), "history.jsonl");
+    let events = history
+        .lines()
+        .map(|it| serde_json::from_str::<serde_json::Value>(it).unwrap());
+    let samples = events
+        .filter(|it| it["f"] == "list-offsets")
+        .filter_map(|it| it["value"].as_object().cloned());
+    let leader = samples.flatten().find(|it| it.0.ends_with("-0")).unwrap().1["leader"].clone();
+    assert_eq!(
+        stored(&target.out(), "verdict.json")["faults"][0]["targets"][0],
+        leader
+    );
+}
+
+#[needs(namespaces)]
+#[tokio::test]
+async fn a_standby_need_not_listen_and_clients_use_the_proxy_in_front() {
+    let target = Target::new(RuntimeKind::Namespaces).await;
+    target.edit("name = \"reference\"", "brokers = 2\nstandbys = 1");
+    target.edit("brokers | commas", "brokers[1:] | commas");
+    target.edit("{{ advertised }}", "{{ services.store[0].ip }}:7000");
+    target.edit("'echo', '--port=7000', '--data={{ data }}']", "'relay', '--first-port=7000', '--to={{ brokers[1].ip }}:9092']\nproxy = true\nready = ['true']");
+    target.wrap("test {{ index }} = 2 || exec sleep 999; exec");
+    target.assert_run("--nemesis none --time 2", 0, ":7000");
+}
+
+#[needs(namespaces)]
+#[tokio::test]
+async fn a_broker_that_keeps_exiting_is_given_up_on_with_its_log() {
+    let target = Target::new(RuntimeKind::Namespaces).await;
+    // A run that waited for this would outlast any test.
+    target.edit(
+        "name = \"reference\"",
+        "brokers = 1\nstart-timeout-seconds = 3600",
+    );
+    target.wrap("mkdir \"$DATA.once\" || { echo corrupt metadata; exit 3; }; exec");
+    for flags in [&target.kill_of_leader(), "--nemesis none --time 1"] {
+        target.assert_run(
+            &format!("{flags} --delivery-timeout 3"),
+            4,
+            "corrupt metadata",
+        );
+    }
 }
 
 #[ignore = "nightly: long runs on a target file"]

@@ -35,8 +35,11 @@ pub struct Broker {
 
 impl Broker {
     pub fn start(more: &str) -> Self {
-        let (dir, port) = (tempfile::tempdir().expect("temp dir"), free_port());
-        let admin = free_port();
+        Self::start_at(free_port(), more)
+    }
+
+    pub fn start_at(port: u16, more: &str) -> Self {
+        let (dir, admin) = (tempfile::tempdir().expect("temp dir"), free_port());
         let mut command = harness(&broker_words(port, admin, more));
         command
             .current_dir(dir.path())

@@ -37,6 +37,13 @@ fn a_final_read_outlasts_stale_and_late_responses() {
 }
 
 #[test]
+fn a_wrong_log_start_in_a_final_read_is_not_taken_for_unseen_records() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let hunt = "hunt --runtime sim --odd all --seed 6001827 --runs 1 --no-shrink";
+    assert_eq!(ok(dir.path(), hunt, 0)["groups"], json!([]));
+}
+
+#[test]
 fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();

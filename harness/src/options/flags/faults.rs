@@ -16,7 +16,8 @@ harness_base::flags! {
 
     /// The faults to inject: one or more names from `harness list nemeses` (partition,kill); all
     /// (the runtime's faults in turn, which needs a long --time); random (a random subset in each
-    /// period); or none [default: partition; none for large-batch and for an external cluster].
+    /// period); or none [default: partition, or kill for a single broker; none for large-batch and
+    /// for an external cluster].
     NEMESIS: Optional<NemesisList> = Flag::text("nemesis", "LIST", NEMESES.parse)
         .customized(|arg| NEMESES.listed(arg))
         .brief("Faults to inject (`harness list nemeses`), all, random or none")

@@ -6,9 +6,11 @@ mod faults;
 mod results;
 mod topic_settings;
 
-use harness_base::flag::{AnyFlag, Flag, Registry};
+use harness_base::flag::{AnyFlag, Definition, Flag, Registry, Scope};
 
-pub use harness_run::{COMPARE_REPLICAS, FAILOVER_LIMIT, NO_RESTART};
+pub use harness_run::{
+    COMPARE_REPLICAS, CONFORM, FAILOVER_LIMIT, IGNORE_ACKED_OFFSETS, MAX_VERSIONS, NO_RESTART,
+};
 pub use harness_workload::workloads::*;
 pub use {cluster::*, faults::*, results::*};
 
@@ -36,6 +38,7 @@ pub static ALL: Registry = &[
     &FAILOVER_LIMIT, &RECOVERY_LIMIT,
     &EXEC, &GUARANTEE, &IN_ORDER, &INPUT_RATE, &EXIT_WITHIN,
     &VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER,
+    &CONFORM, &MAX_VERSIONS, &IGNORE_ACKED_OFFSETS,
 ];
 
 harness_base::flags! {
@@ -44,6 +47,22 @@ harness_base::flags! {
     /// What the producers and consumers do.
     WORKLOAD: Flag<Workload> =
         Flag::choice("workload", "WORKLOAD").default("batch").brief("What clients do");
+}
+
+/// Whether `harness conform` has this flag.
+pub fn is_of_conform(flag: &Definition) -> bool {
+    let further = [
+        BROKERS.name,
+        BROKER_CONFIG.name,
+        DURABILITY.name,
+        REPLICATION_FACTOR.name,
+        JSON.name,
+        OUT.name,
+        FAIL_ON.name,
+        KEEP.name,
+    ];
+    flag.scope == Scope::Cluster && ![TOPIC.name, ODD.name].contains(&flag.name)
+        || further.contains(&flag.name)
 }
 
 pub fn named(name: &str) -> Option<&'static dyn AnyFlag> {

@@ -41,6 +41,9 @@ pub(crate) struct Summary {
     /// The runs that reached each situation.
     pub situations: BTreeMap<&'static str, u64>,
     pub clients: Clients,
+    /// The sentence of the conformance run with which it began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub conformance: Option<String>,
     /// What was measured on a real cluster.
     pub speed: Option<Speed>,
     pub interrupted: bool,
@@ -108,6 +111,9 @@ impl fmt::Display for Summary {
             situations::all().map(|name| (name, self.situations[name])),
         )?;
         write!(f, "{}", self.clients)?;
+        if let Some(sentence) = &self.conformance {
+            writeln!(f, "Conformance was checked first. {sentence}")?;
+        }
         if let Some(sentence) = self.excused.sentence() {
             writeln!(f, "{sentence}")?;
         }
@@ -137,10 +143,15 @@ impl fmt::Display for Summary {
             };
             writeln!(f, "  report: {smallest}/report.html")?;
             for (command, run) in [("explain", smallest), (next, folder), ("bundle", folder)] {
-                writeln!(f, "  next: {} {command} {}", called(), quoted(run))?;
+                if group.cases.is_empty() || command == "bundle" {
+                    writeln!(f, "  next: {} {command} {}", called(), quoted(run))?;
+                }
             }
-            let entry =
-                accepted::entry(&group.anomalies, group.known_kinds()).replace('\n', "\n    ");
+            let entry = match &group.cases[..] {
+                [] => accepted::entry(&group.anomalies, group.known_kinds()),
+                cases => format!("[[accepted]]\ncases = {cases:?}\nreason = \"\""),
+            };
+            let entry = entry.replace('\n', "\n    ");
             writeln!(
                 f,
                 "  to accept it, add this to the file of --accepted:\n    {entry}"

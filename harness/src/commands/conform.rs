@@ -1,0 +1,137 @@
+//! `harness conform`, which is a run with `--conform`. So it is stored, checked and indexed like
+//! any other.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use harness_base::exit::Exit;
+use harness_base::flag::{Scope, Settings};
+use serde_json::json;
+
+use crate::options::settings::Origin;
+use crate::options::{RunOptions, RuntimeName, flags};
+use crate::runs;
+use crate::search::Accepted;
+
+#[derive(Debug, Args)]
+pub struct ConformArgs {
+    /// Only these areas or cases: fetch, fetch/inside-a-batch or fetch/whole-log/v12.
+    #[arg(long, value_name = "CASE,..", value_delimiter = ',', default_value = "all", value_parser = parse_pattern)]
+    only: Vec<String>,
+    /// A TOML file of failures that are known, and do not make the run invalid.
+    #[arg(long, value_name = "FILE")]
+    accepted: Option<PathBuf>,
+    /// List the cases, and run none.
+    #[arg(long)]
+    list: bool,
+    /// Compare these stored runs on one page, conformance.html in --out, and run no case.
+    #[arg(long, value_name = "RUN", num_args = 1.., conflicts_with_all = ["list", "only", "accepted"])]
+    compare: Vec<PathBuf>,
+    #[command(flatten)]
+    flags: ConformFlags,
+}
+
+#[derive(Debug)]
+struct ConformFlags(Settings);
+
+flags::clap_args!(
+    ConformFlags,
+    flags::ALL
+        .iter()
+        .copied()
+        .filter(|it| flags::is_of_conform(it)),
+    |flag, arg| {
+        let arg = arg.help_heading(if flag.scope == Scope::Invocation {
+            "Results"
+        } else {
+            "The cluster"
+        });
+        match flag.name {
+            "driver" => arg.help("The cluster of this driver.toml"),
+            "compose" => arg.help("The cluster of this Compose file"),
+            _ => arg,
+        }
+    },
+    |it| Ok(Self(it))
+);
+
+fn parse_pattern(text: &str) -> Result<String, String> {
+    harness_conform::check_pattern(text.trim()).map(|()| text.trim().to_owned())
+}
+
+pub fn main(args: ConformArgs) -> Result<Exit, (Exit, String)> {
+    let mut run = RunOptions::new(args.flags.0);
+    if args.list {
+        return Ok(list(&args.only, run.get(&flags::JSON)));
+    }
+    if !args.compare.is_empty() {
+        return compare(&args.compare, &run.get(&flags::OUT), run.get(&flags::JSON));
+    }
+    if run.runtime() == RuntimeName::Sim {
+        return Err((
+            Exit::Usage,
+            "conform needs a real cluster; leave out --runtime sim".to_owned(),
+        ));
+    }
+    run.set(&flags::CONFORM, args.only.join(","));
+    run.drop_inapplicable(|_| Some(Origin::Flag))
+        .map_err(|why| (Exit::Usage, why))?;
+    if let Some(path) = &args.accepted {
+        run.accepted_cases = Accepted::read(path)
+            .map_err(|why| (Exit::BadInput, why))?
+            .cases();
+    }
+    Ok(runs::main(&run))
+}
+
+fn list(patterns: &[String], as_json: bool) -> Exit {
+    let is_selected = |name: &str| {
+        patterns
+            .iter()
+            .any(|it| harness_conform::matches(it, name) || harness_conform::matches(name, it))
+    };
+    let cases = harness_conform::all()
+        .map(|it| it.result(None))
+        .filter(|it| is_selected(&it.name));
+    if as_json {
+        let objects = cases.map(
+            |it| json!({"name": it.name, "about": it.about, "source": it.source, "api": it.api}),
+        );
+        to_stdout!("{}", json!(Vec::from_iter(objects)));
+        return Exit::Valid;
+    }
+    for case in cases {
+        let versions = if case.api.is_empty() {
+            String::new()
+        } else {
+            format!(", in each version of {}", case.api)
+        };
+        to_stdout!(
+            "{}{versions}\n  {} ({})",
+            case.name,
+            case.about,
+            case.source
+        );
+    }
+    Exit::Valid
+}
+
+fn compare(runs: &[PathBuf], out: &Path, as_json: bool) -> Result<Exit, (Exit, String)> {
+    let page = out.join("conformance.html");
+    std::fs::create_dir_all(out).map_err(|error| {
+        (
+            Exit::Usage,
+            format!(
+                "{} cannot be created: {error}; give another --out",
+                out.display()
+            ),
+        )
+    })?;
+    checker_report::conformance::compare(runs, &page)
+        .map_err(|error| (Exit::BadInput, error.to_string()))?;
+    match as_json {
+        true => to_stdout!("{}", json!({"page": page.to_string_lossy()})),
+        false => to_stdout!("page: {}", page.display()),
+    }
+    Ok(Exit::Valid)
+}
