@@ -95,7 +95,10 @@ fn find(
             if offset < end || full_reads.proven_at(key.key, number) > latest {
                 continue;
             }
-            let was_fetched = full_read.asked_on || !ends.lag(key.key);
+            // A read that gave up below the reported end never asked for what lies beyond it.
+            let detail = facts.history.detail(facts.history.op(full_read.drain.op));
+            let gave_up = detail.is_some_and(|it| it.error.is_some()) && full_read.drain.to < end;
+            let was_fetched = full_read.asked_on && !gave_up || !ends.lag(key.key);
             // Retention may overtake a high watermark that lags. `wrong-log-start` judges that.
             let lags = ends.lag(key.key) || full_read.drain.to > offset;
             let has_expired = expires && watermarks.of(key.key).log_start > Some(offset) && lags;
@@ -242,6 +245,25 @@ mod tests {
             ));
             assert!(names(&findings).contains(&found), "{:?}", names(&findings));
             assert_eq!(names(&findings).len(), 2, "{:?}", names(&findings));
+        }
+    }
+
+    #[test]
+    fn with_lagging_watermarks_a_read_that_gave_up_must_have_reached_the_end() {
+        for (polled, to, lost) in [("", 0, 0), ("1 ok poll x:1@0", 1, 1)] {
+            let findings = own(&format!(
+                r#"
+                0 ok send x=1@0 x=2@1
+                sample x hw=1 epoch=0 asked=1
+                2 ok poll x:1@0,2@1
+                1> drain
+                {polled}
+                1 ok poll x:
+                {{"process":1,"type":"ok","f":"drain","value":{{"x":[0,{to}]}},"error":{{"code":"_SHORT"}}}}
+                sample x hw=1 epoch=0 asked=1
+            "#
+            ));
+            assert_eq!(findings.total(Kind::LostTail), lost);
         }
     }
 
