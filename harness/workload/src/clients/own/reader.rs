@@ -32,6 +32,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(1800);
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// A consumer that seeks by time does so on every nth response that has several batches.
 const SEEK_EVERY: u32 = 4;
+/// After so many, the brokers are taken to be slower than a poll, and not to be unreachable.
+const INTERRUPTED_LOOKUPS_MAX: u32 = 12;
 const BACKOFF: Duration = Duration::from_millis(50);
 const PARTITION_BYTES: i32 = 1 << 20;
 
@@ -75,6 +77,8 @@ pub struct OwnReader {
     busy: BTreeSet<i32>,
     /// The end of the backoff after an error.
     not_before: Instant,
+    /// How often in a row the end of a poll has cut off a lookup of metadata or offsets.
+    interrupted_lookups: u32,
     fetch_timeout: Duration,
     format: Format,
     oldest_version: i16,
@@ -107,6 +111,7 @@ impl OwnReader {
             flights: FuturesUnordered::new(),
             busy: BTreeSet::new(),
             not_before: Instant::now(),
+            interrupted_lookups: 0,
             fetch_timeout: REQUEST_TIMEOUT,
             format: settings.record_format(),
             // Unless it is fenced, a deposed leader may rightly call an offset out of range.
@@ -141,11 +146,14 @@ impl OwnReader {
         })
     }
 
-    /// Returns as soon as something was delivered, at the latest after `within`.
+    /// Returns as soon as something was delivered, or after `within` unless lookups need longer.
     pub async fn poll(&mut self, within: Duration) -> Received {
+        if self.interrupted_lookups >= INTERRUPTED_LOOKUPS_MAX && self.metadata.refresh().await {
+            self.seek().await;
+        }
         let deadline = Instant::now() + within;
         let mut received = Received::default();
-        // Work that the timeout interrupts continues in the next poll.
+        // In the next poll, interrupted fetches continue, but lookups begin again.
         let _ = timeout_at(deadline, self.receive(&mut received)).await;
         received
     }
@@ -153,11 +161,14 @@ impl OwnReader {
     async fn receive(&mut self, received: &mut Received) {
         loop {
             sleep_until(self.not_before).await;
+            self.interrupted_lookups += 1;
             if !self.metadata.refresh().await {
+                self.interrupted_lookups -= 1;
                 self.not_before = Instant::now() + BACKOFF;
                 continue;
             }
             self.seek().await;
+            self.interrupted_lookups = 0;
             self.send_fetches();
             match self.flights.next().await {
                 Some(completed) => self.take(completed, received),
