@@ -1,12 +1,13 @@
 //! Runs the cases: first those that show which APIs and versions work, and then the others, with
 //! the newest versions that do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use checker_history::conformance::{CaseResult, Status};
 use futures_util::{StreamExt as _, stream};
+use kafka_protocol::messages::ApiKey;
 
 use crate::cases::{self, Case};
 use crate::client::{Client, Cluster, Problem, Suite, definition};
@@ -28,6 +29,8 @@ const CASE_WITHIN: Duration = Duration::from_secs(60);
 /// A broker may advertise thousands of versions that do not exist.
 const UNKNOWN_VERSIONS_LISTED: i16 = 2;
 
+const DOWN: &str = "the broker no longer responds";
+
 /// What the suite needs of the run that it is part of.
 #[async_trait(?Send)]
 pub trait Listener {
@@ -35,6 +38,11 @@ pub trait Listener {
 
     /// Starts the brokers again that have exited. Returns whether there were any.
     async fn restart_exited(&mut self) -> bool;
+
+    /// From then on no case begins. Those that have begun still leave their groups.
+    fn is_interrupted(&self) -> bool {
+        false
+    }
 }
 
 /// A case, and the version of its API if it has one.
@@ -69,32 +77,51 @@ pub async fn run(
         let attempts = instances
             .iter()
             .enumerate()
+            .take_while(|_| !listener.is_interrupted())
             .map(async |(at, it)| (at, attempt(&suite, *it).await));
         let mut ended: Vec<_> = stream::iter(attempts)
             .buffer_unordered(CONCURRENT)
             .collect()
             .await;
-        ended.sort_by_key(|it| it.0);
-        let has_exited = listener.restart_exited().await;
-        if has_exited {
-            suite.forget_fixtures().await;
-        }
-        let mut results = Vec::new();
+        // The versions that fail by themselves come first, so that other cases can avoid them.
+        ended.sort_by_key(|(at, it)| {
+            (
+                it.as_ref()
+                    .and_then(|it| own_version(instances[*at], it))
+                    .is_none(),
+                *at,
+            )
+        });
+        let was_down = suite.is_down.get();
+        let has_exited = restart_exited(&suite, listener).await;
+        let mut results = BTreeMap::new();
         for (at, mut problem) in ended {
             // Another case may have overloaded the broker, or brought it down.
             let is_doubtful = |it: &Problem| {
-                it.may_be_transient && (has_exited || !confirmed.contains(&it.signature))
+                let is_new = was_down || has_exited || !confirmed.contains(&it.signature);
+                let can_be_avoided =
+                    own_version(instances[at], it).is_none() && suite.can_avoid(it);
+                it.may_be_transient && is_new || can_be_avoided
             };
-            if problem.as_ref().is_some_and(is_doubtful) {
+            if problem.as_ref().is_some_and(is_doubtful) && !suite.is_down.get() {
+                if listener.is_interrupted() {
+                    continue;
+                }
                 problem = attempt(&suite, instances[at]).await;
-                if listener.restart_exited().await {
-                    suite.forget_fixtures().await;
-                    problem = problem.map(Problem::with_exit);
+                if restart_exited(&suite, listener).await {
+                    problem = problem.map(|it| it.followed_by("a broker exited"));
                 }
                 confirmed.extend(problem.as_ref().map(|it| it.signature.clone()));
             }
-            results.push(conclude(&suite, instances[at], problem));
+            if suite.is_down.get()
+                && let Some(it) =
+                    problem.take_if(|it| it.may_be_transient && it.status != Status::Skipped)
+            {
+                problem = Some(it.followed_by(DOWN));
+            }
+            results.insert(at, conclude(&suite, instances[at], problem));
         }
+        let results = Vec::from_iter(results.into_values());
         let (case, works) = (instances[0].0, |it: &CaseResult| {
             matches!(it.status, Status::Passes | Status::Differs)
         });
@@ -112,6 +139,24 @@ pub async fn run(
     Ok(())
 }
 
+/// Returns whether a broker had exited.
+async fn restart_exited(suite: &Suite, listener: &mut dyn Listener) -> bool {
+    let has_exited = listener.restart_exited().await;
+    if has_exited || suite.is_down.get() {
+        suite.forget_fixtures().await;
+        suite.probe().await;
+    }
+    has_exited
+}
+
+/// The API and version that the case goes through, unless the problem is with another API.
+fn own_version((case, version): Instance, problem: &Problem) -> Option<(i16, i16)> {
+    let api = case
+        .each
+        .filter(|api| problem.api.is_none_or(|it| it == *api))?;
+    Some((api as i16, version?))
+}
+
 fn instances(suite: &Suite, case: &'static Case) -> Vec<Instance> {
     let versions = case.each.and_then(|api| {
         let advertised = suite.advertised(api)?;
@@ -127,19 +172,27 @@ fn instances(suite: &Suite, case: &'static Case) -> Vec<Instance> {
 }
 
 async fn attempt(suite: &std::rc::Rc<Suite>, (case, version): Instance) -> Option<Problem> {
+    let transient = |status, why: &str| Problem {
+        may_be_transient: true,
+        ..Problem::new(status, why)
+    };
+    if suite.is_down.get() {
+        return Some(transient(Status::Skipped, DOWN));
+    }
     let client = Client::new(suite, case.each.zip(version));
     let work = async {
         case.each.map(|api| client.version(api)).transpose()?;
         (case.run)(&client).await
     };
     let ended = tokio::time::timeout(CASE_WITHIN, work).await;
-    let ended = ended.unwrap_or_else(|_| {
-        Err(Problem::new(
-            Status::Fails,
-            format!("it did not end within {CASE_WITHIN:?}"),
-        ))
-    });
-    client.finish(ended).await
+    let late = format!("it did not end within {} s", CASE_WITHIN.as_secs());
+    let problem = client
+        .finish(ended.unwrap_or_else(|_| Err(transient(Status::Fails, &late))))
+        .await;
+    if problem.as_ref().is_some_and(|it| it.may_be_transient) {
+        suite.probe().await;
+    }
+    problem
 }
 
 fn conclude(suite: &Suite, (case, version): Instance, problem: Option<Problem>) -> CaseResult {
@@ -147,20 +200,18 @@ fn conclude(suite: &Suite, (case, version): Instance, problem: Option<Problem>) 
     let Some(mut problem) = problem else {
         return result;
     };
-    let own = case
-        .each
-        .zip(version)
-        .filter(|(api, _)| problem.api.is_none_or(|it| it == *api));
-    if let Some((api, version)) =
-        own.filter(|_| matches!(problem.status, Status::Fails | Status::Unsupported))
-    {
-        suite.avoided.borrow_mut().insert((api as i16, version));
+    if matches!(problem.status, Status::Fails | Status::Unsupported) {
+        suite
+            .avoided
+            .borrow_mut()
+            .extend(own_version((case, version), &problem));
     }
+    // Nearly every case begins by creating a topic.
+    let is_shared = case.each.is_some()
+        || problem.may_be_transient && problem.api == Some(ApiKey::CreateTopics);
+    let signature = format!("{} {}", problem.signature, problem.version);
     let mut known = suite.failures.borrow_mut();
-    match known
-        .get(&problem.signature)
-        .filter(|it| **it != case.name())
-    {
+    match known.get(&signature).filter(|it| **it != case.name()) {
         _ if problem.status != Status::Fails => {}
         Some(first) => {
             problem = Problem::new(
@@ -168,7 +219,7 @@ fn conclude(suite: &Suite, (case, version): Instance, problem: Option<Problem>) 
                 format!("it depends on {first}, which fails in the same way"),
             )
         }
-        None if case.each.is_some() => drop(known.insert(problem.signature.clone(), case.name())),
+        None if is_shared => drop(known.insert(signature, case.name())),
         None => {}
     }
     if problem.status <= Status::Differs {

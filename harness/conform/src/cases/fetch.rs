@@ -171,10 +171,14 @@ log.expect(&SAMPLE[..1])
     #[case("Protocol guide: Error Codes")]
     async fn beyond_the_end(client: &Client) -> Outcome {
         let (topic, log) = client.sample().await?;
-        client
-            .fetch(&topic, log.end + 100, json!({}))
-            .await?
-            .expect_error("OFFSET_OUT_OF_RANGE")
+        let response = client.fetch(&topic, log.end + 100, json!({})).await?;
+        response.expect_error("OFFSET_OUT_OF_RANGE")?;
+        // librdkafka would discard the response, and its error with it.
+        response.ensure(
+            !response.get("records").is_null(),
+            "records is null",
+            "a length of 0",
+        )
     }
 
     /// The first batch is returned whole, even if it exceeds partition_max_bytes.

@@ -165,8 +165,8 @@ cases!(
         let mut first = client.member().await?;
         let mut second = first.peer();
         let [one, other] = first.share_with(&mut second).await?;
-        one.expect(json!({"assignment": assignment(&first.topic, &[0, 2])}))?;
-        other.expect(json!({"assignment": assignment(&first.topic, &[1])}))
+        one.expect(json!({"assignment": assignment(&first.topic, &[0])}))?;
+        other.expect(json!({"assignment": assignment(&first.topic, &[1, 2])}))
     }
 
     /// The group's protocol is one that every member has.
@@ -181,8 +181,36 @@ cases!(
             protocols: &["sticky", "roundrobin"],
             ..first.peer()
         };
-        for response in first.admit(&mut second).await? {
-            response.expect(json!({"protocol_name": "roundrobin"}))?;
+        let responses = first.admit(&mut second).await?;
+        for (response, member) in responses.iter().zip([first, second]) {
+            let agrees = response.expect(json!({"protocol_name": "roundrobin"}));
+            if !member.protocols.contains(&response.text("protocol_name")) {
+                return agrees;
+            }
+            response.tolerate(agrees);
+        }
+        Ok(())
+    }
+
+    /// The advertised versions of the group APIs include one that librdkafka 2.12 has.
+    #[case("KIP-896")]
+    async fn versions_of_librdkafka(client: &Client) -> Outcome {
+        client.version(JoinGroup)?;
+        let response = client.api_versions().await?;
+        for (api, newest) in [
+            (FindCoordinator, 2),
+            (JoinGroup, 5),
+            (SyncGroup, 3),
+            (Heartbeat, 3),
+        ] {
+            for entry in response.each("api_keys") {
+                let oldest = entry.number("min_version");
+                response.ensure(
+                    entry.number("api_key") != api as i64 || oldest <= newest,
+                    format!("{api:?} begins at version {oldest}, so librdkafka cannot join"),
+                    "version 0",
+                )?;
+            }
         }
         Ok(())
     }
@@ -339,8 +367,7 @@ cases!(
             member.leave().await?;
         }
         delete_group(&member).await?.supported()?;
-        member.expect_committed(-1).await?;
-        Ok(())
+        member.expect_forgotten(5).await
     }
 
     /// A group with members is not deleted.

@@ -212,6 +212,8 @@ cases!(
             .read(&new, (offset.max(0), READ_UNCOMMITTED), 1)
             .await?
             .expect(&["new"])
+            // Ordinary producers continue their sequence, or raise their epoch.
+            .map_err(|it| it.merely(Status::Differs))
     }
 
     /// DescribeProducers reports a producer's last sequence number.

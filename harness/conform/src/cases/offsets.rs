@@ -170,8 +170,7 @@ cases!(
         member.topic = client.topic().await?;
         member.commit(5).await?;
         member.topic = client.recreate(&member.topic).await?;
-        eventually(async || member.expect_committed(-1).await).await?;
-        Ok(())
+        eventually(async || member.expect_forgotten(5).await).await
     }
 
     /// OffsetDelete removes the offset of one partition, and leaves the others.

@@ -1,5 +1,7 @@
 //! The life cycle of topics.
 
+use futures_util::future::try_join_all;
+
 use super::prelude::*;
 
 cases!(
@@ -215,9 +217,22 @@ cases!(
         old.required_id()?;
         let new = client.recreate(&old).await?;
         client.append(&new, batch(&["new"])).await?;
-        client
+        match client
             .fetch(&old, 0, json!({}))
             .await?
             .refused("UNKNOWN_TOPIC_ID")
+        {
+            // That is no worse than a Fetch by name.
+            Err(problem) if old.id == new.id => Err(problem.merely(Status::Differs)),
+            ended => ended,
+        }
+    }
+
+    /// Topics can be created on several connections at once.
+    #[case("KIP-4")]
+    async fn create_concurrently(client: &Client) -> Outcome {
+        try_join_all([(); 8].map(|()| client.topic()))
+            .await
+            .map(drop)
     }
 );

@@ -7,6 +7,7 @@ use bytes::{BufMut as _, Bytes};
 use checker_base::text::clip;
 use checker_history::conformance::{Exchange, Status};
 use harness_kafka::kafka::{Conn, RequestError, name_of};
+use harness_kafka::schema::OVER_THE_LIMIT;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ResponseHeader};
 use kafka_protocol::protocol::Decodable as _;
@@ -167,7 +168,12 @@ impl Pending {
             && frame.starts_with(&ResponseError::UnsupportedVersion.code().to_be_bytes());
         let decoded = schema.decode(if is_refusal { 0 } else { response.version }, &frame);
         let trailing;
-        (response.value, trailing) = decoded.map_err(|it| malformed(it.to_string()))?;
+        (response.value, trailing) = decoded.map_err(|it| match it.to_string() {
+            why if why.contains(OVER_THE_LIMIT) => {
+                response.failure(why, "").merely(Status::Skipped)
+            }
+            why => malformed(why),
+        })?;
         normalise(&mut response.value);
         record(&response.value);
         response.tolerate(response.equal(

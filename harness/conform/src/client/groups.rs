@@ -20,7 +20,8 @@ fn embedded(topic: &Topic, partitions: Option<&[i32]>) -> String {
         bytes.put_u32(partitions.len() as u32);
         partitions.iter().for_each(|it| bytes.put_i32(*it));
     }
-    bytes.put_i32(0);
+    // The user data.
+    bytes.extend(b"\0\0\0\x04data");
     hex::encode(bytes)
 }
 
@@ -191,7 +192,7 @@ impl Member<'_> {
     /// The same, after which `other` has partition 1. Returns their responses to SyncGroup.
     pub async fn share_with(&mut self, other: &mut Self) -> Outcome<[Response; 2]> {
         let [joined, _] = self.admit(other).await?;
-        let assignments: [(&str, &[i32]); 2] = [(&self.id, &[0, 2]), (&other.id, &[1])];
+        let assignments: [(&str, &[i32]); 2] = [(&self.id, &[0]), (&other.id, &[1, 2])];
         let sync = async |member: &Self| {
             let own = if joined.text("leader") == member.id {
                 &assignments[..]
@@ -267,6 +268,19 @@ impl Member<'_> {
         } else {
             response.at("groups/0")
         }
+    }
+
+    /// Fails if partition 0 still has this committed offset. What a broker reports in place of
+    /// none is the subject of another case.
+    pub async fn expect_forgotten(&self, offset: i64) -> Outcome {
+        let response = self.fetch_offsets(Some(&[0]), false).await?;
+        response.at("topics/0/partitions/0").map_or(Ok(()), |it| {
+            it.ensure(
+                it.number("committed_offset") != offset,
+                format!("committed_offset is still {offset}"),
+                -1,
+            )
+        })
     }
 
     /// Fails unless this is the committed offset of partition 0. Returns that partition's part.

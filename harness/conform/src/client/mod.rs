@@ -263,7 +263,10 @@ impl Client {
             Ok(conn) => Ok(Connection::new(conn, self.trace.clone())),
             Err(error) => Err(Problem {
                 may_be_transient: true,
-                ..Problem::new(Status::Fails, error.to_string())
+                ..Problem::new(
+                    Status::Fails,
+                    error.to_string().trim_end_matches("; is it running?"),
+                )
             }),
         }
     }

@@ -16,6 +16,7 @@ pub struct Problem {
     pub expected: String,
     /// The API whose response showed it.
     pub api: Option<ApiKey>,
+    pub version: i16,
     pub exchanges: Vec<Exchange>,
     /// Equal for problems that one check has found, and that differ only in their numbers.
     pub signature: String,
@@ -40,6 +41,7 @@ impl Problem {
             message,
             expected: String::new(),
             api: None,
+            version: -1,
             exchanges: Vec::new(),
             may_be_transient: false,
             is_disconnect: false,
@@ -62,11 +64,12 @@ impl Problem {
         }
     }
 
-    /// The same when a broker has exited while only this case ran.
-    pub fn with_exit(self) -> Self {
+    /// The same when it has brought a broker down.
+    pub fn followed_by(self, what: &str) -> Self {
         Self {
             status: Status::Fails,
-            message: format!("{}, and a broker exited", self.message),
+            message: format!("{}, and {what}", self.message),
+            signature: format!("{} {what}", self.signature),
             ..self
         }
     }

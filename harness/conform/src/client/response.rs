@@ -120,6 +120,7 @@ impl Response {
         Problem {
             expected: clip(&expected.to_string(), 300),
             api: Some(self.api),
+            version: self.version,
             exchanges: exchanges[exchanges.len().saturating_sub(EXCHANGES_KEPT)..].to_vec(),
             ..Problem::new(
                 Status::Fails,

@@ -9,10 +9,13 @@ use std::sync::Arc;
 use harness_kafka::kafka::Brokers;
 use harness_kafka::secure::claim::Names;
 use kafka_protocol::messages::ApiKey;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
-use super::problem::Outcome;
+use super::problem::{Outcome, Problem};
 use super::{RESPONSE_WITHIN, Topic};
+
+/// A broker on an object store may create one topic after another, and take a second for each.
+const CONCURRENT_CREATIONS: usize = 4;
 
 type Claim = Box<dyn Fn(&Names) -> anyhow::Result<()>>;
 
@@ -52,6 +55,9 @@ pub struct Suite {
     pub(super) names: Cell<u32>,
     pub(super) empty_topic: Fixture,
     pub(super) sample_topic: Fixture,
+    pub(super) creations: Semaphore,
+    /// The bootstrap broker did not respond to the last probe.
+    pub is_down: Cell<bool>,
     /// The API keys and versions that other cases do without, if they can.
     pub avoided: RefCell<BTreeSet<(i16, i16)>>,
     /// By key, the APIs that work in no version, with the case that shows it.
@@ -75,6 +81,8 @@ impl Suite {
             names: Cell::default(),
             empty_topic: Fixture::default(),
             sample_topic: Fixture::default(),
+            creations: Semaphore::new(CONCURRENT_CREATIONS),
+            is_down: Cell::default(),
             avoided: RefCell::default(),
             broken: RefCell::default(),
             failures: RefCell::default(),
@@ -83,6 +91,23 @@ impl Suite {
 
     pub fn advertised(&self, api: ApiKey) -> Option<RangeInclusive<i16>> {
         self.advertised.get(&(api as i16)).cloned()
+    }
+
+    /// Whether the problem is with a version that is known to fail, and another one remains.
+    pub fn can_avoid(&self, problem: &Problem) -> bool {
+        problem.api.is_some_and(|api| {
+            let is_avoided = |version| self.avoided.borrow().contains(&(api as i16, version));
+            is_avoided(problem.version)
+                && !self.advertised(api).into_iter().flatten().all(is_avoided)
+        })
+    }
+
+    pub async fn probe(&self) {
+        let Cluster {
+            brokers, bootstrap, ..
+        } = &self.cluster;
+        self.is_down
+            .set(brokers.open(bootstrap, RESPONSE_WITHIN).await.is_err());
     }
 
     /// A broker need not keep its topics when it restarts.

@@ -105,14 +105,20 @@ impl Client {
                 .iter()
                 .map(|(name, value)| json!({"name": name, "value": value})),
         );
+        let turn = self.suite.creations.acquire().await;
         let created = self
             .create(
                 &name,
                 json!({"num_partitions": partitions, "configs": configs}),
             )
             .await?;
+        drop(turn);
         if settings.is_empty() {
-            created.succeeded()?
+            // Other cases create theirs at the same time.
+            created.succeeded().map_err(|it| Problem {
+                may_be_transient: it.status == Status::Fails,
+                ..it
+            })?
         } else {
             drop(created.supported()?)
         }

@@ -134,10 +134,14 @@ impl<'a> Decoder<'a> {
         let Some(length) = self.length(4, field.is_nullable(self.version))? else {
             return Ok(Json::Null);
         };
-        self.elements += length;
+        // A typed decoder needs no more memory for integers than their bytes take.
+        if !(self.lengths_only && matches!(field.kind, Kind::Integer(_))) {
+            self.elements += length;
+        }
         if self.elements > ELEMENTS_MAX {
             return Err(self.error(format!(
-                "exceeds the harness's limit of {ELEMENTS_MAX} elements"
+                "{} of {ELEMENTS_MAX} elements",
+                super::OVER_THE_LIMIT
             )));
         }
         let mut elements = Vec::new();

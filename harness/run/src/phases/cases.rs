@@ -20,8 +20,10 @@ impl Run<'_> {
         let patterns = Vec::from_iter(list.split(','));
         let ended = tokio::select! {
             ended = testbed.conform(session.config, (&patterns, Rc::clone(&topics)), self) => ended,
-            () = session.shutdown.reached(Shutdown::Graceful) => Ok(()),
+            () = session.shutdown.reached(Shutdown::Abort) => Ok(()),
         };
+        // Lets `supervise` record an interruption that has only just been requested.
+        tokio::task::yield_now().await;
         self.summary.topics = topics.take();
         ended
     }
@@ -42,6 +44,10 @@ impl Listener for Run<'_> {
         self.session
             .recorder
             .observe_with(CASE, &case.message, json!(case));
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.session.shutdown.is_requested()
     }
 
     async fn restart_exited(&mut self) -> bool {
