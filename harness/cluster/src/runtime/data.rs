@@ -17,7 +17,14 @@ const LOGS: &str = "brokers";
 const TAIL_BYTES: u64 = 64 << 10;
 const TAIL_LINES: usize = 10;
 const TAIL_COLUMNS: usize = 300;
-const ERROR_WORDS: [&str; 3] = ["ERROR", "FATAL", "Exception"];
+const ERROR_WORDS: [&str; 6] = [
+    "ERROR",
+    "FATAL",
+    "Exception",
+    "panic: ",
+    "panicked at",
+    "fatal error: ",
+];
 
 pub fn make(run_dir: &Path) -> Result<PathBuf, RuntimeError> {
     let data = run_dir.join(DATA);
@@ -117,7 +124,14 @@ pub fn log_tail(file: &Path) -> String {
     let text = secrets::hidden(&String::from_utf8_lossy(&read().unwrap_or_default()));
     // The frames of a Java stack trace would push its message out.
     let is_frame = |line: &str| line.starts_with("\tat ") || line.starts_with("\t... ");
-    let lines = text.lines();
+    // Go ends with the stacks of its goroutines, unless the program was started again.
+    let mut is_in_stack = false;
+    let lines = text.lines().filter(|line| {
+        let continues =
+            line.starts_with('\t') || line.ends_with(')') || line.starts_with("created by ");
+        is_in_stack = line.starts_with("goroutine ") || is_in_stack && continues;
+        !is_in_stack
+    });
     let lines = Vec::from_iter(lines.filter(|line| !line.trim().is_empty() && !is_frame(line)));
     let (earlier, last) = lines.split_at(lines.len().saturating_sub(TAIL_LINES));
     if last.is_empty() {

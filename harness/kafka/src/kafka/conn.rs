@@ -209,7 +209,10 @@ impl Conn {
                 max: api.max_version,
             };
             ADVERTISED.add(api.api_key, range.min..=range.max);
-            conn.offered.insert(api.api_key, range);
+            // Some brokers list an API that they lack with the versions -1 to -1.
+            if range.max >= range.min.max(0) {
+                conn.offered.insert(api.api_key, range);
+            }
         }
         Ok(conn)
     }

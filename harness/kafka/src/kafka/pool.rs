@@ -367,6 +367,8 @@ impl Brokers {
                 Ok(()) => return Ok(()),
                 // This must not hide the controller's own error.
                 Err(error) if error.code() == "NOT_CONTROLLER" => last = last.or(Some(error)),
+                // Nor must a standby, which does not listen.
+                Err(error @ RequestError::Unreachable { .. }) => last = last.or(Some(error)),
                 Err(error) => last = Some(error),
             }
         }
