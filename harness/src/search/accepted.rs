@@ -82,6 +82,13 @@ impl Accepted {
                 harness_conform::check_pattern(case.get_ref())
                     .map_err(|why| wrong(case.span(), why))?;
             }
+            if let Some(word) = entry.faults.first().or(entry.settings.first())
+                && !entry.cases.is_empty()
+            {
+                let why =
+                    "`faults` and `settings` do not apply to `cases`; give those their own entry";
+                return Err(wrong(word.span(), why.to_owned()));
+            }
             let anomalies = entry.anomalies.as_ref().map_or(&[][..], |it| it.get_ref());
             if anomalies.is_empty() && entry.cases.is_empty() {
                 return Err(wrong(

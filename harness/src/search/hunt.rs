@@ -195,7 +195,7 @@ struct Hunt<'a> {
 
 impl Hunt<'_> {
     fn search(&mut self, executor: &mut Executor, first: u64, shard: Shard) -> anyhow::Result<()> {
-        let deadline = self.began + self.args.time;
+        let mut deadline = self.began + self.args.time;
         let kinds = Vec::from_iter(self.capabilities.kinds.iter().map(|kind| kind.name()));
         self.say(&format!(
             "hunting for up to {} from seed {first}, with: {}",
@@ -205,7 +205,10 @@ impl Hunt<'_> {
         if !self.capabilities.is_simulated {
             let args = &executor.subject.args;
             if !self.args.no_conform && !args.is_given(&flags::TOPIC) && args.odd().is_empty() {
+                let began = Instant::now();
                 self.conform(executor, first)?;
+                // Otherwise a short hunt would pass without drawing a plan.
+                deadline += began.elapsed();
             }
             if self.summary.groups.is_empty() || !self.args.fail_fast {
                 self.calibrate(executor, first)?;

@@ -138,6 +138,7 @@ fn each_bug_fails_its_case_and_hides_no_other() {
             Fetch if fetched["error_code"] == 1 => set(response, "error_code", &json!(0)),
             Fetch if fetched["records"] == "" => set(response, "records", &Json::Null),
             Produce => set(response, "base_offset", &json!(0)),
+            OffsetFetch if version >= 6 => return Some(vec![0]),
             JoinGroup => return Some(vec![0]),
             DeleteRecords => set(response, "error_code", &json!(29)),
             CreatePartitions => set(response, "error_code", &json!(44)),
@@ -162,6 +163,8 @@ fn each_bug_fails_its_case_and_hides_no_other() {
         ("fetch/records-are-not-null", "fails", "null"),
         ("produce/base-offset", "fails", "base_offset is 0"),
         ("fetch/inside-a-batch", "passes", ""),
+        ("offsets/fetch/v6", "fails", "cut off"),
+        ("offsets/commit/v5", "passes", ""),
         ("groups/join/v0", "fails", "error_code is cut off"),
         ("groups/resume", "skipped", "depends on groups/join"),
         (
@@ -177,7 +180,7 @@ fn each_bug_fails_its_case_and_hides_no_other() {
     ];
     assert_exit(
         &it.run(&format!(
-            "conform --only {}",
+            "conform --only offsets/fetch,{}",
             expected.map(|it| it.0).join(",")
         )),
         1,

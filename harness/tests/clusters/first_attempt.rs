@@ -1,5 +1,7 @@
 //! Runs and hunts on brokers that lack something, or that respond wrongly.
 
+use std::time::Duration;
+
 use kafka_protocol::messages::ApiKey::*;
 use serde_json::{Value as Json, json};
 
@@ -11,9 +13,11 @@ use crate::verdicts::SMALL;
 fn a_run_does_without_what_the_broker_lacks_and_says_so() {
     let it = Scripted::start(|api, _, request, response| {
         match api {
-            ApiVersions => response["api_keys"]
-                .as_array_mut()?
-                .retain(|it| it["api_key"] != InitProducerId as i16),
+            ApiVersions => {
+                let mut all = response["api_keys"].as_array_mut()?.iter_mut();
+                let it = all.find(|it| it["api_key"] == InitProducerId as i16)?;
+                (it["min_version"], it["max_version"]) = (json!(-1), json!(-1));
+            }
             CreateTopics if request["topics"][0]["configs"] != json!([]) => {
                 set(response, "error_code", &json!(40))
             }
@@ -48,6 +52,17 @@ fn a_crash_of_librdkafka_is_reported_with_its_cause_and_can_be_avoided() {
         0,
         "Valid",
     );
+}
+
+#[test]
+fn a_broker_whose_metadata_takes_longer_than_a_poll_is_read() {
+    let it = Scripted::start(|api, _, _, _| {
+        if api == Metadata {
+            tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(280)));
+        }
+        None
+    });
+    assert_exit(&it.run(&format!("{SMALL} --random-versions")), 0, "Valid");
 }
 
 #[test]

@@ -60,12 +60,10 @@ impl Hunt<'_> {
                 cases.clone_from(&verdict.cases);
                 self.say(&verdict.sentence);
                 self.summary.conformance = Some(verdict.sentence.clone());
-                // It is no drawn plan, so it counts as a run only if it fails.
+                // It is no drawn plan, so it counts as a run only if it is not valid.
                 match verdict.verdict {
-                    Conclusion::Invalid | Conclusion::Stalled => {
-                        self.add_run(subject, ran).map(|()| true)
-                    }
-                    _ => Ok(true),
+                    Conclusion::Valid => Ok(true),
+                    _ => self.add_run(subject, ran).map(|()| true),
                 }
             },
         )?;
@@ -110,7 +108,10 @@ impl Hunt<'_> {
                     self.leave_out((TRANSACTIONS.name, String::new()), &why);
                     settings.push((NO_IDEMPOTENCE.setting("true"), why));
                 }
-                "list-offsets/latest" if !self.truths.ends_with(&OF_LATEST_OFFSET) => {
+                "list-offsets/latest"
+                    if case.message.contains("the latest offset is")
+                        && !self.truths.ends_with(&OF_LATEST_OFFSET) =>
+                {
                     self.say(&format!(
                         "{} are no new findings: {why}",
                         OF_LATEST_OFFSET.join(", ")

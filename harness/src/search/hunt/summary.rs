@@ -149,6 +149,10 @@ impl fmt::Display for Summary {
             }
             let entry = match &group.cases[..] {
                 [] => accepted::entry(&group.anomalies, group.known_kinds()),
+                cases if group.anomalies.len() > 1 => format!(
+                    "[[accepted]]\nanomalies = {:?}\ncases = {cases:?}\nreason = \"\"",
+                    Vec::from_iter(&group.anomalies)
+                ),
                 cases => format!("[[accepted]]\ncases = {cases:?}\nreason = \"\""),
             };
             let entry = entry.replace('\n', "\n    ");

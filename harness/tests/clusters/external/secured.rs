@@ -149,7 +149,11 @@ pub fn assert_rejections_are_reported(user: &mut Watched, address: &str) {
             "its certificate is not signed by a trusted",
         ),
         ("=client.pem", "=", "it requires a client certificate"),
-        ("=SASL_SSL", "=SSL", "it requires SASL authentication"),
+        (
+            "=SASL_SSL",
+            "=SSL",
+            "it closed the connection at Metadata, so it is still starting, or it requires SASL",
+        ),
         ("=SASL_SSL", "=PLAINTEXT", "it speaks TLS"),
     ] {
         user.write("wrong", &CLIENT.replace(right, wrong));
