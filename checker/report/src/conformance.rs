@@ -146,10 +146,14 @@ fn sign(status: &Status) -> &'static str {
 /// The page of these runs; `None` unless each has cases.
 pub(crate) fn page(folders: &[Folder]) -> Option<Result<String, RenderError>> {
     let mut runs = Vec::new();
-    for folder in folders {
+    for (folder, number) in folders.iter().zip(1..) {
         let verdict = folder.verdict.as_ref().filter(|it| !it.cases.is_empty())?;
+        let mut name = broker(folder);
+        if folders.iter().filter(|it| broker(it) == name).count() > 1 {
+            name = format!("{name} ({number})");
+        }
         runs.push(Run {
-            broker: broker(folder),
+            broker: name,
             digest: folder.digest(),
             verdict,
         });
