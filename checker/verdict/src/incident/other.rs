@@ -26,7 +26,8 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
     let hanging = writer
         .map(|it| history.op(it))
         .filter(|it| lead.kind == Kind::HangingTransaction && it.outcome != Outcome::Open);
-    let (from, to) = hanging.map_or((lead.from, lead.to), |it| (it.invoked, it.completed));
+    let own = gave_up(lead).map_or((lead.from, lead.to), |it| (it, it));
+    let (from, to) = hanging.map_or(own, |it| (it.invoked, it.completed));
     // A group's state is with its coordinator, whoever leads the partition.
     let is_of_log = lead.details["group"].is_null() && lead.kind != Kind::HangingTransaction;
     let leader = leaders.at(to.seq).filter(|_| is_of_log);
@@ -123,7 +124,12 @@ fn writer(sources: &Sources, group: &Group, sightings: &Sightings) -> Option<OpI
 fn shown(sources: &Sources, member: &Member) -> Moment {
     let mut named = member.ops.iter().map(|it| sources.facts.history.op(*it));
     let reader = named.find(|it| member.kind == Kind::G1a && member.details["reader"] == it.index);
-    reader.map_or(member.to, |it| it.completed)
+    reader.map_or(gave_up(member).unwrap_or(member.to), |it| it.completed)
+}
+
+/// When an incomplete read ended. Nothing was wrong yet when its message was first polled.
+fn gave_up(member: &Member) -> Option<Moment> {
+    member.shown.filter(|_| member.kind == Kind::IncompleteRead)
 }
 
 /// How many findings of this type the incident has, and whether that is all: the verdict does not

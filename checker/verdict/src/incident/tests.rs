@@ -42,6 +42,23 @@ fn lost_after_isolation(ms: i64) -> String {
 }
 
 #[test]
+fn an_incomplete_read_is_dated_by_that_read() {
+    let history = format!(
+        r#"0 ok send t-0=1@0
+        1 ok poll t-0:1@0
+        {ISOLATION}
+        2> drain
+        {{"process":2,"type":"ok","f":"drain","value":{{"t-0":[0,0]}},"error":{{"code":"_SHORT"}}}}"#
+    );
+    let verdict = checked(&history, &Options::default());
+    let headline = &verdict.incidents[0].headline;
+    assert!(
+        headline.contains("could not be read again") && headline.contains("fault 3"),
+        "{headline}"
+    );
+}
+
+#[test]
 fn a_loss_and_all_that_follows_from_it_are_one_story() {
     let verdict = checked(&lost_after_an_election(), &Options::default());
     assert!(verdict.anomalies.len() >= 4, "{:?}", verdict.totals);
