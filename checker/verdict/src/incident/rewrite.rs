@@ -132,9 +132,14 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> O
         steps,
         scope: Scope {
             from: all.earliest.invoked,
-            to: passed
-                .filter(|_| fate == Some(Fate::NotServed))
-                .unwrap_or(until),
+            to: match fate {
+                Some(Fate::NotServed) => passed.unwrap_or(until),
+                // A later fault has not caused it, although it goes on.
+                Some(Fate::WrongOffset) => proof
+                    .filter(|it| it.seq > all.earliest.first.seq)
+                    .unwrap_or(all.earliest.first),
+                _ => until,
+            },
             change,
             brokers,
             lingers: false,

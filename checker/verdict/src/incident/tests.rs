@@ -59,6 +59,23 @@ fn an_incomplete_read_is_dated_by_that_read() {
 }
 
 #[test]
+fn wrong_offsets_are_not_blamed_on_a_later_fault() {
+    let history = format!(
+        "0 ok send t-0=1@0
+        0 ok send t-0=2@0
+        1 ok poll t-0:1@0,2@1
+        {ISOLATION}
+        0 ok send t-0=3@0
+        1 ok poll t-0:3@2"
+    );
+    let headline = checked(&history, &Options::default()).headline();
+    assert!(
+        headline.contains("wrong offset") && !headline.contains("fault 3"),
+        "{headline}"
+    );
+}
+
+#[test]
 fn a_loss_and_all_that_follows_from_it_are_one_story() {
     let verdict = checked(&lost_after_an_election(), &Options::default());
     assert!(verdict.anomalies.len() >= 4, "{:?}", verdict.totals);
