@@ -82,6 +82,7 @@ cases!(
         let request = connection.prepare(Metadata, client.version(Metadata)?, &no_topics());
         for piece in request.frame.chunks(3) {
             connection.write(&request, piece).await?;
+            // Otherwise the broker may get all pieces in one read.
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         connection.receive(request).await?;

@@ -250,6 +250,7 @@ cases!(
             ..first.peer()
         };
         first.share_with(&mut silent).await?;
+        // The session cannot expire sooner, and `rejoin` polls for only 10 s.
         tokio::time::sleep(std::time::Duration::from_secs(5)).await;
         first
             .rejoin()

@@ -17,7 +17,7 @@ impl Message {
         self.encode_with(version, body, false)
     }
 
-    /// The same. With `adds_unknown_tags`, every struct gets a tagged field that nobody knows.
+    /// The same. With `adds_unknown_tags`, every struct gets an unknown tagged field (KIP-482).
     #[must_use]
     pub fn encode_with(&self, version: i16, body: &Json, adds_unknown_tags: bool) -> Vec<u8> {
         let mut encoder = Encoder {
