@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use broker::chaos::seeded_bug::BugSet;
 use broker::types::Durability;
 use broker_model::kips;
-use broker_model::properties::SAFETY;
+use broker_model::properties::{RECOVERS, SAFETY};
 use broker_model::system::{Bounds, System};
 use stateright::{Checker, HasDiscoveries, Model};
 
@@ -96,7 +96,7 @@ fn main() -> ExitCode {
         }
     );
     let mut broken = false;
-    for name in SAFETY {
+    for name in SAFETY.into_iter().chain([RECOVERS]) {
         if let Some(path) = checker.discovery(name) {
             broken = true;
             println!("BROKEN: {name}");

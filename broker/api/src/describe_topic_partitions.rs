@@ -95,6 +95,10 @@ fn partition(
 ) -> DescribeTopicPartitionsResponsePartition {
     let metadata_partition = metadata::one_partition(image, index, known);
     let last = known.last_known_leader.filter(|_| known.leader.is_none());
+    let others = known
+        .last_known_elr
+        .iter()
+        .filter(|id| Some(**id) != last && !known.isr.contains(id));
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(metadata_partition.partition_index)
         .with_leader_id(metadata_partition.leader_id)
@@ -103,5 +107,10 @@ fn partition(
         .with_isr_nodes(metadata_partition.isr_nodes)
         .with_offline_replicas(metadata_partition.offline_replicas)
         .with_eligible_leader_replicas(Some(known.elr.iter().map(|id| id.get().into()).collect()))
-        .with_last_known_elr(Some(last.iter().map(|id| id.get().into()).collect()))
+        .with_last_known_elr(Some(
+            last.iter()
+                .chain(others)
+                .map(|id| id.get().into())
+                .collect(),
+        ))
 }

@@ -25,6 +25,7 @@ fn partition(leader: Option<i32>) -> Arc<PartitionImage> {
         replicas: ids(&[1, 2, 3]),
         isr: ids(&[1, 2]),
         elr: Vec::new(),
+        last_known_elr: Vec::new(),
         last_known_leader: None,
         leader: leader.map(BrokerId),
         leader_epoch: LeaderEpoch(4),

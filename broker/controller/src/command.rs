@@ -69,7 +69,8 @@ pub enum Command {
         /// Topic settings.
         configs: BTreeMap<String, String>,
     },
-    /// A leader proposes a new ISR (KIP-497).
+    /// A leader proposes a new ISR (KIP-497). From metadata format 6 on, it also ends an unclean
+    /// recovery: the last known leader proposes the replica with the longest log.
     AlterPartition(AlterPartition),
     /// A leader hands over to another in-sync replica, so that it can refetch records that its own
     /// log has lost.

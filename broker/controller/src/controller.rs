@@ -6,9 +6,10 @@
 //! * there is a leader if and only if the ISR is not empty, and the leader is in it;
 //! * I14: the partition epoch is incremented; the leader epoch is incremented if and only if the
 //!   leader changes (including to none);
-//! * I15: a new leader comes from the ISR, else from the ELR. If both are empty it is the last
-//!   known leader (I16: after unclean restarts in replicated mode), unless its log is known to be
-//!   lost and there are other replicas.
+//! * I15: a new leader comes from the ISR, else from the ELR. If both are empty (I16: after
+//!   unclean restarts in replicated mode), an unclean recovery names it. Without a last known ELR
+//!   to compare, it is the last known leader, unless its log is known to be lost and there are
+//!   other replicas.
 //!
 //! Only an operator can trigger an unclean election ([`elect_unclean`]). The design follows Kafka's
 //! `PartitionChangeBuilder`. Replicas are never reassigned between brokers.
@@ -30,6 +31,8 @@ pub struct Rules<'a> {
     pub brokers: &'a BTreeMap<BrokerId, Arc<BrokerImage>>,
     /// `min.insync.replicas` of the topic, capped at the number of replicas.
     pub min_isr: usize,
+    /// Whether the metadata version has the last known ELR.
+    pub has_last_known_elr: bool,
     /// Enabled seeded bugs.
     pub bugs: BugSet,
 }
@@ -49,6 +52,7 @@ pub fn create(replicas: Vec<BrokerId>) -> PartitionImage {
     PartitionImage {
         isr: replicas.clone(),
         elr: Vec::new(),
+        last_known_elr: Vec::new(),
         last_known_leader: leader,
         leader,
         leader_epoch: LeaderEpoch(0),
@@ -100,6 +104,7 @@ pub fn change_min_isr(old: &PartitionImage, min_isr: usize) -> PartitionImage {
     let mut new = supersede(old);
     if new.isr.len() >= min_isr {
         new.elr.clear();
+        new.last_known_elr.clear();
     }
     new
 }
@@ -189,7 +194,7 @@ pub fn alter(
         let current = old.leader_epoch;
         return Err(Rejected::FencedLeaderEpoch { current });
     }
-    if old.leader != Some(proposal.leader) {
+    if old.leader.or(old.recovered_by()) != Some(proposal.leader) {
         let reason = format!("broker {} does not lead it", proposal.leader);
         return Err(Rejected::InvalidRequest(reason));
     }
@@ -202,6 +207,9 @@ pub fn alter(
     if distinct.len() != isr.len() || !isr.iter().all(|id| old.replicas.contains(id)) {
         let reason = format!("ISR {isr:?} is not a set of replicas {:?}", old.replicas);
         return Err(Rejected::InvalidRequest(reason));
+    }
+    if old.leader.is_none() {
+        return recover(old, &proposal.new_isr, rules);
     }
     if !distinct.contains(&proposal.leader) {
         let reason = format!("ISR {isr:?} lacks the leader {}", proposal.leader);
@@ -224,6 +232,26 @@ pub fn alter(
         format!("{:?} joins {old:?}", proposal.new_isr)
     });
     Ok(change(old, isr, None, rules))
+}
+
+/// Ends an unclean recovery, whose proposed ISR is the one replica with the longest log.
+fn recover(
+    old: &PartitionImage,
+    proposed: &[(BrokerId, BrokerEpoch)],
+    rules: Rules<'_>,
+) -> Result<PartitionImage, Rejected> {
+    let &[(leader, epoch)] = proposed else {
+        let reason = format!("an unclean recovery names one replica, not {proposed:?}");
+        return Err(Rejected::InvalidRequest(reason));
+    };
+    // It may have lost power since it reported its log.
+    if !rules.active(leader) || rules.brokers[&leader].epoch != epoch {
+        return Err(Rejected::IneligibleReplica(leader));
+    }
+    let mut new = elect_unclean(old, leader, true)?;
+    // Until the ISR is at its minimum again, the others remain the only further copies.
+    new.last_known_elr = last_known_elr(old, &new.isr, None, rules);
+    Ok(new)
 }
 
 /// Removes `leader` from the ISR at its own request, and elects another member.
@@ -277,6 +305,8 @@ pub fn elect_unclean(
         replicas: old.replicas.clone(),
         isr: vec![leader],
         elr: Vec::new(),
+        // The operator has given up what the others have.
+        last_known_elr: Vec::from_iter(old.last_known_elr.first().map(|_| leader)),
         last_known_leader: Some(leader),
         leader: Some(leader),
         leader_epoch: LeaderEpoch(old.leader_epoch.0 + 1),
@@ -307,7 +337,8 @@ fn change(
     let stays = old
         .leader
         .filter(|leader| isr.contains(leader) && rules.active(*leader));
-    let leader = stays.or_else(|| elect(old, &isr, &elr, rules));
+    let awaits_recovery = !last_known_elr(old, &isr, lost, rules).is_empty();
+    let leader = stays.or_else(|| elect(old, (&isr, &elr), awaits_recovery, rules));
     let (isr, elr) = match leader {
         // Elected from outside the empty ISR, so it becomes the only member.
         Some(leader) if !isr.contains(&leader) => {
@@ -320,6 +351,7 @@ fn change(
     let elected = leader != old.leader;
     let new = PartitionImage {
         replicas: old.replicas.clone(),
+        last_known_elr: last_known_elr(old, &isr, lost, rules),
         isr,
         elr,
         last_known_leader: leader.or(old.last_known_leader),
@@ -354,12 +386,30 @@ fn eligible(
     })
 }
 
-/// Holds a clean election (I15): an active ISR member in replica order, else an ELR member, else,
-/// if both sets are empty, the last known leader (I16).
-fn elect(
+/// Computes the last known ELR for `isr`. With the ISR and the ELR it has at least
+/// `min.insync.replicas` members, so one is complete if fewer have lost power.
+fn last_known_elr(
     old: &PartitionImage,
     isr: &[BrokerId],
-    elr: &[BrokerId],
+    lost: Option<BrokerId>,
+    rules: Rules<'_>,
+) -> Vec<BrokerId> {
+    if isr.len() >= rules.min_isr || !rules.has_last_known_elr || !follows_kip_966(rules.bugs) {
+        return Vec::new();
+    }
+    // A minimum of 1 asks for availability, and promises nothing after a power loss.
+    let lost = lost.filter(|_| rules.min_isr > 1);
+    in_order_of(&old.replicas, |id| {
+        old.last_known_elr.contains(&id) || lost == Some(id)
+    })
+}
+
+/// Holds a clean election (I15): an active ISR member in replica order, else an ELR member, else,
+/// if both sets are empty and there are no logs to compare, the last known leader (I16).
+fn elect(
+    old: &PartitionImage,
+    (isr, elr): (&[BrokerId], &[BrokerId]),
+    awaits_recovery: bool,
     rules: Rules<'_>,
 ) -> Option<BrokerId> {
     let mut candidates = isr.iter().chain(elr).copied();
@@ -368,7 +418,7 @@ fn elect(
             return old.replicas.iter().copied().find(|id| rules.active(*id));
         }
         let last = old.last_known_leader.filter(|id| rules.active(*id));
-        last.filter(|_| isr.is_empty() && elr.is_empty())
+        last.filter(|_| isr.is_empty() && elr.is_empty() && !awaits_recovery)
     })
 }
 

@@ -65,6 +65,10 @@ pub struct PartitionImage {
     pub isr: Vec<BrokerId>,
     /// Eligible leader replicas (KIP-966): left the ISR cleanly while it was at its minimum.
     pub elr: Vec<BrokerId>,
+    /// Replicas that left the ISR or ELR by an unclean restart since the ISR was last at its
+    /// minimum. Each had every committed record, and has unless it lost power. Metadata format 6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub last_known_elr: Vec<BrokerId>,
     /// The current or most recent leader, for when ISR and ELR are both empty (KIP-966).
     pub last_known_leader: Option<BrokerId>,
     /// The leader, if there is one.
@@ -73,6 +77,16 @@ pub struct PartitionImage {
     pub leader_epoch: LeaderEpoch,
     /// Incremented by every committed change.
     pub partition_epoch: PartitionEpoch,
+}
+
+impl PartitionImage {
+    /// The replica that compares the logs, if the partition awaits an unclean recovery.
+    #[must_use]
+    pub fn recovered_by(&self) -> Option<BrokerId> {
+        let is_needed =
+            self.leader.is_none() && self.elr.is_empty() && !self.last_known_elr.is_empty();
+        self.last_known_leader.filter(|_| is_needed)
+    }
 }
 
 /// One topic.
@@ -140,7 +154,7 @@ impl BrokerImage {
 }
 
 /// The highest metadata version that this broker supports.
-pub const METADATA_VERSION: u8 = 5;
+pub const METADATA_VERSION: u8 = 6;
 
 /// The cluster metadata as committed up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -220,6 +234,44 @@ impl MetadataImage {
     #[must_use]
     pub fn has_fetch_sessions(&self) -> bool {
         self.metadata_version >= Some(5)
+    }
+
+    /// Whether every broker knows of the last known ELR, and syncs its truncations.
+    pub(crate) fn has_last_known_elr(&self) -> bool {
+        self.metadata_version >= Some(6)
+    }
+
+    /// What a partition without a leader waits for, and how an operator can end that.
+    #[must_use]
+    pub fn why_offline(&self, tp: TopicPartition) -> Option<String> {
+        let partition = self.partition(tp).filter(|it| it.leader.is_none())?;
+        let list = |ids: &[BrokerId], and| {
+            Vec::from_iter(ids.iter().map(|id| format!("broker {id}"))).join(and)
+        };
+        let mut compared = partition.replicas.clone();
+        compared.retain(|id| {
+            partition.last_known_elr.contains(id) || partition.last_known_leader == Some(*id)
+        });
+        let missing = Vec::from_iter(compared.iter().copied().filter(|id| !self.is_active(*id)));
+        let reason = if !partition.elr.is_empty() {
+            let eligible = list(&partition.elr, " or ");
+            format!("it waits for {eligible}, which has every committed record")
+        } else if partition.last_known_leader.is_none() {
+            "the logs of all in-sync replicas are gone".to_owned()
+        } else if missing.is_empty() {
+            format!(
+                "it waits until the logs of {} are compared",
+                list(&compared, " and ")
+            )
+        } else {
+            let missing = list(&missing, " and ");
+            format!("it waits for {missing}, which may have committed records that others lack")
+        };
+        let (topic, number) = (&self.topics[&tp.topic].name, tp.partition);
+        Some(format!(
+            "{topic}-{number} is offline: {reason}; `broker elect-unclean {topic} {number} BROKER` \
+             forces a leader, and loses the records that BROKER lacks"
+        ))
     }
 
     /// The rack that a broker reported.

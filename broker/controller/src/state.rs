@@ -364,6 +364,7 @@ impl MetadataState {
         let old = self.image.partition(at).ok_or(Rejected::UnknownPartition)?;
         let rules = Rules {
             brokers: &self.image.brokers,
+            has_last_known_elr: self.image.has_last_known_elr(),
             min_isr: topic.min_isr(old),
             bugs: self.bugs,
         };
@@ -400,6 +401,7 @@ impl MetadataState {
             };
             let rules = Rules {
                 brokers: &self.image.brokers,
+                has_last_known_elr: self.image.has_last_known_elr(),
                 min_isr: self.image.topics[&at.topic].min_isr(old),
                 bugs: self.bugs,
             };
@@ -446,6 +448,7 @@ impl MetadataState {
         &mut self,
         decide: impl Fn(&PartitionImage, Rules<'_>) -> Option<PartitionImage>,
     ) {
+        let has_last_known_elr = self.image.has_last_known_elr();
         let MetadataImage {
             brokers, topics, ..
         } = Arc::make_mut(&mut self.image);
@@ -454,6 +457,7 @@ impl MetadataState {
                 let old = &topic.partitions[number];
                 let rules = Rules {
                     brokers,
+                    has_last_known_elr,
                     min_isr: topic.min_isr(old),
                     bugs: self.bugs,
                 };

@@ -253,6 +253,11 @@ impl Payload {
         !matches!(self.kind, APPEND | HIGH_WATERMARKS | CHECKPOINT | PRODUCERS)
     }
 
+    /// Whether it removes records from the end of a log.
+    pub const fn truncates(&self) -> bool {
+        matches!(self.kind, TRUNCATE | RESTART | REPLACED)
+    }
+
     /// Size of this payload's frame.
     pub fn frame_len(&self) -> u64 {
         frame_len(self.bytes.len())

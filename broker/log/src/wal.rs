@@ -9,6 +9,8 @@
 //!   is created immediately and syncs run in the background, a few MiB at a time (`wal_jobs`). Each
 //!   file header records which case applied, so that recovery can distinguish a torn tail from
 //!   corruption.
+//! * A truncation is synced in both modes, so that a power loss brings back no record that a
+//!   replica has given up. Unclean recovery relies on that.
 //! * `durable` advances only after a successful fdatasync (invariant I18).
 //! * A failed fdatasync is never retried: the kernel may have dropped the pages and would then
 //!   report success ("fsyncgate"). The caller terminates the process.
@@ -187,7 +189,8 @@ impl Wal {
             let count = rest.iter().take_while(|frame| fits(frame)).count().max(1);
             let (run, later) = rest.split_at(count);
             self.write(run)?;
-            if self.durability == Durability::Fsync {
+            let truncates = |frame: &Frame| frame.payload.truncates();
+            if self.durability == Durability::Fsync || run.iter().any(truncates) {
                 self.sync()?;
             }
             rest = later;

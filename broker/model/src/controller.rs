@@ -10,7 +10,7 @@ use std::sync::Arc;
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{BrokerEpoch, BrokerId, Endpoint, TopicId, TopicPartition};
 use broker_controller::command::{AlterPartition, Applied, Command, LogClaim, Rejected};
-use broker_controller::image::{MIN_INSYNC_REPLICAS, PartitionImage};
+use broker_controller::image::{METADATA_VERSION, MIN_INSYNC_REPLICAS, PartitionImage};
 use broker_controller::state::MetadataState;
 use broker_replication::cluster::PartitionMeta;
 use broker_replication::isr::{AlterReply, Proposal};
@@ -34,6 +34,10 @@ impl Controller {
             controller.register(id, 0, LogClaim::Recovered);
             controller.unfence(id).expect("it was registered");
         }
+        let (version, voters) = (METADATA_VERSION, Vec::new());
+        controller
+            .apply(Command::FinalizeVersion { version, voters })
+            .expect("no voter is stale");
         let create = Command::CreateTopic {
             name: "t".to_owned(),
             id: TP.topic,

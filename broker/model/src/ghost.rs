@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_base::types::{LeaderEpoch, Offset};
+use broker_base::types::{BrokerId, LeaderEpoch, Offset};
 
 use crate::replica::{ListLog, Record, index};
 
@@ -21,6 +21,10 @@ pub struct Ghost {
     pub joined: bool,
     /// A broker restarted without the tail of its log.
     pub lost_a_tail: bool,
+    /// The broker that lost a tail, until it is back in the ISR.
+    pub incomplete: Option<BrokerId>,
+    /// An unclean recovery elected another replica than the last leader.
+    pub recovered: bool,
     /// A member of the ELR, outside of the ISR, was elected.
     pub elected_from_elr: bool,
     /// The first violation, if any.

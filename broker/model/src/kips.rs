@@ -71,6 +71,17 @@ pub const KIP_966_LAST_REPLICA: Case = Case {
     },
 };
 
+/// KIP-966, unclean recovery: the whole ISR restarts, and the last leader has lost its tail.
+pub const KIP_966_UNCLEAN_RECOVERY: Case = Case {
+    name: "kip-966-unclean-recovery",
+    old_rule: SeededBug::LastReplicaStanding,
+    bounds: Bounds {
+        crashes: 2,
+        fences: 0,
+        ..KIP_966_LAST_REPLICA.bounds
+    },
+};
+
 /// KIP-966, strict min ISR: the high watermark advances while the ISR is below
 /// `min.insync.replicas`. Replicas that left, and are still electable, lack readable records.
 pub const KIP_966_STRICT_MIN_ISR: Case = Case {
@@ -104,6 +115,7 @@ pub const ALL: &[Case] = &[
     KIP_279,
     KIP_320,
     KIP_966_LAST_REPLICA,
+    KIP_966_UNCLEAN_RECOVERY,
     KIP_966_STRICT_MIN_ISR,
     KIP_903,
 ];

@@ -60,6 +60,12 @@ fn expected<M: Model<State = State>>(bounds: &Bounds) -> Vec<Property<M>> {
             state.ghost.lost_a_tail
         }));
     }
+    if bounds.crashes > 1 && bounds.durability == Durability::Replicated {
+        expected.push(Property::sometimes(
+            "an unclean recovery saves an acknowledged record",
+            |_, state: &State| state.ghost.recovered && !state.ghost.acknowledged.is_empty(),
+        ));
+    }
     let elr = bounds.fences > 0 && bounds.crashes > 0;
     if elr && bounds.changes >= 3 && bounds.epochs >= 3 {
         expected.push(Property::sometimes(
@@ -77,6 +83,9 @@ pub const SAFETY: [&str; 4] = [
     "I7: every member of the ISR and of the ELR holds every committed record",
     "I9, I13: the leader counts everybody who may be elected",
 ];
+
+/// The liveness property.
+pub const RECOVERS: &str = "once every replica is back, the partition gets a leader";
 
 pub fn holds_committed(state: &State, id: BrokerId) -> bool {
     let committed = &state.ghost.committed;

@@ -35,6 +35,8 @@ pub struct Bounds {
     pub moves: u8,
     /// The third broker begins outside of the ISR.
     pub third_outside: bool,
+    /// Brokers learn of a metadata change at any later time, instead of at once.
+    pub late_images: bool,
     /// Clients fall back to acks=1 when acks=all is rejected.
     pub acks_one: bool,
     /// When a record counts as held.
@@ -53,6 +55,7 @@ impl Bounds {
         failovers: 0,
         moves: 9,
         third_outside: false,
+        late_images: true,
         acks_one: false,
         durability: Durability::Fsync,
     };

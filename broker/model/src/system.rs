@@ -16,7 +16,7 @@ use stateright::{Model, Property};
 
 use crate::controller::Controller;
 use crate::ghost::Ghost;
-use crate::properties::{self, holds_committed};
+use crate::properties;
 use crate::replica::{ListLog, Record, Replica, index};
 pub use crate::state::Bounds;
 use crate::state::{Action, Message, State, Waiter, slot};
@@ -148,7 +148,12 @@ impl System {
         let elected = image
             .leader
             .filter(|_| image.leader_epoch > before.leader_epoch);
-        state.ghost.elected_from_elr |= elected.is_some_and(|id| !before.isr.contains(&id));
+        match (elected, before.recovered_by) {
+            (Some(id), Some(last)) => state.ghost.recovered |= id != last,
+            (Some(id), None) => state.ghost.elected_from_elr |= !before.isr.contains(&id),
+            (None, _) => {}
+        }
+        state.ghost.incomplete.take_if(|id| image.isr.contains(id));
         if image != **before {
             state.images.push(image.into());
         }
@@ -161,6 +166,14 @@ impl System {
         replica.images += 1;
         let effects = replica.core.adopt(&image, &replica.log, NOW);
         Self::settle(state, id, effects);
+    }
+
+    fn adopt_all(&self, state: &mut State) {
+        for id in &self.brokers {
+            while state.replicas[slot(*id)].images < state.images.len() {
+                Self::adopt(state, *id);
+            }
+        }
     }
 
     fn produce(&self, state: &mut State, id: BrokerId) -> Option<()> {
@@ -346,7 +359,9 @@ impl System {
         state.crashed += 1;
         let replica = &state.replicas[slot(id)];
         let mut log = replica.log.clone();
-        state.ghost.lost_a_tail |= keep < log.0.len();
+        if keep < log.0.len() {
+            (state.ghost.lost_a_tail, state.ghost.incomplete) = (true, Some(id));
+        }
         log.0.truncate(keep);
         state.waiters.retain(|waiter| waiter.at != id);
         state.network.retain(|message| match message {
@@ -367,15 +382,41 @@ impl System {
         Some(())
     }
 
-    /// The guarantee of replicated mode: a tail may be lost as long as another replica has every
-    /// committed record.
-    fn may_crash(&self, state: &State, id: BrokerId) -> bool {
-        let others = self.brokers.iter().filter(|other| **other != id);
-        state.crashed < self.bounds.crashes
-            && (self.bounds.durability == Durability::Fsync
-                || others
-                    .into_iter()
-                    .any(|other| holds_committed(state, *other)))
+    /// The promise of replicated mode: any number may crash, but only one loses power at a time.
+    fn may_lose_a_tail(&self, state: &State, id: BrokerId) -> bool {
+        self.bounds.durability == Durability::Replicated
+            && state.ghost.incomplete.is_none_or(|other| other == id)
+    }
+
+    /// Whether an offline partition gets a leader once every broker is back and heard.
+    fn recovers(&self, state: &State) -> bool {
+        if state.images.last().is_some_and(|it| it.leader.is_some()) {
+            return true;
+        }
+        let bounds = Bounds {
+            epochs: i32::MAX,
+            changes: i32::MAX,
+            ..self.bounds
+        };
+        let unbounded = Self::new(bounds, self.bugs);
+        let mut state = state.clone();
+        for id in &self.brokers {
+            unbounded.apply(&mut state, &Action::Unfence(*id));
+        }
+        // A stale proposal can spoil the first round, and its refusal the second.
+        for _ in 0..3 {
+            self.adopt_all(&mut state);
+            for id in &self.brokers {
+                Self::fetch(&mut state, *id);
+            }
+            while let Some(message) = state.network.pop() {
+                unbounded.deliver(&mut state, &message);
+            }
+            if state.controller.image().leader.is_some() {
+                return true;
+            }
+        }
+        false
     }
 
     fn fail_over(&self, state: &mut State) -> Option<()> {
@@ -518,6 +559,7 @@ impl Model for System {
                 actions.push(Action::Tick(*id));
             } else {
                 actions.push(Action::Fetch(*id));
+                actions.extend(replica.core.is_recovering().then_some(Action::Tick(*id)));
                 if state.delayed < self.bounds.delayed {
                     actions.extend([Action::DelayFetch(*id), Action::DelayAnswer(*id)]);
                 }
@@ -531,11 +573,12 @@ impl Model for System {
             if state.moved < self.bounds.moves && may_move && image.isr.contains(id) {
                 actions.push(Action::MoveLeader(*id));
             }
-            if self.may_crash(state, *id) {
+            if state.crashed < self.bounds.crashes {
                 let all = replica.log.0.len();
-                let least = match self.bounds.durability {
-                    Durability::Fsync => all,
-                    Durability::Replicated => 0,
+                let least = if self.may_lose_a_tail(state, *id) {
+                    0
+                } else {
+                    all
                 };
                 actions.extend((least..=all).map(|keep| Action::Crash(*id, keep)));
             }
@@ -557,11 +600,16 @@ impl Model for System {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = last.clone();
         self.apply(&mut state, &action)?;
+        if !self.bounds.late_images {
+            self.adopt_all(&mut state);
+        }
         Self::forget(&mut state);
         (state != *last).then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        properties::all(&self.bounds)
+        let mut all = properties::all(&self.bounds);
+        all.push(Property::always(properties::RECOVERS, Self::recovers));
+        all
     }
 }

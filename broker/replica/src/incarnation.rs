@@ -322,6 +322,10 @@ impl Incarnation {
             return;
         };
         if held.sent_meta.as_deref() != Some(&meta) {
+            let is_active = image.is_active(self.shared.settings.me);
+            if let Some(why) = image.why_offline(tp).filter(|_| is_active) {
+                warn!("{why}");
+            }
             let meta = Arc::new(meta);
             held.sent_meta = Some(Arc::clone(&meta));
             held.partition.send(Message::Image(meta));

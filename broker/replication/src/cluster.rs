@@ -24,6 +24,10 @@ pub struct PartitionMeta {
     pub isr: BTreeSet<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
+    /// The last known ELR: replicas that had every committed record before an unclean restart.
+    pub last_known_elr: BTreeSet<BrokerId>,
+    /// The replica that compares their logs, while that is needed to find a leader.
+    pub recovered_by: Option<BrokerId>,
     /// Incremented by every election.
     pub leader_epoch: LeaderEpoch,
     /// Incremented by every committed change.
@@ -56,6 +60,8 @@ impl PartitionMeta {
             replicas,
             isr: partition.isr.iter().copied().collect(),
             leader: partition.leader,
+            last_known_elr: partition.last_known_elr.iter().copied().collect(),
+            recovered_by: partition.recovered_by(),
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
             min_isr,

@@ -17,6 +17,7 @@ use crate::isr::{AlterReply, Proposal};
 use crate::leader::{AppendRefusal, Completion, FetchOutcome, FetchRefusal, FollowerFetch, Leader};
 use crate::log_facts::LogFacts;
 pub use crate::settings::Settings;
+use crate::unclean_recovery::Recovery;
 use crate::watermark::FollowerHw;
 
 /// Leader or follower.
@@ -33,6 +34,7 @@ pub enum Role {
 pub struct ReplicaCore {
     settings: Settings,
     role: Role,
+    recovery: Option<Box<Recovery>>,
 }
 
 impl ReplicaCore {
@@ -46,7 +48,11 @@ impl ReplicaCore {
             None,
             hw,
         ));
-        Self { settings, role }
+        Self {
+            settings,
+            role,
+            recovery: None,
+        }
     }
 
     /// The replica's fixed settings.
@@ -121,6 +127,8 @@ impl ReplicaCore {
         if !knows_me || meta.partition_epoch < self.partition_epoch() {
             return Vec::new();
         }
+        let deadline = now + self.settings.lag_time_max;
+        self.recovery = Recovery::of(self.recovery.take(), meta, deadline);
         if meta.leader_epoch > self.epoch() {
             return self.begin_epoch(meta, log, now);
         }
@@ -131,6 +139,17 @@ impl ReplicaCore {
                 Vec::new()
             }
         }
+    }
+
+    /// Whether the partition is offline until its logs are compared. That needs ticks.
+    #[must_use]
+    pub fn is_recovering(&self) -> bool {
+        self.recovery.is_some()
+    }
+
+    fn recover(&mut self, log: &impl LogFacts, now: Duration) -> Vec<Effect> {
+        let recovery = self.recovery.as_mut();
+        Vec::from_iter(recovery.and_then(|it| it.propose(&self.settings, log, now)))
     }
 
     fn begin_epoch(
@@ -229,7 +248,10 @@ impl ReplicaCore {
                     std::cmp::Ordering::Equal => FetchRefusal::NotLeader,
                     std::cmp::Ordering::Greater => FetchRefusal::UnknownEpoch,
                 };
-                (FetchOutcome::Refused(refusal), Vec::new())
+                if let Some(recovery) = &mut self.recovery {
+                    recovery.record(fetch);
+                }
+                (FetchOutcome::Refused(refusal), self.recover(log, now))
             }
         }
     }
@@ -250,6 +272,9 @@ impl ReplicaCore {
         log: &impl LogFacts,
         now: Duration,
     ) -> Vec<Effect> {
+        if let Some(recovery) = &mut self.recovery {
+            recovery.alter_reply(proposal, reply);
+        }
         match &mut self.role {
             Role::Leader(leader) if leader.epoch() == proposal.leader_epoch => {
                 leader.alter_reply(&self.settings, proposal.partition_epoch, reply, log, now)
@@ -262,13 +287,16 @@ impl ReplicaCore {
     pub fn tick(&mut self, log: &impl LogFacts, now: Duration) -> Vec<Effect> {
         match &mut self.role {
             Role::Leader(leader) => leader.tick(&self.settings, log, now),
-            Role::Follower(_) => Vec::new(),
+            Role::Follower(_) => self.recover(log, now),
         }
     }
 
-    /// Returns the next fetch position, if this replica is following a leader.
+    /// Returns the next fetch position, if this replica follows a leader or reports its log.
     #[must_use]
     pub fn position(&self, log: &impl LogFacts) -> Option<FetchPosition> {
+        if let Some(recovery) = &self.recovery {
+            return recovery.position(self.settings.me, log);
+        }
         match &self.role {
             Role::Leader(_) => None,
             Role::Follower(follower) => follower.position(&self.settings, log),

@@ -43,6 +43,8 @@ pub fn meta(leader: i32, leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -
         leader_epoch: LeaderEpoch(leader_epoch),
         partition_epoch: PartitionEpoch(partition_epoch),
         min_isr: 2,
+        last_known_elr: BTreeSet::new(),
+        recovered_by: None,
         peers: peers.collect(),
     }
 }

@@ -1,128 +1,143 @@
-//! Unclean recovery (KIP-966): finds the most complete log when no replica is known to be complete.
+//! Unclean recovery (KIP-966): finds a complete log when no replica is known to have one.
 //!
-//! If the whole ISR and ELR restart uncleanly, the controller elects the last known leader. It may
-//! have lost power while the others merely crashed. So before it serves, it compares its log with
-//! the positions in their fetch requests, and hands the partition over to a longer log.
+//! If the whole ISR and ELR restart uncleanly, the partition stays offline. Every replica then
+//! reports its log end offset to the last known leader in a fetch request, and that proposes the
+//! longest log of the last known ELR. In KIP-966 the controller asks, with a request of its own.
 //!
-//! In KIP-966 the controller compares the logs. Doing it on the leader needs no new request and no
-//! new metadata, so it also works during a rolling upgrade.
+//! That log is complete if fewer than `min.insync.replicas` brokers have lost power:
+//! * each member's log began with all committed records, and one member has only crashed;
+//! * a truncation is synced before it counts, so a power loss leaves a prefix of a log. A member
+//!   that lacks a committed record is therefore shorter than one that has them all.
+//!
+//! Leader epochs cannot rank logs: a deposed leader may have the highest, and yet lack records that
+//! its successor committed without writing any of its own.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch};
-use broker_controller::controller::follows_kip_966;
+use broker_base::types::{BrokerId, LeaderEpoch, Offset};
 
+pub use self::during_upgrade::{RecoveryStep, UncleanRecovery};
 use crate::cluster::PartitionMeta;
+use crate::effect::Effect;
+use crate::follower::FetchPosition;
+use crate::isr::{AlterReply, Proposal};
 use crate::leader::FollowerFetch;
 use crate::log_facts::LogFacts;
 use crate::settings::Settings;
 
-/// The state of a leader that has not begun to serve its leader epoch.
-#[derive(Clone, Debug)]
-pub struct UncleanRecovery {
+mod during_upgrade;
+
+/// One replica's part in an unclean recovery. No log changes in its leader epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Recovery {
     meta: PartitionMeta,
-    /// When it stops waiting for replicas that do not fetch.
+    /// When it stops waiting for replicas outside the last known ELR.
     deadline: Duration,
-    fetches: BTreeMap<BrokerId, FollowerFetch>,
+    reports: BTreeMap<BrokerId, FollowerFetch>,
+    is_proposed: bool,
 }
 
-/// What the elected replica does next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum RecoveryStep {
-    /// A replica has not fetched yet.
-    Wait,
-    /// Adds this replica, whose log is longer, to the ISR.
-    Expand(BrokerId, BrokerEpoch),
-    /// Resigns, which elects the replica that it added.
-    Resign,
-    /// Begins to serve.
-    Lead,
-}
+impl Recovery {
+    /// The recovery that `meta` calls for, which continues `running` within a leader epoch.
+    pub fn of(
+        running: Option<Box<Self>>,
+        meta: &PartitionMeta,
+        deadline: Duration,
+    ) -> Option<Box<Self>> {
+        meta.recovered_by?;
+        let running = running.filter(|it| it.meta.leader_epoch == meta.leader_epoch);
+        let meta = meta.clone();
+        Some(Box::new(match running {
+            Some(running) => Self { meta, ..*running },
+            None => Self {
+                meta,
+                deadline,
+                reports: BTreeMap::new(),
+                is_proposed: false,
+            },
+        }))
+    }
 
-impl UncleanRecovery {
-    /// Begins a recovery if `meta` elects this replica as the last known leader. Call it only for a
-    /// replica that has not been in sync since its unclean restart.
-    #[must_use]
-    pub fn begin(settings: &Settings, meta: &PartitionMeta, now: Duration) -> Option<Self> {
-        let is_needed = meta.leader == Some(settings.me)
-            && meta.isr.len() == 1
-            && meta.leader_epoch > LeaderEpoch(0)
-            // A minimum of 1 asks for availability, and promises nothing after a power loss.
-            && meta.min_isr > 1
-            && follows_kip_966(settings.bugs);
-        is_needed.then(|| Self {
-            meta: meta.clone(),
-            deadline: now + settings.lag_time_max,
-            fetches: BTreeMap::new(),
+    /// This replica's report. It covers damaged batches, which may be the only copy.
+    pub fn position(&self, me: BrokerId, log: &impl LogFacts) -> Option<FetchPosition> {
+        Some(FetchPosition {
+            leader: self
+                .meta
+                .recovered_by
+                .filter(|id| *id != me && log.is_settled())?,
+            leader_epoch: self.meta.leader_epoch,
+            offset: log.log_end(),
+            last_epoch: log.last_epoch(),
         })
     }
 
-    /// The latest metadata, which the core has not seen.
-    #[must_use]
-    pub fn meta(&self) -> &PartitionMeta {
-        &self.meta
-    }
-
-    /// Continues with newer metadata, unless that ends the leader epoch.
-    #[must_use]
-    pub fn adopt(self, meta: &PartitionMeta) -> Option<Self> {
-        (meta.leader_epoch == self.meta.leader_epoch).then(|| Self {
-            meta: meta.clone(),
-            ..self
-        })
-    }
-
-    /// Records a follower's position. Only in this leader epoch is its log certain not to change.
     pub fn record(&mut self, fetch: &FollowerFetch) {
         if fetch.leader_epoch == self.meta.leader_epoch {
-            self.fetches.insert(fetch.replica, *fetch);
+            self.reports.insert(fetch.replica, *fetch);
         }
     }
 
-    /// Decides the next step.
-    #[must_use]
-    pub fn step(&self, log: &impl LogFacts, now: Duration) -> RecoveryStep {
-        if self.meta.isr.len() > 1 {
-            return RecoveryStep::Resign;
+    /// Unless the proposal is committed, the next event repeats it.
+    pub fn alter_reply(&mut self, proposal: &Proposal, reply: &AlterReply) {
+        if proposal.leader_epoch == self.meta.leader_epoch {
+            self.is_proposed = matches!(reply, AlterReply::Committed { .. });
         }
-        let is_current = |fetch: &&FollowerFetch| {
-            let peer = self.meta.peers.get(&fetch.replica);
-            peer.is_some_and(|it| it.eligible && it.broker_epoch == fetch.broker_epoch)
-        };
-        // A log whose records were all deleted has an end offset, but no epoch.
-        let comparable = |fetch: &FollowerFetch| FollowerFetch {
-            last_epoch: fetch.last_epoch.or(log.last_epoch()),
-            ..*fetch
-        };
-        let fetches = Vec::from_iter(self.fetches.values().filter(is_current).map(comparable));
-        let missing = (self.meta.replicas.len() - 1).saturating_sub(fetches.len());
-        if missing > 0 && now < self.deadline {
-            return RecoveryStep::Wait;
-        }
-        let agreeing = fetches
-            .iter()
-            .filter(|it| it.last_epoch <= log.last_epoch());
-        let may_have_committed = 1 + missing + agreeing.count() >= self.meta.min_isr;
-        let position = |fetch: &FollowerFetch| (fetch.last_epoch, fetch.offset);
-        let longest = (fetches.into_iter())
-            .filter(|it| position(it) > (log.last_epoch(), log.log_end()))
-            .filter(|it| it.offset > log.log_start())
-            // A deposed leader can have a higher epoch and yet lack records, which this replica
-            // committed later without writing any of its own. Mere crashes must never lose those.
-            .filter(|it| self.extends(it, log) || !may_have_committed)
-            .max_by_key(position);
-        longest.map_or(RecoveryStep::Lead, |it| {
-            RecoveryStep::Expand(it.replica, it.broker_epoch)
-        })
     }
 
-    /// Whether a longer log is certain to contain every record of this one.
-    fn extends(&self, fetch: &FollowerFetch, log: &impl LogFacts) -> bool {
-        // One leader epoch without a leader lies between this replica's last two.
-        let last_led = LeaderEpoch(self.meta.leader_epoch.get() - 2);
-        log.last_epoch().is_none() || [log.last_epoch(), Some(last_led)].contains(&fetch.last_epoch)
+    /// Proposes a leader, once the logs can be ranked.
+    pub fn propose(
+        &mut self,
+        settings: &Settings,
+        log: &impl LogFacts,
+        now: Duration,
+    ) -> Option<Effect> {
+        if self.is_proposed || self.meta.recovered_by != Some(settings.me) {
+            return None;
+        }
+        self.record(&FollowerFetch {
+            replica: settings.me,
+            broker_epoch: settings.broker_epoch,
+            leader_epoch: self.meta.leader_epoch,
+            offset: log.log_end(),
+            last_epoch: log.last_epoch(),
+        });
+        let longest = *self.longest(settings.me, now)?;
+        self.is_proposed = true;
+        Some(Effect::Propose(Proposal {
+            leader_epoch: self.meta.leader_epoch,
+            partition_epoch: self.meta.partition_epoch,
+            new_isr: vec![(longest.replica, longest.broker_epoch)],
+        }))
+    }
+
+    fn longest(&self, me: BrokerId, now: Duration) -> Option<&FollowerFetch> {
+        let report = |id: &BrokerId| {
+            let peer = self.meta.peers.get(id).filter(|peer| peer.eligible)?;
+            self.reports
+                .get(id)
+                .filter(|it| it.broker_epoch == peer.broker_epoch)
+        };
+        let members = self.meta.last_known_elr.iter().chain([&me]).map(report);
+        let members: Vec<_> = members.collect::<Option<_>>()?;
+        // Among equals the last one wins, so leaderships stay spread.
+        let best = members.into_iter().max_by_key(|it| it.offset)?;
+        let all = || self.meta.replicas.iter().map(report);
+        if now < self.deadline && all().any(|it| it.is_none()) {
+            return None;
+        }
+        // If more have lost power than promised, a replica that was out of sync may have kept more.
+        // It counts only where it cannot have diverged.
+        let last_led = Some(LeaderEpoch(self.meta.leader_epoch.get() - 1));
+        let extends = |it: &&FollowerFetch| {
+            let agrees =
+                best.offset == Offset::ZERO || [best.last_epoch, last_led].contains(&it.last_epoch);
+            agrees && it.offset > best.offset
+        };
+        let longer = all().flatten().filter(extends);
+        longer
+            .max_by_key(|it| (it.last_epoch, it.offset))
+            .or(Some(best))
     }
 }
 

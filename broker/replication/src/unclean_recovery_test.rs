@@ -1,92 +1,76 @@
-//! Broker 1 is elected in leader epoch 9, after it last led in epoch 7.
+//! Broker 1 led in epoch 7 with broker 2 in sync, and has three records of epoch 5.
 
-use super::RecoveryStep::{Expand, Lead, Resign, Wait};
+use broker_base::types::BrokerEpoch;
+
 use super::*;
-use crate::test_support::{LAG_MAX, TestLog, fetch, meta, settings};
+use crate::test_support::{LAG_MAX, TestLog, fetch, ids, meta, settings};
 
-const BROKER_2: RecoveryStep = Expand(BrokerId(2), BrokerEpoch(200));
-const BROKER_3: RecoveryStep = Expand(BrokerId(3), BrokerEpoch(300));
+const A_DAY: Duration = Duration::from_secs(86_400);
 
-/// A recovery that has seen these fetches: replica, last epoch and offset.
-fn after(fetches: &[(i32, i32, i64)]) -> UncleanRecovery {
-    let recovery = UncleanRecovery::begin(&settings(1), &meta(1, 9, 9, &[1]), Duration::ZERO);
-    let mut recovery = recovery.expect("it is alone in the ISR");
-    for (replica, epoch, offset) in fetches {
-        recovery.record(&fetch(*replica, 9, *offset, Some(*epoch)));
+/// A recovery with these reports: replica, last epoch and offset.
+fn after(reports: &[(i32, i32, i64)]) -> Box<Recovery> {
+    let offline = PartitionMeta {
+        leader: None,
+        last_known_elr: ids(&[1, 2]),
+        recovered_by: Some(BrokerId(1)),
+        ..meta(1, 8, 8, &[])
+    };
+    let mut recovery = Recovery::of(None, &offline, LAG_MAX).unwrap();
+    for (replica, epoch, offset) in reports {
+        recovery.record(&fetch(*replica, 8, *offset, Some(*epoch)));
     }
     recovery
 }
 
-fn step(recovery: &UncleanRecovery, now: Duration) -> RecoveryStep {
-    recovery.step(&TestLog::of(&[5, 5, 5]), now)
-}
-
-#[test]
-fn the_longest_log_wins_once_every_replica_has_fetched() {
-    let now = Duration::ZERO;
-    assert_eq!(step(&after(&[(2, 5, 4)]), now), Wait);
-    assert_eq!(step(&after(&[(2, 5, 4), (3, 5, 6)]), now), BROKER_3);
-    assert_eq!(step(&after(&[(2, 7, 4), (3, 5, 6)]), now), BROKER_2);
-    assert_eq!(step(&after(&[(2, 5, 3), (3, 4, 6)]), now), Lead);
-}
-
-#[test]
-fn a_replica_that_stays_away_is_waited_for_as_long_as_a_lagging_one() {
-    assert_eq!(step(&after(&[(2, 5, 4)]), LAG_MAX), BROKER_2);
-    assert_eq!(step(&after(&[]), LAG_MAX), Lead);
-}
-
-#[test]
-fn a_deposed_leader_does_not_displace_what_may_have_been_committed_after_it() {
-    assert_eq!(step(&after(&[(2, 6, 9), (3, 5, 3)]), LAG_MAX), Lead);
-    assert_eq!(step(&after(&[(2, 6, 9)]), LAG_MAX), Lead);
-    assert_eq!(step(&after(&[(2, 5, 4), (3, 6, 1)]), LAG_MAX), BROKER_2);
-    assert_eq!(step(&after(&[(2, 6, 9), (3, 6, 8)]), LAG_MAX), BROKER_2);
-}
-
-#[test]
-fn a_log_whose_records_were_deleted_is_compared_by_its_end() {
-    let mut emptied = TestLog::of(&[]);
-    emptied.start = 1_000;
-    assert_eq!(after(&[(2, 3, 50)]).step(&emptied, LAG_MAX), Lead);
-    let mut recovery = after(&[]);
-    recovery.record(&fetch(2, 9, 1_000, None));
-    assert_eq!(step(&recovery, LAG_MAX), BROKER_2);
-}
-
-#[test]
-fn fetches_of_another_leader_epoch_or_incarnation_do_not_count() {
-    let mut recovery = after(&[(2, 5, 4)]);
-    recovery.record(&fetch(3, 7, 9, Some(5)));
-    assert_eq!(step(&recovery, Duration::ZERO), Wait);
-    recovery.record(&FollowerFetch {
-        broker_epoch: BrokerEpoch(299),
-        ..fetch(3, 9, 9, Some(5))
-    });
-    assert_eq!(step(&recovery, LAG_MAX), BROKER_2);
-}
-
-#[test]
-fn it_resigns_once_the_longer_log_is_in_the_isr_and_ends_with_its_epoch() {
-    let recovery = after(&[(2, 5, 4)]).adopt(&meta(1, 9, 10, &[1, 2]));
-    let recovery = recovery.expect("the same leader epoch");
-    assert_eq!(step(&recovery, Duration::ZERO), Resign);
-    assert!(recovery.adopt(&meta(2, 10, 11, &[2])).is_none());
-}
-
-#[test]
-fn other_elections_need_no_recovery() {
-    let available = PartitionMeta {
-        min_isr: 1,
-        ..meta(1, 9, 9, &[1])
-    };
-    let new_topic = meta(1, 0, 0, &[1]);
-    for meta in [
-        meta(1, 9, 9, &[1, 2]),
-        meta(2, 9, 9, &[2]),
-        new_topic,
-        available,
-    ] {
-        assert!(UncleanRecovery::begin(&settings(1), &meta, Duration::ZERO).is_none());
+fn proposal(recovery: &mut Recovery, now: Duration) -> Option<Proposal> {
+    match recovery.propose(&settings(1), &TestLog::of(&[5, 5, 5]), now)? {
+        Effect::Propose(proposal) => Some(proposal),
+        other => panic!("{other:?}"),
     }
+}
+
+fn elected(reports: &[(i32, i32, i64)], now: Duration) -> Option<i32> {
+    proposal(&mut after(reports), now).map(|it| it.new_isr[0].0.get())
+}
+
+#[test]
+fn the_longest_log_of_the_last_known_elr_wins_whatever_its_epoch() {
+    assert_eq!(elected(&[(2, 6, 4), (3, 5, 3)], Duration::ZERO), Some(2));
+    assert_eq!(elected(&[(2, 5, 3), (3, 5, 3)], Duration::ZERO), Some(1));
+}
+
+#[test]
+fn only_the_last_known_elr_is_waited_for_without_end() {
+    assert_eq!(elected(&[(3, 5, 9)], A_DAY), None);
+    assert_eq!(elected(&[(2, 5, 4)], Duration::ZERO), None);
+    assert_eq!(elected(&[(2, 5, 4)], LAG_MAX), Some(2));
+}
+
+#[test]
+fn another_replica_wins_only_if_it_cannot_have_diverged() {
+    let winners = [4, 5, 6, 7].map(|epoch| elected(&[(2, 5, 1), (3, epoch, 9)], LAG_MAX));
+    assert_eq!(winners, [1, 3, 1, 3].map(Some));
+}
+
+#[test]
+fn reports_of_another_leader_epoch_or_incarnation_do_not_count() {
+    let broker_epoch = BrokerEpoch(199);
+    let earlier = FollowerFetch {
+        broker_epoch,
+        ..fetch(2, 8, 9, Some(5))
+    };
+    for report in [fetch(2, 7, 9, Some(5)), earlier] {
+        let mut recovery = after(&[]);
+        recovery.record(&report);
+        assert_eq!(proposal(&mut recovery, A_DAY), None);
+    }
+}
+
+#[test]
+fn a_proposal_is_repeated_only_after_it_has_failed() {
+    let mut recovery = after(&[(2, 5, 4)]);
+    let first = proposal(&mut recovery, LAG_MAX).unwrap();
+    assert_eq!(proposal(&mut recovery, LAG_MAX), None);
+    recovery.alter_reply(&first, &AlterReply::Unknown);
+    assert_eq!(proposal(&mut recovery, LAG_MAX), Some(first));
 }

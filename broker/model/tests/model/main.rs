@@ -97,6 +97,18 @@ fn kip_966_the_last_replica_standing_is_not_elected_without_its_log() {
 }
 
 #[test]
+fn kip_966_an_unclean_recovery_elects_a_complete_log() {
+    let case = kips::KIP_966_UNCLEAN_RECOVERY;
+    decides(&kips::Case {
+        bounds: Bounds {
+            late_images: false,
+            ..case.bounds
+        },
+        ..case
+    });
+}
+
+#[test]
 fn kip_966_the_watermark_needs_the_minimum_isr() {
     finds(
         kips::KIP_966_STRICT_MIN_ISR.old_rule,

@@ -30,6 +30,8 @@ pub struct Node {
     adopted: usize,
     /// It lost a tail, and the controller does not know yet.
     pub has_lost: bool,
+    /// It has not been in the ISR since it lost records.
+    is_incomplete: bool,
     /// The checkpointed high watermark.
     checkpoint: Offset,
 }
@@ -81,6 +83,7 @@ impl Cluster {
                 broker_epoch: controller.epoch(id),
                 adopted: 0,
                 has_lost: false,
+                is_incomplete: false,
                 checkpoint: Offset(0),
             };
             (id, node)
@@ -360,23 +363,25 @@ impl Cluster {
         }
     }
 
-    /// Whether `id` may lose power. Replicated mode guarantees to survive one unclean shutdown at a
-    /// time (`min.insync.replicas` is 2): all other brokers must have re-registered since theirs,
-    /// and one of them must be electable.
-    pub fn may_crash(&self, id: BrokerId) -> bool {
-        if self.durability == Durability::Fsync {
-            return true;
-        }
-        let image = self.controller.partition();
-        let mut candidates = image.isr.iter().chain(&image.elr);
-        candidates.any(|other| *other != id) && self.ids(false).is_empty()
-    }
-
-    /// Simulates a power loss, which drops some or all unsynced data.
+    /// Kills `id`, and cuts its power too if the cluster must survive that. In replicated mode, the
+    /// last broker that lost records must first be back in the ISR (`min.insync.replicas` is 2).
     pub fn crash(&mut self, id: BrokerId, rng: &mut ChaCha8Rng) {
+        let isr = &self.controller.partition().isr;
+        for (id, node) in &mut self.nodes {
+            node.is_incomplete = node.has_lost || node.is_incomplete && !isr.contains(id);
+        }
+        let loses_power = self
+            .nodes
+            .iter()
+            .all(|(other, node)| *other == id || !node.is_incomplete);
         let node = self.nodes.get_mut(&id).expect("1 to 3");
         let Some(core) = node.core.take() else { return };
-        let keep = rng.random_range(node.log.synced..=node.log.records.len());
+        let all = node.log.records.len();
+        let keep = if loses_power {
+            rng.random_range(node.log.synced..=all)
+        } else {
+            all
+        };
         node.has_lost = keep < node.log.records.len() && self.durability != Durability::Fsync;
         node.log.records.truncate(keep);
         node.log.synced = keep;
@@ -393,7 +398,7 @@ impl Cluster {
         let epoch = self.controller.register(id, claim);
         let node = self.nodes.get_mut(&id).expect("1 to 3");
         node.broker_epoch = epoch;
-        node.has_lost = false;
+        node.is_incomplete |= std::mem::take(&mut node.has_lost);
         node.adopted = self.controller.images.len();
         self.boot(id);
     }

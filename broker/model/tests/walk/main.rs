@@ -88,7 +88,7 @@ fn step(cluster: &mut Cluster, rng: &mut ChaCha8Rng) -> bool {
         }
         90..92 if !cluster.controller.is_fenced(id) => cluster.controller.fence(id),
         90..95 if cluster.controller.is_fenced(id) => cluster.controller.unfence(id),
-        95..97 if cluster.may_crash(id) => {
+        95..97 => {
             cluster.crash(id, rng);
             return true;
         }
@@ -240,8 +240,8 @@ const FOUND: &[(SeededBug, Durability, u64)] = &[
     (SeededBug::ZombieSelfIsr, Durability::Fsync, 400),
     (SeededBug::ShrinkBeforeCommit, Durability::Fsync, 400),
     (SeededBug::ExpandAfterCommit, Durability::Fsync, 400),
-    (SeededBug::ExpandWithoutLeso, Durability::Replicated, 400),
-    (SeededBug::StaleBrokerEpoch, Durability::Replicated, 400),
+    (SeededBug::ExpandWithoutLeso, Durability::Replicated, 4000),
+    (SeededBug::StaleBrokerEpoch, Durability::Replicated, 4000),
     (SeededBug::MinIsrOnlyAtAppend, Durability::Replicated, 400),
     (SeededBug::HwMovesUnderMinIsr, Durability::Replicated, 400),
     (SeededBug::UncleanElection, Durability::Fsync, 400),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::Actor;
 use crate::repeated_fetches::RepeatedFetches;
-use crate::sequences::Producers;
 
 impl Actor {
     /// Forgets the repeated fetches of the previous leader epoch.
@@ -33,17 +32,17 @@ impl Actor {
     }
 
     fn needs_tick(&self) -> bool {
+        if self.recovery.is_some() || self.core.is_recovering() || self.is_impaired() {
+            return true;
+        }
         let leader = self.core.as_leader();
         // Without followers there is no lag to check and nothing to propose.
         let Some(leader) = leader.filter(|leader| !leader.progress().is_empty()) else {
-            return self.recovery.is_some();
+            return false;
         };
         self.changed_since_tick
-            || self.recovery.is_some()
             || !leader.is_steady(&self.log)
             || !self.produces.is_empty()
-            || self.log.is_damaged()
-            || self.producers.as_ref().is_some_and(Producers::is_partial)
             // Some seeded bugs show only in a view that is published later.
             || !self.bugs().is_empty()
     }

@@ -28,6 +28,11 @@ impl Actor {
         self.producers.as_mut()
     }
 
+    /// Whether part of the log, or of what is derived from it, is missing.
+    pub(super) fn is_impaired(&self) -> bool {
+        self.log.is_damaged() || self.producers.as_ref().is_none_or(Producers::is_partial)
+    }
+
     /// Discards the producer state and rebuilds it from the log.
     pub(super) fn rebuild_producers(&mut self) {
         let now = self.now();

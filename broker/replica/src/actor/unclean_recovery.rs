@@ -1,5 +1,5 @@
-//! Runs [unclean recovery](broker_replication::unclean_recovery) in the partition actor. Meanwhile
-//! the core does not know of its leader epoch, so clients and followers get retriable errors.
+//! Runs the [`UncleanRecovery`] of a cluster that is not fully upgraded. Meanwhile the core does not
+//! know of its leader epoch, so clients and followers get retriable errors.
 
 use broker_controller::command::{AlterPartition, Command};
 use broker_replication::cluster::PartitionMeta;

@@ -32,6 +32,7 @@ static IMAGES: LazyLock<Vec<MetadataImage>> = LazyLock::new(|| {
         replicas: Vec::new(),
         isr: Vec::new(),
         elr: Vec::new(),
+        last_known_elr: Vec::new(),
         last_known_leader: None,
         leader: None,
         leader_epoch: Default::default(),
