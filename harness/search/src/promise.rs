@@ -18,6 +18,8 @@ pub struct Facts {
     pub internal_min_isr: Option<u32>,
     /// Whether a broker syncs a record before it counts as written.
     pub syncs: bool,
+    /// Whether the cluster compares its logs after unclean restarts, as the reference broker does.
+    pub recovers_uncleanly: bool,
     pub has_group: bool,
     pub transactions: bool,
     /// The requests that its clients and brokers send throughout a run.
@@ -28,9 +30,14 @@ impl Facts {
     /// Whether acknowledged writes must survive these faults when they overlap.
     ///
     /// Without fsync, a broker that restarts without a graceful shutdown is not trusted, whether or
-    /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them.
+    /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them. With unclean
+    /// recovery, only those that lose writes count.
     pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
-        let unclean_restarts = |action: &Action| action.unclean_restarts(self.replicas);
+        let unclean_restarts =
+            |action: &Action| match self.recovers_uncleanly && !action.kind().loses_unsynced() {
+                true => 0,
+                false => action.unclean_restarts(self.replicas),
+            };
         let min_isr = self.min_isr.min(self.internal_min_isr.unwrap_or(u32::MAX));
         self.syncs
             || !actions.clone().any(|it| it.kind().loses_unsynced())
@@ -55,7 +62,7 @@ mod tests {
     use crate::plan::tests::{kill, pause};
 
     #[test]
-    fn without_fsync_a_power_loss_allows_no_other_unclean_restart() {
+    fn a_power_loss_beside_a_crash_needs_fsync_or_unclean_recovery() {
         let mut facts = Facts {
             replicas: 3,
             min_isr: 2,
@@ -71,7 +78,10 @@ mod tests {
         facts.internal_min_isr = Some(2);
         assert!(facts.survives([&power_loss].into_iter()));
         assert!(!facts.survives([&kill(), &power_loss].into_iter()));
+        facts.recovers_uncleanly = true;
+        assert!(facts.survives([&kill(), &power_loss, &kill()].into_iter()));
+        assert!(!facts.survives([&power_loss, &power_loss].into_iter()));
         facts.syncs = true;
-        assert!(facts.survives([&kill(), &power_loss].into_iter()));
+        assert!(facts.survives([&power_loss, &power_loss].into_iter()));
     }
 }

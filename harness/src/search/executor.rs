@@ -93,6 +93,7 @@ impl Subject {
         facts.min_isr = args.min_insync_replicas().unsigned_abs();
         let is_known = args.runtime() != RuntimeName::External;
         facts.syncs = is_known && args.durability() == DurabilityName::Fsync;
+        facts.recovers_uncleanly = args.is_our_broker();
         (facts.has_group, facts.transactions) = (args.has_group(), args.get(&flags::TRANSACTIONS));
         let uses_coordinators = facts.has_group
             || facts.transactions

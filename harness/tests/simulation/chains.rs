@@ -109,6 +109,22 @@ fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
 /// Without unclean recovery, about one seed in twelve loses acknowledged writes: those in which the
 /// followers register again before the leader is fenced.
 #[test]
+fn one_power_loss_loses_nothing_however_late_the_complete_replica_returns() {
+    for schedule in [
+        include_str!("one-power-loss.toml"),
+        include_str!("one-power-loss-slow-return.toml"),
+    ] {
+        let dir = tempfile::tempdir().expect("a folder");
+        std::fs::write(dir.path().join("plan.toml"), schedule).expect("a schedule file");
+        for (flags, expected) in [("", 0), ("--seeded-bug last-replica-standing", 1)] {
+            let line = format!("--schedule plan.toml --seed 1 --seeds 10 --out out {flags}");
+            let (code, _, errors) = step(dir.path(), line.trim_end());
+            assert_eq!(code, expected, "{flags}: {errors}");
+        }
+    }
+}
+
+#[test]
 fn writes_survive_a_power_loss_of_the_leader_while_its_followers_crash() {
     let dir = tempfile::tempdir().expect("a folder");
     let schedule = include_str!("crash-and-power-loss.toml");
