@@ -99,7 +99,7 @@ pub(super) struct Actor {
     produces: ProduceWaiters<Waiting>,
     /// Fetchers that wait for the next fetch position.
     settling: Vec<oneshot::Sender<FollowOutcome>>,
-    /// The view has a fetch position.
+    /// The fetcher knows of the fetch position, or waits for the next one.
     has_position: bool,
     /// Each follower's log start offset, as last reported in this epoch.
     starts: BTreeMap<BrokerId, Offset>,
@@ -343,8 +343,12 @@ impl Actor {
 
     /// Notifies fetchers that the next fetch position is available, or that there will be none.
     fn settle(&mut self) {
-        let has_position = self.core.position(&self.log).is_some();
-        let newly = has_position && !std::mem::replace(&mut self.has_position, has_position);
+        // The log may have become held since the view was made, but fetchers read only the view.
+        let has_position = self.published.load().position.is_some();
+        let newly = has_position && !self.has_position;
+        if has_position || self.settling.is_empty() {
+            self.has_position = has_position;
+        }
         let follows = self.core.as_leader().is_none() && self.core.leader_id().is_some();
         if newly {
             // The fetcher for this epoch's leader does not know of this partition yet.

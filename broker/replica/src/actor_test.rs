@@ -669,3 +669,18 @@ fn producer_state_is_rebuilt_once_the_log_is_readable_again() {
     bench.produce(Acks::One, &[0]);
     assert_eq!(bench.end(), 2, "it is a repetition");
 }
+
+#[test]
+fn a_fetcher_is_released_only_by_a_view_with_its_next_position() {
+    let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
+    bench.image(meta(2, 1, 1, &[1, 2]));
+    let (taken, mut released) = oneshot::channel();
+    bench.actor.log.append_as_follower(&first_batch(1)).unwrap();
+    bench.actor.settling.push(taken);
+    bench.actor.publish();
+    while bench.store.commit_pending() {}
+    bench.actor.settle();
+    assert!(released.try_recv().is_err());
+    bench.turn(vec![Message::Held]);
+    assert!(released.try_recv().is_ok());
+}
