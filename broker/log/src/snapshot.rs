@@ -63,14 +63,15 @@ impl Records {
         self
     }
 
-    /// Removes the gaps, but for one that ends at `keep`. A consumer needs the last one to advance.
+    /// Removes the batches without records, but for one that ends at `keep`. A consumer needs the
+    /// last one to advance, and kafka-go panics at several in a row.
     #[must_use]
     pub fn without_gaps(mut self, keep: Offset) -> Self {
         for mut chunk in std::mem::take(&mut self.chunks) {
             let mut at = 0;
             while let Ok(header) = BatchHeader::parse(&chunk[at..]) {
                 at += header.size;
-                if Gap::of(&header).is_some() && header.next_offset() != keep {
+                if header.record_count == 0 && header.next_offset() != keep {
                     let before = chunk.split_to(std::mem::take(&mut at));
                     self.chunks.push(before.slice(..before.len() - header.size));
                     self.size -= header.size;

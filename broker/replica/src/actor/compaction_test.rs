@@ -276,6 +276,18 @@ fn each_key_keeps_its_latest_record_at_its_offset_in_every_codec() {
 }
 
 #[test]
+fn only_replicas_get_the_empty_batches_that_keep_a_producers_sequence() {
+    let mut bench = compacting(BugSet::NONE);
+    (0..6).for_each(|sequence| bench.write("a=1", Some((7, sequence, false))));
+    bench.clean(0);
+    let counts = |isolation| {
+        Vec::from_iter(headers(&bench.read(0, isolation)).map(|it| it.unwrap().record_count))
+    };
+    assert_eq!(counts(Isolation::Replica), [0, 0, 0, 0, 0, 1]);
+    assert_eq!(counts(Isolation::ReadUncommitted), [1]);
+}
+
+#[test]
 fn a_pass_is_due_by_the_dirty_ratio_and_the_lags() {
     let mut bench = compacting(BugSet::NONE);
     bench.write("a=1, b=1, c=1, d=1", None);
