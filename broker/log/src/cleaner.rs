@@ -15,31 +15,28 @@
 //!
 //! Durability order: the checkpoint, then its pointer file, then file removals.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Lsn, TopicId, TopicPartition};
 
 use crate::checkpoint;
 use crate::checkpoint::CheckpointPointer;
 use crate::erasure::Erasure;
-use crate::error::ReadError;
-use crate::extent::{Cached, Extent, READ_COST};
+use crate::extent::Cached;
 use crate::frame::{PAYLOAD_MAX, Payload, Record, batches_at, decode_record};
 use crate::metrics::LogMetrics;
 use crate::receipt::Receipt;
 use crate::relocation::Relocations;
-use crate::snapshot::LogSnapshot;
 use crate::splice::{self, PAGE_EXTENTS};
 use crate::wal::{Frame, Wal};
 use crate::wal_files::WalFiles;
 use crate::wal_jobs::{Job, JobOutcome};
 use crate::wal_state::WalState;
 
-/// Bytes of batches copied in one step: as many as were written since the last, within these
-/// bounds. A step delays the next group.
-const MOVE_BYTES: (usize, usize) = (128 << 10, 4 << 20);
+mod copying;
+
 /// Extents moved into pages in one step, unless one partition has more.
 const PAGED_PER_STEP: usize = 16 << 10;
 /// Replaying a frame takes as long as replaying this many more bytes.
@@ -63,11 +60,12 @@ pub(super) struct WalCleanerConfig {
 }
 
 /// A checkpoint that is enqueued but not yet recorded in the pointer file.
-#[derive(Clone, Copy)]
 struct InFlight {
     pointer: CheckpointPointer,
     /// WAL files that end at or below this LSN are no longer needed.
     floor: Lsn,
+    /// The exceptions: files with batches that are set aside.
+    kept: BTreeSet<Lsn>,
     /// `Lsn(u64::MAX)` while the pointer file is being written; after a failure, the LSN that was
     /// held then.
     pointer_attempted_at: Option<Lsn>,
@@ -89,7 +87,7 @@ pub(super) struct WalCleaner {
     copying_to: Lsn,
     /// Some data may have become dead since the last check.
     shrunk: bool,
-    /// A batch could not be copied because it is corrupt or unreadable.
+    /// A batch could be neither copied nor set aside.
     stuck: bool,
     /// Bytes of this deleted topic, and of earlier ones, may remain in the files below this LSN.
     remains: Option<(TopicId, Lsn)>,
@@ -236,7 +234,10 @@ impl WalCleaner {
         let room = floor.get() - self.config.files.first().get();
         let erased = self.erasing.is_some_and(|below| below <= floor);
         let has_shrunk = self.shrinking.take_if(|below| *below <= floor).is_some();
+        let kept = self.config.files.kept();
+        let is_released = !kept.is_empty() && !kept.is_subset(&self.to_keep(floor));
         if erased
+            || is_released
             || has_shrunk
             || room >= self.config.roll_bytes.max(CHECKPOINT_PAYOFF * self.last.1)
         {
@@ -286,6 +287,12 @@ impl WalCleaner {
         self.config.files.base_of(needed)
     }
 
+    fn to_keep(&self, floor: Lsn) -> BTreeSet<Lsn> {
+        self.config
+            .files
+            .overlapping(self.wal_state.set_aside(), floor)
+    }
+
     fn queue_checkpoint(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
         let mut encoded = checkpoint::encode(&self.wal_state, self.folded, self.may_splice());
         if encoded.len() > PAYLOAD_MAX {
@@ -320,6 +327,7 @@ impl WalCleaner {
                 as_of: self.folded,
             },
             floor: self.floor(wal),
+            kept: self.to_keep(self.floor(wal)),
             pointer_attempted_at: None,
         });
         true
@@ -347,10 +355,10 @@ impl WalCleaner {
         match done {
             JobOutcome::Synced { .. } => None,
             JobOutcome::PointerWritten(Ok(())) => {
-                let floor = self.in_flight.take()?.floor;
+                let InFlight { floor, kept, .. } = self.in_flight.take()?;
                 self.shrunk = true;
                 self.config.metrics.checkpoints.add(1);
-                self.drop_below(floor)
+                self.drop_below(floor, kept)
             }
             JobOutcome::PointerWritten(Err(error)) => {
                 // Retry after the next group. Nothing is removed until then.
@@ -378,97 +386,27 @@ impl WalCleaner {
 
     /// Returns the job that removes the files below `floor`. Hides them from readers first, so that
     /// no reader opens a missing file.
-    fn drop_below(&mut self, floor: Lsn) -> Option<Job> {
+    fn drop_below(&mut self, floor: Lsn, kept: BTreeSet<Lsn>) -> Option<Job> {
+        let released = &self.config.files.kept() - &kept;
+        self.config.files.set_kept(kept.clone());
         let files = self.config.files.below(floor);
         for base in &files {
             self.config.files.drop_first(*base);
         }
         self.count_files();
-        self.removing = !files.is_empty();
-        self.removing.then_some(Job::Remove(files))
+        self.removing = !files.is_empty() || !released.is_empty();
+        self.removing.then_some(Job::Remove {
+            files,
+            kept,
+            released,
+        })
     }
 
     fn count_files(&self) {
         let left = self.config.files.count() as u64;
         self.config.metrics.files.set(left);
-    }
-
-    fn is_worth_copying(&self, wal: &Wal) -> bool {
-        let (all, dead) = self.usage(wal);
-        let least = (2 * self.config.roll_bytes).max(2 * CHECKPOINT_PAYOFF * self.last.1);
-        let is_forced = self.erasing.is_some() || self.shrinking.is_some();
-        !self.stuck
-            && self.config.files.first() < wal.current_base()
-            && (is_forced || dead > (all / 2).max(least))
-    }
-
-    /// Copies live batches from the oldest file that has any to the end of the WAL. Returns whether
-    /// it copied any.
-    fn copy_oldest(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
-        let Some(lowest) = self.wal_state.lowest() else {
-            return false;
-        };
-        let end = self.config.files.after(lowest).min(wal.current_base());
-        let mut left = std::mem::take(&mut self.appended).clamp(MOVE_BYTES.0, MOVE_BYTES.1);
-        let states = self.wal_state.partitions.iter();
-        let pinning = states.filter(|(_, it)| it.index.lowest().is_some_and(|lsn| lsn < end));
-        let mut copied = false;
-        for tp in pinning.map(|(tp, _)| *tp).collect::<Vec<_>>() {
-            match self.copy_run(tp, end, &mut left) {
-                Ok((payload, bytes)) if self.relocate(tp, payload.clone(), enqueue) => {
-                    self.config.metrics.copied_bytes.add(bytes as u64);
-                    copied = true;
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    tracing::error!(partition = %tp, %error, "a WAL file cannot be given up");
-                    self.stuck = true;
-                }
-            }
-            if left == 0 || self.stuck {
-                break;
-            }
-        }
-        copied
-    }
-
-    /// A record that copies the partition's first run of batches below `end`, and their size. They
-    /// are verified, so that corruption is not copied.
-    fn copy_run(
-        &self,
-        tp: TopicPartition,
-        end: Lsn,
-        left: &mut usize,
-    ) -> Result<(Payload, usize), ReadError> {
-        let log = LogSnapshot {
-            tp,
-            state: self.wal_state.partitions[&tp].clone(),
-            files: self.config.files.clone(),
-            bugs: BugSet::NONE,
-            relocated: Default::default(),
-        };
-        let is_old = |extent: &Extent| extent.lowest() < end;
-        let (mut extents, mut run, mut range) = (log.extents(log.log_start()), Vec::new(), None);
-        while *left > 0
-            && let Some(extent) = extents.next_opening(is_old).transpose()?
-            && (is_old(&extent) || run.is_empty())
-        {
-            if is_old(&extent) {
-                run.extend_from_slice(&log.verified(&extent)?);
-                range.get_or_insert(extent.base..extent.next).end = extent.next;
-                *left = left.saturating_sub((extent.len as usize).max(READ_COST));
-            }
-        }
-        let range = range.ok_or(ReadError::Gone {
-            position: end.get(),
-        })?;
-        // A log that was paged before a restart needs splices before they are enabled again.
-        let is_paged = log.state.index.iter_from(0).any(|it| it.depth() > 0);
-        let payload = match self.may_splice() || is_paged {
-            true => log.replacement(range, &run, None)?,
-            false => Payload::moved(tp, &run),
-        };
-        Ok((payload, run.len()))
+        let kept = self.config.files.kept().len() as u64;
+        self.config.metrics.files_kept.set(kept);
     }
 
     /// Moves the older extents of some partitions into pages. Returns whether it did.

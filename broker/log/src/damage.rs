@@ -50,10 +50,20 @@ impl PartitionLog {
         let Some(extent) = snapshot.extent_at(offset) else {
             return false;
         };
-        let damaged = extent.lsn < self.store.committer.held() && snapshot.is_damaged(&extent);
+        let is_written = extent.is_set_aside() || extent.lsn < self.store.committer.held();
+        let damaged = is_written && snapshot.is_damaged(&extent);
         let new = damaged && self.damaged.insert(extent.base);
         self.store.metrics().damaged.add(u64::from(new));
         new
+    }
+
+    /// Verifies the extents that the WAL cleaner has set aside since the last call.
+    pub(super) fn note_set_aside(&mut self) {
+        let extents = self.state.index.iter_from(0).filter(|it| it.is_set_aside());
+        let known = std::mem::replace(&mut self.set_aside, extents.map(|it| it.base).collect());
+        for base in &self.set_aside - &known {
+            self.note_damage(base);
+        }
     }
 
     /// Marks as damaged the extents that a repair left lost, and those that are still read from
@@ -61,6 +71,7 @@ impl PartitionLog {
     pub(super) fn mark_known_damage(&mut self) {
         let lost = self.state.index.iter_from(0).filter(|it| it.is_lost());
         self.damaged.extend(lost.map(|extent| extent.base));
+        self.note_set_aside();
         let (store, snapshot) = (self.store.clone(), self.snapshot());
         let own = store.flipped.iter();
         for flipped in own.filter(|it| frame::tp_at(&it.payload, 0) == snapshot.tp) {

@@ -110,6 +110,7 @@ fn recover(
     // Verify the whole WAL.
     let mut recovered = RecoveredLog::recover(&**storage, dir, marker, (u64::MAX, BugSet::NONE))?;
     let files = Arc::new(WalFiles::new(storage.clone(), dir, &recovered.wal.bases));
+    files.set_kept(recovered.kept.clone());
     let states = std::mem::take(&mut recovered.wal_state.partitions).into_iter();
     let snapshots = states.map(|(tp, state)| {
         let high_watermark = state.high_watermark;

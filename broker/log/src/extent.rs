@@ -26,6 +26,10 @@ pub(super) const EXTENT_TARGET: usize = 64 << 10;
 /// The bytes that a read counts as in a budget, however few it returns.
 pub(super) const READ_COST: usize = 512;
 
+/// Marks the LSN of an extent that could not be copied. Such an LSN is above all others, so it does
+/// not pin the WAL; the extent's own files are kept instead.
+pub(super) const SET_ASIDE: u64 = 1 << 62;
+
 /// Extents in one chunk.
 const CHUNK_SLOTS: usize = 32;
 
@@ -148,6 +152,27 @@ impl Extent {
             subtree: None,
             ..*self
         }
+    }
+
+    /// The same bytes, marked with [`SET_ASIDE`].
+    pub fn set_aside(&self) -> Self {
+        let mark = |lsn: Lsn| Lsn(lsn.get() | SET_ASIDE);
+        let marked = |it: &Subtree| {
+            Arc::new(Subtree {
+                lowest: mark(it.lowest),
+                ..*it
+            })
+        };
+        Self {
+            lsn: mark(self.lsn),
+            subtree: self.subtree.as_deref().map(marked),
+            cached: None,
+            ..*self
+        }
+    }
+
+    pub const fn is_set_aside(&self) -> bool {
+        self.lsn.get() & SET_ASIDE != 0
     }
 
     pub const fn is_lost(&self) -> bool {

@@ -109,6 +109,8 @@ pub struct LogMetrics {
     pub files: Counter,
     /// WAL files removed because they had no live data.
     pub files_removed: Counter,
+    /// Old files that are kept for batches that could not be copied.
+    pub files_kept: Counter,
     /// Checkpoints written.
     pub checkpoints: Counter,
     /// Bytes of batches copied so that an old file could be removed.

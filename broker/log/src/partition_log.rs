@@ -59,6 +59,8 @@ pub struct PartitionLog {
     moved_start: Option<(Lsn, Offset)>,
     /// Base offsets of corrupt extents (see `damage`).
     pub(super) damaged: BTreeSet<Offset>,
+    /// Base offsets of the extents that were set aside, and have been verified since.
+    pub(super) set_aside: BTreeSet<Offset>,
     pub(super) revision: u64,
     relocated: Published,
     /// End LSN of the last frame that changed the log.
@@ -90,6 +92,7 @@ impl PartitionLog {
             pending: parked.pending,
             moved_start: None,
             damaged: BTreeSet::new(),
+            set_aside: BTreeSet::new(),
         }
     }
 
@@ -241,6 +244,7 @@ impl PartitionLog {
     pub fn adopt_relocations(&mut self) {
         if let Some(adopted) = self.relocated.index_for(&self.state) {
             (self.state.index, self.state.relocated) = adopted;
+            self.note_set_aside();
         }
     }
 

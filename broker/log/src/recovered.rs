@@ -4,6 +4,7 @@
 //! state, or, if the oldest WAL files are gone, from the newest checkpoint found by scanning the
 //! WAL.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use broker_base::seeded_bug::BugSet;
@@ -15,6 +16,7 @@ use crate::checkpoint::CheckpointPointer;
 use crate::error::OpenError;
 use crate::frame::Record;
 use crate::recovery::{ReplayRange, ReplayResult, read_checkpoint, replay, wal_files};
+use crate::wal_files::kept_among;
 use crate::wal_state::WalState;
 
 /// The recovered content of a log directory: all partitions of one broker.
@@ -25,6 +27,8 @@ pub(super) struct RecoveredLog {
     pub checkpoint: Lsn,
     pub clean_shutdown: Option<BrokerEpoch>,
     pub wal: ReplayResult,
+    /// Files that are kept for the batches that were set aside.
+    pub kept: BTreeSet<Lsn>,
 }
 
 /// The initial state for replay.
@@ -96,6 +100,11 @@ impl RecoveredLog {
             });
         }
         Ok(Self {
+            kept: kept_among(
+                &storage
+                    .list(dir)
+                    .map_err(|error| OpenError::io(dir, error))?,
+            ),
             dir: dir.to_owned(),
             wal_state,
             checkpoint: start.end,

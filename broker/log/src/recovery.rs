@@ -35,7 +35,7 @@ use crate::frame::{
     FRAME_ALIGN, FRAME_HEADER, FrameHeader, PAYLOAD_MAX, Record, batches_at, decode_record,
     frame_len, is_checkpoint,
 };
-use crate::wal_files::{FILE_HEADER, parse_name, position_in, proves_durable};
+use crate::wal_files::{FILE_HEADER, kept_among, parse_name, position_in, proves_durable};
 use crate::{flipped_bit, frame};
 
 /// Bytes per file read.
@@ -146,7 +146,8 @@ pub(super) fn wal_files(
     let files = names
         .iter()
         .filter_map(|name| Some((parse_name(name)?, dir.join(name))));
-    Ok(files.collect())
+    let kept = kept_among(&names);
+    Ok(files.filter(|(base, _)| !kept.contains(base)).collect())
 }
 
 /// Reads the payload of the frame at `lsn`, if it is an intact checkpoint.

@@ -120,7 +120,7 @@ fn runs<'a>(
     let (mut found, mut run): (_, Option<(usize, &Extent)>) = (Vec::new(), None);
     for (at, extent) in extents.enumerate() {
         run = match run {
-            _ if extent.is_lost() => None,
+            _ if extent.is_lost() || extent.is_set_aside() => None,
             Some((from, first)) if alike(first, extent) => Some((from, first)),
             _ => Some((at, extent)),
         };
@@ -189,6 +189,17 @@ impl LogSnapshot {
             });
         }
         Ok(splice.payload(self.tp))
+    }
+
+    /// Returns a splice that sets `unreadable` aside, and brings it to the top of the index.
+    pub(super) fn setting_aside(&self, unreadable: &Extent) -> Result<Payload, ReadError> {
+        let at = unreadable.base.max(self.log_start());
+        let leads_there = |page: &Extent| page.contains(at) && page.depth() > unreadable.depth();
+        let mut extents = self.expanded(at..at.plus(1), leads_there)?;
+        for extent in extents.iter_mut().filter(|it| it.contains(at)) {
+            *extent = extent.set_aside();
+        }
+        Ok(self.restored_page(extents))
     }
 
     /// Returns a splice that replaces an unreadable index page with the extents that it had.

@@ -120,6 +120,8 @@ impl LogStore {
         };
         let metrics = Arc::new(LogMetrics::default());
         let files = Arc::new(WalFiles::new(storage.clone(), &dir, &bases));
+        files.set_kept(recovered.kept.clone());
+        metrics.files_kept.set(recovered.kept.len() as u64);
         let parts = (storage.clone(), files.clone(), metrics.clone());
         let erasure = Arc::new(Erasure::default());
         let (relocations, splices_enabled) = <(Arc<Relocations>, Arc<AtomicBool>)>::default();

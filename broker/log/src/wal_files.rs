@@ -6,8 +6,10 @@
 //! when this one was created; `bwal0002` proves nothing.
 //!
 //! `cleaner` removes old files after copying their live batches. A read at an old LSN then fails.
+//! A file with batches that could not be copied is kept instead. An empty `.kept` file of the same
+//! name says that it is no longer part of the WAL.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use broker_runtime::locks::{Lock, Mutex};
 use broker_storage::{File, Storage, is_no_handle};
 
 use crate::error::ReadError;
+use crate::extent::SET_ASIDE;
 
 /// Size of the file header.
 pub(super) const FILE_HEADER: usize = 32;
@@ -25,6 +28,7 @@ pub(super) const FILE_HEADER: usize = 32;
 const AFTER_DURABLE: [u8; 8] = *b"bwal0001";
 const AFTER_WRITTEN: [u8; 8] = *b"bwal0002";
 const SUFFIX: &str = ".wal";
+const KEPT_SUFFIX: &str = ".kept";
 
 /// Maximum number of files kept open for readers.
 const OPEN_MAX: usize = 128;
@@ -52,6 +56,16 @@ pub(super) fn proves_durable(header: &[u8], base: Lsn) -> Option<bool> {
 
 pub(super) fn file_name(base: Lsn) -> String {
     format!("{:020}{SUFFIX}", base.get())
+}
+
+pub(super) fn kept_name(base: Lsn) -> String {
+    format!("{:020}{KEPT_SUFFIX}", base.get())
+}
+
+/// The kept files among the `names` in a log directory.
+pub(super) fn kept_among(names: &[String]) -> BTreeSet<Lsn> {
+    let base = |name: &String| name.strip_suffix(KEPT_SUFFIX)?.parse().ok().map(Lsn);
+    names.iter().filter_map(base).collect()
 }
 
 /// Parses the LSN from a WAL file's name; `None` for any other file.
@@ -93,6 +107,8 @@ pub(super) struct WalFiles {
     storage: Arc<dyn Storage>,
     dir: PathBuf,
     files: ArcSwap<Vec<Arc<WalFile>>>,
+    /// Base LSNs of the kept files, which precede the others.
+    kept: ArcSwap<BTreeSet<Lsn>>,
     /// Open files, in order of opening. Locked only to open or drop one.
     opened: Mutex<VecDeque<Arc<WalFile>>>,
 }
@@ -102,6 +118,7 @@ impl WalFiles {
         let files = bases.iter().map(|base| Arc::new(WalFile::new(dir, *base)));
         Self {
             files: ArcSwap::from_pointee(files.collect()),
+            kept: ArcSwap::default(),
             storage,
             dir: dir.to_owned(),
             opened: Mutex::new(Lock::WalOpened, VecDeque::new()),
@@ -117,6 +134,34 @@ impl WalFiles {
         );
         files.push(Arc::new(WalFile::new(&self.dir, base)));
         self.files.store(Arc::new(files));
+    }
+
+    pub fn kept(&self) -> BTreeSet<Lsn> {
+        BTreeSet::clone(&self.kept.load())
+    }
+
+    /// Only recovery and the committer call this.
+    pub fn set_kept(&self, kept: BTreeSet<Lsn>) {
+        self.kept.store(Arc::new(kept));
+    }
+
+    /// The files below `floor`, kept or not, that overlap these inclusive ranges.
+    pub fn overlapping(
+        &self,
+        ranges: impl Iterator<Item = (Lsn, Lsn)>,
+        floor: Lsn,
+    ) -> BTreeSet<Lsn> {
+        let (mut all, mut found) = (self.kept(), BTreeSet::new());
+        all.extend(self.files.load().iter().map(|file| file.base));
+        for (from, to) in ranges.map(|(from, to)| (unmarked(from), unmarked(to))) {
+            let files = all
+                .range(..=from)
+                .next_back()
+                .into_iter()
+                .chain(all.range(from..=to));
+            found.extend(files.filter(|base| **base < floor));
+        }
+        found
     }
 
     /// Number of files.
@@ -171,6 +216,7 @@ impl WalFiles {
         let mut files: Vec<_> = self.files.load().to_vec();
         files.insert(0, Arc::new(WalFile::new(&self.dir, base)));
         self.files.store(Arc::new(files));
+        self.set_kept(self.kept().range(..base).copied().collect());
     }
 
     /// Fills `buffer` with the frame bytes at `lsn`, which must lie in one file and be written.
@@ -228,13 +274,14 @@ impl WalFiles {
     }
 
     fn holding(&self, lsn: Lsn) -> Result<Arc<WalFile>, ReadError> {
-        let files = self.files.load();
-        let after = files.partition_point(|file| file.base <= lsn);
-        match after.checked_sub(1) {
-            Some(at) => Ok(files[at].clone()),
-            None => Err(ReadError::Gone {
-                position: lsn.get(),
-            }),
+        let (files, at) = (self.files.load(), unmarked(lsn));
+        let after = files.partition_point(|file| file.base <= at);
+        if let Some(found) = after.checked_sub(1) {
+            return Ok(files[found].clone());
+        }
+        match self.kept.load().range(..=at).next_back() {
+            Some(base) if at != lsn => Ok(Arc::new(WalFile::new(&self.dir, *base))),
+            _ => Err(ReadError::Gone { position: at.get() }),
         }
     }
 
@@ -260,7 +307,11 @@ impl WalFiles {
 
 /// Byte position of `lsn` in the file that starts at `base`.
 pub(super) const fn position_in(base: Lsn, lsn: Lsn) -> u64 {
-    FILE_HEADER as u64 + (lsn.get() - base.get())
+    FILE_HEADER as u64 + (unmarked(lsn).get() - base.get())
+}
+
+const fn unmarked(lsn: Lsn) -> Lsn {
+    Lsn(lsn.get() & !SET_ASIDE)
 }
 
 #[cfg(test)]

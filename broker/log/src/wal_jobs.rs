@@ -8,7 +8,7 @@
 //! In production, a thread runs the jobs. In tests and simulation they run inline when their
 //! outcome is next polled, so that a crash can precede them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use broker_storage::{File, Storage};
 use tokio::time::Instant;
 
 use crate::checkpoint::CheckpointPointer;
-use crate::wal_files::file_name;
+use crate::wal_files::{file_name, kept_name};
 
 /// A background job.
 pub(super) enum Job {
@@ -34,8 +34,14 @@ pub(super) enum Job {
     },
     /// Writes the checkpoint pointer file.
     WritePointer(CheckpointPointer),
-    /// Removes these oldest WAL files, in order.
-    Remove(Vec<Lsn>),
+    /// Takes these oldest `files` out of the WAL, in order.
+    Remove {
+        files: Vec<Lsn>,
+        /// These stay on disk.
+        kept: BTreeSet<Lsn>,
+        /// These were kept, and are no longer needed.
+        released: BTreeSet<Lsn>,
+    },
 }
 
 /// The outcome of a job.
@@ -167,14 +173,31 @@ impl Directory {
             Job::WritePointer(pointer) => {
                 JobOutcome::PointerWritten(pointer.write(&*self.storage, &self.dir))
             }
-            Job::Remove(files) => self.remove(&files),
+            Job::Remove {
+                files,
+                kept,
+                released,
+            } => {
+                for base in released {
+                    let remove = |name| self.storage.remove(&self.dir.join(name));
+                    if let Err(error) =
+                        remove(file_name(base)).and_then(|()| remove(kept_name(base)))
+                    {
+                        tracing::warn!(%error, "a kept file of the WAL stays until the next start");
+                    }
+                }
+                self.remove(&files, &kept)
+            }
         }
     }
 
     /// Stops at the first file that cannot be removed, because the WAL must have no gaps.
-    fn remove(&self, files: &[Lsn]) -> JobOutcome {
+    fn remove(&self, files: &[Lsn], kept: &BTreeSet<Lsn>) -> JobOutcome {
         let mut gone = 0;
-        let remove = |base: &Lsn| self.storage.remove(&self.dir.join(file_name(*base)));
+        let remove = |base: &Lsn| match kept.contains(base) {
+            true => self.storage.replace(&self.dir.join(kept_name(*base)), &[]),
+            false => self.storage.remove(&self.dir.join(file_name(*base))),
+        };
         let left = files.iter().find_map(|base| match remove(base) {
             Ok(()) => {
                 gone += 1;

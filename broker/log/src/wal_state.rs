@@ -59,6 +59,17 @@ impl WalState {
         states.filter_map(|state| state.index.lowest()).min()
     }
 
+    /// The part of the WAL in which each extent that is set aside has its bytes.
+    pub fn set_aside(&self) -> impl Iterator<Item = (Lsn, Lsn)> {
+        let extents = self
+            .partitions
+            .values()
+            .flat_map(|it| it.index.iter_from(0));
+        extents
+            .filter(|it| it.is_set_aside())
+            .map(|it| (it.lowest(), it.lsn))
+    }
+
     /// Applies the record at `lsn`, whose batches may be `cached`. Fails if it contradicts earlier
     /// records.
     pub fn fold(

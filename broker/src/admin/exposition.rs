@@ -383,6 +383,11 @@ fn wal(sources: &Sources, encoder: &mut DescriptorEncoder<'_>) -> Encoded {
             log.files.get(),
         ),
         (
+            "broker_wal_kept_files",
+            "Old files that are kept for records that could not be read",
+            log.files_kept.get(),
+        ),
+        (
             "broker_wal_queued_bytes",
             "Bytes that wait to be written",
             log.queued_bytes.get(),

@@ -101,6 +101,7 @@ impl LogSnapshot {
         let covers = |children: Vec<Extent>| {
             let (first, last) = (&children[0], &children[children.len() - 1]);
             match (first.base, last.next) == (page.base, page.next) {
+                true if page.is_set_aside() => Ok(children.iter().map(Extent::set_aside).collect()),
                 true => Ok(children),
                 false => Err("it is not the index page that was written there".to_owned()),
             }

@@ -306,3 +306,43 @@ fn a_new_owner_is_notified_when_earlier_writes_are_held() {
     while store.commit_pending() {}
     assert!(log.is_settled() && told.load(Ordering::Relaxed));
 }
+
+/// With one batch the damage is in a record, and with many also in an index page.
+#[test]
+fn damage_keeps_only_its_own_files_and_loses_nothing_if_it_passes() {
+    for batches in [1, 12] {
+        let disk = MemoryStorage::new();
+        let store = start(&disk);
+        let (mut hit, mut busy) = (Kept::new(&store, 1), Kept::new(&store, 2));
+        (0..batches).for_each(|serial| hit.append(&store, serial));
+        (0..10).for_each(|serial| busy.append(&store, serial));
+        let mut damaged = wal_files(&disk);
+        damaged.pop();
+        let invert = || {
+            for file in wal_files(&disk).iter().filter(|it| damaged.contains(it)) {
+                disk.tamper(file, |bytes| bytes.iter_mut().for_each(|it| *it = !*it));
+            }
+        };
+        invert();
+        for serial in 0..400 {
+            busy.append(&store, serial);
+            busy.retain(&store, 8, b"");
+        }
+        assert!(wal_files(&disk).len() < 20, "{:?}", disk.files());
+        hit.log.adopt_relocations();
+        assert!(hit.log.is_damaged() && !busy.log.is_damaged());
+        let model = hit.model.clone();
+        drop((hit, busy, store));
+        let store = start(&disk);
+        let mut hit = Kept {
+            model,
+            ..Kept::new(&store, 1)
+        };
+        assert!(hit.log.is_damaged() && store.metrics().files_kept.get() > 0);
+        invert();
+        assert_like(&hit.log, &hit.model, 1000);
+        hit.retain(&store, 0, b"");
+        assert_eq!(store.metrics().files_kept.get(), 0);
+        assert!(!wal_files(&disk).contains(&damaged[0]));
+    }
+}
