@@ -313,6 +313,16 @@ impl FrameHeader {
         out
     }
 
+    /// Decodes a header that has one flipped bit. Its LSN and the payload's CRC must confirm it.
+    pub fn decode_flipped(bytes: &[u8]) -> Option<Self> {
+        let damaged: [u8; FRAME_HEADER] = *bytes.first_chunk()?;
+        (0..FRAME_HEADER * 8).find_map(|bit| {
+            let mut bytes = damaged;
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            Self::decode(&bytes)
+        })
+    }
+
     /// Decodes the header at the start of `bytes`, if its magic and CRC are valid.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..FRAME_HEADER)?;

@@ -12,10 +12,9 @@
 //! can reach the disk in any order, so valid frames after an invalid one prove nothing by
 //! themselves.
 //!
-//! A single flipped bit in a batch is a third case, identified by the frame's CRC and confirmed by
-//! each batch's CRC. The original records are then certain and are replayed, even at the tail,
-//! since they may have been acknowledged. The bytes on disk are left alone: a follower refetches
-//! those batches, and a leader rewrites them (`damage`).
+//! A single flipped bit is a third case, identified by the frame's CRCs. The original frame is
+//! replayed, even at the tail, since it or a later one may have been acknowledged. The bytes on disk
+//! are left alone: a follower refetches such batches, and a leader rewrites them (`damage`).
 //!
 //! Replay never writes. The store truncates the tail, so that `dump` can read a directory without
 //! changing it.
@@ -37,6 +36,10 @@ use crate::frame::{
 };
 use crate::wal_files::{FILE_HEADER, kept_among, parse_name, position_in, proves_durable};
 use crate::{flipped_bit, frame};
+
+/// In a frame without batches no second CRC confirms a flipped bit, so one is corrected only in
+/// this many last bytes. A torn write passes for that once in 130,000 times.
+const UNCONFIRMED_BYTES: usize = 4096;
 
 /// Bytes per file read.
 const READ_CHUNK: usize = 1 << 20;
@@ -361,7 +364,10 @@ impl<'a> Scan<'a> {
             if position >= self.len {
                 return Ok(None);
             }
-            let head = FrameHeader::decode(self.bytes(position, FRAME_HEADER)?);
+            let (path, bytes) = (self.path, self.bytes(position, FRAME_HEADER)?);
+            let head = FrameHeader::decode(bytes).or_else(|| {
+                FrameHeader::decode_flipped(bytes).inspect(|_| report_flip(path, position))
+            });
             let Some(head) = head.filter(|head| head.lsn == lsn) else {
                 return Ok(Some(self.describe_bad_header()?));
             };
@@ -380,19 +386,21 @@ impl<'a> Scan<'a> {
             let payload = if intact || unchecked {
                 uphold(Invariant::BatchesUntouched, bugs, intact);
                 payload
-            } else if frame::is_redundant(head.kind) {
-                // Producer state can be rebuilt by reading the log from further back.
-                tracing::warn!(file = %self.path.display(), position, "a damaged note is passed over");
-                self.lsn = Lsn(lsn.get() + frame_len(size));
-                self.proven = self.proven.max(head.durable);
-                continue;
             } else {
                 let (damaged, partition) =
                     (payload.to_vec(), frame::partition_of(head.kind, payload));
-                match self.undo_flip(damaged, &head) {
+                match self.undo_flip(damaged, &head)? {
                     Some(bytes) => {
                         undone = bytes;
                         &undone
+                    }
+                    None if frame::is_redundant(head.kind) => {
+                        // Producer state can be rebuilt by reading the log from further back.
+                        let file = self.path.display();
+                        tracing::warn!(%file, position, "a damaged producer snapshot is skipped");
+                        self.lsn = Lsn(lsn.get() + frame_len(size));
+                        self.proven = self.proven.max(head.durable);
+                        continue;
                     }
                     None => return Ok(Some(describe_bad_payload(partition))),
                 }
@@ -409,30 +417,39 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Returns the corrected payload if its only defect is one flipped bit in a batch. Whether it
-    /// was durable is irrelevant: keeping a complete frame is always safe.
-    fn undo_flip(&mut self, mut payload: Vec<u8>, head: &FrameHeader) -> Option<Vec<u8>> {
-        frame::partition_of(head.kind, &payload)?;
-        let flipped = flipped_bit::undo(&mut payload, head.payload_crc);
-        let at = flipped.filter(|at| *at >= frame::APPEND_PREFIX)?;
-        let mut batches = &payload[frame::APPEND_PREFIX..];
-        while !batches.is_empty() {
-            batches = &batches[batch::check(batches).ok()?.size..];
+    /// Returns the corrected payload if its only defect is one flipped bit. Whether it was durable
+    /// is irrelevant: keeping a complete frame is always safe.
+    fn undo_flip(
+        &mut self,
+        mut payload: Vec<u8>,
+        head: &FrameHeader,
+    ) -> Result<Option<Vec<u8>>, OpenError> {
+        let Some(at) = flipped_bit::undo(&mut payload, head.payload_crc) else {
+            return Ok(None);
+        };
+        let byte = self.position() + (FRAME_HEADER + at) as u64;
+        if frame::partition_of(head.kind, &payload).is_some() {
+            let mut batches = &payload[frame::APPEND_PREFIX..];
+            while let Ok(header) = batch::check(batches) {
+                batches = &batches[header.size..];
+            }
+            if !batches.is_empty() {
+                return Ok(None);
+            }
+            self.flipped.push(CorrectedFrame {
+                at: self.lsn,
+                payload: payload.as_slice().into(),
+            });
+        } else if payload.len() - at > UNCONFIRMED_BYTES {
+            // As a torn tail, it could take acknowledged frames of its group with it.
+            let reason = "a bit seems to be flipped in a large frame without batches".to_owned();
+            return match frame::is_redundant(head.kind) {
+                true => Ok(None),
+                false => Err(OpenError::corrupt(self.path, byte, reason)),
+            };
         }
-        let (file, byte) = (
-            self.path.display(),
-            self.position() + (FRAME_HEADER + at) as u64,
-        );
-        tracing::error!(
-            %file, byte,
-            "one bit of a record batch on disk was flipped: suspect the disk, or the memory; the \
-             batch is fetched again from the partition's leader, and until then it is not served"
-        );
-        self.flipped.push(CorrectedFrame {
-            at: self.lsn,
-            payload: payload.as_slice().into(),
-        });
-        Some(payload)
+        report_flip(self.path, byte);
+        Ok(Some(payload))
     }
 
     fn describe_bad_header(&mut self) -> Result<String, OpenError> {
@@ -511,6 +528,11 @@ impl<'a> Scan<'a> {
         }
         Ok(None)
     }
+}
+
+fn report_flip(file: &Path, byte: u64) {
+    let file = file.display();
+    tracing::error!(%file, byte, "one bit on disk was flipped: suspect the disk, or the memory");
 }
 
 fn describe_bad_payload(partition: Option<TopicPartition>) -> String {

@@ -47,11 +47,18 @@ pub(super) fn encode_header(base: Lsn, proves: bool) -> [u8; FILE_HEADER] {
 }
 
 /// Whether the header of the file at `base` proves that all earlier files were durable; `None` if
-/// the header is invalid.
+/// the header is invalid. The two valid ones differ in many bits, so one flipped bit is tolerated.
 pub(super) fn proves_durable(header: &[u8], base: Lsn) -> Option<bool> {
+    let flips = |right: [u8; FILE_HEADER]| -> u32 {
+        header
+            .iter()
+            .zip(right)
+            .map(|(is, was)| (is ^ was).count_ones())
+            .sum()
+    };
     [true, false]
         .into_iter()
-        .find(|proves| header == encode_header(base, *proves))
+        .find(|proves| header.len() == FILE_HEADER && flips(encode_header(base, *proves)) <= 1)
 }
 
 pub(super) fn file_name(base: Lsn) -> String {

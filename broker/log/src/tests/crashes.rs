@@ -517,3 +517,24 @@ fn recovery_syncs_the_unsynced_writes_of_a_killed_process() {
     // The write succeeds, and its sync fails.
     survives_a_restart_and_a_power_loss(|disk| disk.blow_fuse_after(2));
 }
+
+#[test]
+fn a_truncation_survives_a_power_loss_without_fsync() {
+    let disk = MemoryStorage::new();
+    let unsynced = || LogConfig {
+        durability: Durability::Replicated,
+        ..config(4096)
+    };
+    let (store, _) = open(&disk, unsynced()).unwrap();
+    take(&store, tp(1, 0))
+        .append(LeaderEpoch(1), &produced(&batch(0, 2, 10)))
+        .unwrap();
+    while store.commit_pending() {}
+    drop(store);
+    let (store, _) = open(&disk, unsynced()).unwrap();
+    let durable_end = || take(&open(&disk.copy(), unsynced()).unwrap().0, tp(1, 0)).written_end();
+    assert_eq!(durable_end(), Offset(2));
+    take(&store, tp(1, 0)).truncate(Offset(0)).unwrap();
+    while store.commit_pending() {}
+    assert_eq!(durable_end(), Offset(0));
+}

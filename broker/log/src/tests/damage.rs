@@ -248,11 +248,9 @@ fn two_flipped_bits_in_the_middle_are_refused() {
 proptest! {
     #![proptest_config(cases(256))]
 
-    /// A flipped bit never changes what is read. In a batch known to be durable, the leader's copy
-    /// repairs it. Elsewhere recovery fails, unless it may be a torn tail: in the last group of the
-    /// last file, without a clean shutdown.
+    /// A flipped bit never changes what is read, and never passes for a torn tail.
     #[test]
-    fn a_flipped_bit_is_mended_refused_or_cut_off(seed in any::<u64>(), clean in any::<bool>()) {
+    fn a_flipped_bit_loses_nothing(seed in any::<u64>(), clean in any::<bool>()) {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
         let disk = MemoryStorage::new();
         let models = written(&disk, rng.random_range(1..12), clean);
@@ -261,42 +259,18 @@ proptest! {
         let (path, size) = &files[at];
         let bit = rng.random_range(0..size * 8);
         disk.tamper(path, |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
-        let before = contents(&disk);
-        match open(&disk, config(4096)) {
-            Ok((store, _)) => {
-                let mut log = take(&store, tp(1, 0));
-                let whole = models.last().unwrap();
-                if log.is_damaged() {
-                    prop_assert_eq!(log.written_end().get(), whole.end);
-                    repair_from_models(&mut log, &store, &models);
-                    assert_like(&log, whole, 1000);
-                    drop((log, store));
-                    // The corrupt bytes are still on disk, but are no longer read.
-                    let store = healthy(&disk);
-                    let log = take(&store, tp(1, 0));
-                    prop_assert!(!log.is_damaged());
-                    assert_like(&log, whole, 1000);
-                } else if log.written_end().get() == whole.end {
-                    // A bit of padding, or of the header's unused bytes.
-                    assert_like(&log, whole, 1000);
-                } else {
-                    prop_assert!(!clean, "a clean stop vouches for everything");
-                    prop_assert_eq!(at, files.len() - 1);
-                    assert_like(&log, &models[models.len() - 2], 1000);
-                    let torn = store.torn_tail().unwrap();
-                    prop_assert_eq!(&torn.file, path);
-                    prop_assert!(torn.position <= bit as u64 / 8);
-                }
-            }
-            Err(OpenError::Corrupt { file, position, reason }) => {
-                prop_assert_eq!(file, path.display().to_string());
-                prop_assert!(position <= bit as u64 / 8);
-                let of_records = reason.contains("payload");
-                prop_assert!(!of_records || reason.contains("records of partition"), "{reason}");
-                prop_assert_eq!(contents(&disk), before, "nothing was changed");
-            }
-            Err(error) => panic!("{error}"),
+        let store = healthy(&disk);
+        let mut log = take(&store, tp(1, 0));
+        if log.is_damaged() {
+            repair_from_models(&mut log, &store, &models);
         }
+        assert_like(&log, models.last().unwrap(), 1000);
+        drop((log, store));
+        // The corrupt bytes are still on disk, but are no longer read.
+        let store = healthy(&disk);
+        let log = take(&store, tp(1, 0));
+        prop_assert!(!log.is_damaged());
+        assert_like(&log, models.last().unwrap(), 1000);
     }
 
     /// A shortened file is accepted only if nothing proves that more was durable.
@@ -551,7 +525,7 @@ fn a_corrupt_producer_snapshot_is_skipped() {
     let (path, _) = wal_files(&disk).remove(0);
     disk.tamper(&path, |bytes| {
         let at = bytes.windows(note.len()).position(|part| part == note);
-        bytes[at.expect("it is there")] ^= 0x10;
+        bytes[at.expect("it is there")] ^= 0x11;
     });
     let store = healthy(&disk);
     let log = take(&store, tp(1, 0));
