@@ -118,7 +118,7 @@ fn validate(fetch: &PartitionFetch, view: &PartitionView) -> Result<(), FetchRes
             isolation,
         } => {
             view.check_leader(epoch).map_err(refuse)?;
-            if let Err(error) = view.check_isolation(isolation) {
+            if let Err(error) = view.check_isolation_at(isolation, fetch.offset) {
                 // This makes the partition try again to rebuild its producer state.
                 fetch.partition.damaged_at(view.end());
                 return Err(refuse(error));

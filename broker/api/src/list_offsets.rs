@@ -120,7 +120,7 @@ fn find(
 ) -> Result<Option<FoundOffset>, ResponseError> {
     let bound = view.bound(isolation);
     let stale = || match view.is_hw_stale() {
-        false => Ok(()),
+        false => view.check_isolation_at(isolation, view.end()),
         true if version >= 5 => Err(ResponseError::OffsetNotAvailable),
         true => Err(ResponseError::LeaderNotAvailable),
     };

@@ -202,13 +202,17 @@ impl PartitionLog {
     fn forget_derived_from(&mut self, from: Offset, is_copy: bool) -> Result<(), AppendError> {
         let mut checkpoint = self.cleaner_checkpoint().clone();
         if !is_copy || checkpoint.cleaned() > Offset::ZERO {
-            self.note_producers(self.log_start(), self.state.producers.clone())?;
+            self.forget_producer_snapshot()?;
         }
         checkpoint.redo_from(from);
         match checkpoint == *self.cleaner_checkpoint() {
             true => Ok(()),
             false => self.store_cleaner_checkpoint(checkpoint),
         }
+    }
+
+    fn forget_producer_snapshot(&mut self) -> Result<(), AppendError> {
+        self.note_producers(self.log_start(), self.state.producers.clone())
     }
 
     /// Rewrites the corrupt batches that recovery could correct. This is the only repair available
@@ -250,6 +254,12 @@ impl PartitionLog {
     /// Replaces `extent`, or a prefix of it, with an exact copy.
     fn replace(&mut self, extent: &Extent, batches: &[u8]) -> Result<(), AppendError> {
         self.page_in_above(extent)?;
+        // Earlier releases derived snapshots from unverified headers. Without a snapshot the whole
+        // log must be reread, so it stays if the headers were right.
+        let damaged = self.snapshot().bytes_of(extent, batches.len());
+        if !damaged.is_ok_and(|(bytes, _)| batch::headers(&bytes).eq(batch::headers(batches))) {
+            self.forget_producer_snapshot()?;
+        }
         let queued = self.enqueue_batches(Payload::moved(self.tp, batches), false)?;
         self.state.moved(queued.at, batches, Some(&queued.cached));
         Ok(())

@@ -381,6 +381,9 @@ impl PartitionLog {
         };
         let mut end = extent.base;
         for header in self.snapshot().headers_of(extent.clone()) {
+            if end == to {
+                break;
+            }
             let header = header?;
             if header.next_offset() > to {
                 break;

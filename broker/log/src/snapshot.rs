@@ -10,7 +10,7 @@ use std::sync::Arc;
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{EpochEnd, LeaderEpoch, Lsn, Offset, TopicPartition};
 use broker_records::batch;
-use broker_records::batch::{BatchHeader, HEADER_LEN};
+use broker_records::batch::BatchHeader;
 use broker_records::compaction::Gap;
 use bytes::{Bytes, BytesMut};
 
@@ -377,7 +377,7 @@ impl LogSnapshot {
     }
 
     /// Iterates over batch headers, starting with the batch that contains `from`, to rebuild
-    /// producer state. Reads 61 bytes per batch and does not check CRCs.
+    /// producer state. Each is verified; an error stands for the rest of its extent.
     pub fn headers(
         &self,
         from: Offset,
@@ -402,12 +402,26 @@ impl LogSnapshot {
         self.state.index.bytes()
     }
 
-    pub(super) const fn headers_of(&self, extent: Extent) -> HeadersOf<'_> {
-        HeadersOf {
-            snapshot: self,
-            extent,
-            at: 0,
-        }
+    /// The verified batch headers of one extent, up to the first error.
+    pub(super) fn headers_of(
+        &self,
+        extent: Extent,
+    ) -> impl Iterator<Item = Result<BatchHeader, ReadError>> {
+        let mut left = Some(self.bytes_of(&extent, extent.len as usize));
+        let (mut lsn, mut expected) = (extent.lsn, extent.base);
+        std::iter::from_fn(move || {
+            Some(left.take()?.and_then(|(bytes, from_disk)| {
+                let header = match from_disk {
+                    true => self.check_stored(&bytes, expected),
+                    false => Ok(BatchHeader::parse(&bytes).expect("memory holds whole batches")),
+                };
+                let header = header.map_err(|reason| self.files.corrupt(lsn, reason))?;
+                (lsn, expected) = (Lsn(lsn.get() + header.size as u64), header.next_offset());
+                left = (header.size < bytes.len())
+                    .then(|| Ok((bytes.slice(header.size..), from_disk)));
+                Ok(header)
+            }))
+        })
     }
 }
 
@@ -429,58 +443,5 @@ impl<'a> Run<'a> {
 
     fn adjoins(&self, later: &Extent) -> bool {
         later.lsn.get() == self.first.lsn.get() + self.len as u64 && !later.is_lost()
-    }
-}
-
-/// The batch headers of one extent, from memory or 61 bytes at a time from its file.
-pub(super) struct HeadersOf<'a> {
-    snapshot: &'a LogSnapshot,
-    extent: Extent,
-    at: u64,
-}
-
-impl HeadersOf<'_> {
-    fn read_one(&self) -> Result<BatchHeader, ReadError> {
-        let lsn = Lsn(self.extent.lsn.get() + self.at);
-        let mut bytes = [0; HEADER_LEN];
-        if self.extent.is_lost() {
-            self.snapshot.bytes_of(&self.extent, 0)?;
-        }
-        match self.extent.cached.as_ref().and_then(|cached| cached.get()) {
-            Some(batches) => {
-                let at = self.extent.cached_at as usize + self.at as usize;
-                bytes.copy_from_slice(&batches[at..at + HEADER_LEN]);
-            }
-            None => self.snapshot.files.read(lsn, &mut bytes)?,
-        }
-        let parsed = BatchHeader::parse(&bytes).map_err(|error| error.to_string());
-        let left = u64::from(self.extent.len) - self.at;
-        let fits = |header: &BatchHeader| header.size as u64 <= left;
-        let within = |header: &BatchHeader| {
-            header.base_offset >= self.extent.base && header.next_offset() <= self.extent.next
-        };
-        match parsed {
-            Ok(header) if fits(&header) && within(&header) => Ok(header),
-            Ok(_) => Err("it is not the batch that was written there".to_owned()),
-            Err(reason) => Err(reason),
-        }
-        .map_err(|reason| self.snapshot.files.corrupt(lsn, reason))
-    }
-}
-
-impl Iterator for HeadersOf<'_> {
-    type Item = Result<BatchHeader, ReadError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let len = u64::from(self.extent.len).max(1);
-        if self.at >= len {
-            return None;
-        }
-        let item = self.read_one();
-        self.at = match &item {
-            Ok(header) => self.at + header.size as u64,
-            Err(_) => len,
-        };
-        Some(item)
     }
 }

@@ -75,7 +75,7 @@ pub(super) struct Actor {
     producers: Option<Producers>,
     /// When to retry reading the producer state, on the core's clock.
     retry_rebuild_at: Duration,
-    /// The first offset whose read fails with an IO error, and since when.
+    /// The first offset that cannot be read, and since when.
     unreadable: Option<(Offset, Duration)>,
     /// A request to hand the leadership over is in flight.
     handing_over: Arc<AtomicBool>,
@@ -283,8 +283,7 @@ impl Actor {
             }
             Message::Tick => {
                 self.recover();
-                self.repair_as_leader();
-                self.retry_partial_producers();
+                self.retry_damaged();
                 let effects = self.core.tick(&self.log, now);
                 self.apply_effects(effects);
                 self.produces.retain(|waiting| !waiting.reply.is_closed());
@@ -417,7 +416,7 @@ impl Actor {
         let batch = batch.map_err(|failure| (failure.error, failure.message))?;
         let appended = self.log.append(epoch, batch).map_err(append_error)?;
         if let Some(producers) = &mut self.producers {
-            producers.fold_transactional(header, appended.base_offset);
+            producers.fold_batch(header, appended.base_offset);
             if let Some(Ok(number)) = verified {
                 producers.note_verified(header.producer_id, number);
             }
@@ -588,7 +587,8 @@ impl Actor {
         let transactions = self.producers.as_ref().map(Producers::transactions);
         let view = view_of(shared, core, log, starts, alarms, visible_hw)
             .with_transactions(transactions, &before)
-            .with_repeated_fetches(repeated);
+            .with_repeated_fetches(repeated)
+            .with_damage(log.is_damaged());
         let view = view.with_cleaning(self.cleaning_view());
         let bugs = self.shared.settings.bugs;
         let same_leadership = before.is_leader() && view.is_leader() && before.epoch == view.epoch;

@@ -22,8 +22,12 @@ use tokio::time::Instant;
 use super::*;
 use crate::partition::Inbox;
 
+#[path = "actor/damage_proptest.rs"]
+mod any_damage;
 #[path = "actor/compaction_test.rs"]
 mod compaction;
+#[path = "actor/damage_test.rs"]
+mod damage;
 #[path = "../../replication/src/fixtures_test.rs"]
 mod fixtures;
 #[path = "actor/transactions_test.rs"]
@@ -42,6 +46,10 @@ const A_MINUTE: Duration = Duration::from_secs(60);
 
 /// Starts broker 1 on the content of `store`.
 fn bench_on(store: LogStore, bugs: BugSet) -> Bench {
+    bench_of(1, store, bugs)
+}
+
+fn bench_of(broker: i32, store: LogStore, bugs: BugSet) -> Bench {
     let tp = TopicPartition {
         topic: TopicId(uuid::Uuid::from_u128(1)),
         partition: 0,
@@ -49,7 +57,7 @@ fn bench_on(store: LogStore, bugs: BugSet) -> Bench {
     let settings = Settings {
         bugs,
         durability: Durability::Fsync,
-        ..settings(1)
+        ..settings(broker)
     };
     let (proposals, _) = mpsc::channel(1);
     let (_, image) = broker_meta::latest::channel(Arc::default());
@@ -219,6 +227,14 @@ impl Bench {
             taken,
         }]);
         self.commit();
+    }
+
+    /// Rebuilds the producer state as if the damage had lasted for a minute.
+    fn give_up_unreadable(&mut self) {
+        self.actor.rebuild_producers();
+        self.actor.unreadable = self.actor.unreadable.map(|(at, _)| (at, Duration::ZERO));
+        self.actor.rebuild_producers();
+        self.turn(Vec::new());
     }
 
     fn end(&self) -> i64 {
@@ -522,6 +538,7 @@ fn producer_state_survives_a_commit_and_deletion_in_one_response() {
 #[test]
 fn producer_state_of_a_damaged_log_is_not_snapshotted() {
     let mut bench = damaged();
+    bench.give_up_unreadable();
     let known = bench.actor.producers.as_mut().expect("the rest was read");
     known.commit(Offset(6));
     assert!(!known.is_snapshot_due(Offset(6), true));

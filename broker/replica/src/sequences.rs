@@ -8,7 +8,7 @@ use broker_base::types::{Offset, ProducerId, TransactionNumber};
 use broker_log::{LogSnapshot, ReadError};
 use broker_records::batch;
 use broker_records::batch::BatchHeader;
-use broker_records::marker::{MARKER_SIZE, Marker};
+use broker_records::marker::Marker;
 use broker_replication::producers::{AppendedBatch, ProducerStates, SequencedBatch, Verdict};
 use broker_txn::Outcome;
 use bytes::{Buf, BufMut, Bytes};
@@ -40,6 +40,8 @@ pub(super) fn sequenced(header: &BatchHeader) -> Option<SequencedBatch> {
 /// Minimum batches between producer snapshots. The interval grows with the number of producers and
 /// of aborted transactions, so that snapshots stay a small part of the log.
 const SNAPSHOT_INTERVAL: usize = 1024;
+/// A rebuild verifies whole batches, so this many bytes count as one more batch.
+const BYTES_PER_BATCH: usize = 4096;
 
 /// A partition's producer state (invariant I19: a fold over the log).
 ///
@@ -49,6 +51,8 @@ const SNAPSHOT_INTERVAL: usize = 1024;
 pub(super) struct Producers {
     newest: ProducerStates,
     committed: ProducerStates,
+    /// The offset that `committed` has reached. A new leader's high watermark may be lower.
+    committed_to: Offset,
     /// Batches that are in `newest` but not in `committed`, in log order.
     uncommitted: VecDeque<(SequencedBatch, Offset)>,
     /// Batches since the last snapshot, all of which a rebuild must read. Idempotent ones count
@@ -70,6 +74,7 @@ impl Producers {
         Self {
             newest: known.clone(),
             committed: known,
+            committed_to: Offset::ZERO,
             uncommitted: VecDeque::new(),
             unwritten: 0,
             written_at: Offset::ZERO,
@@ -95,8 +100,8 @@ impl Producers {
     /// Rebuilds the state from the last snapshot and the log after it. Offsets below `hw` are
     /// committed.
     ///
-    /// Corrupt batches are skipped, as are those with IO errors if `lost` is set. Their producers
-    /// may then be forgotten. Also returns the skipped offsets.
+    /// Unreadable batches are skipped if `lost` is set. Their producers may then be forgotten. Also
+    /// returns the skipped offsets.
     ///
     /// # Errors
     /// The log is temporarily unreadable at the returned offset. Continuing could accept
@@ -116,21 +121,21 @@ impl Producers {
                 Self::of(ProducerStates::for_log_starting_at(start), bugs),
             )
         });
-        producers.written_at = from;
+        (producers.written_at, producers.committed_to) = (from, from);
         if from < log.cleaner_checkpoint().cleaned_everywhere() {
             // Their markers may have expired. A replay reopens those that still need one.
             producers.transactions.forget_open();
         }
         let (mut at, mut damaged) = (from, Vec::new());
         for header in log.headers(from) {
-            match header.and_then(|header| Ok((header, producers.read_marker(log, &header)?))) {
+            match header.and_then(|header| Ok((header, Self::read_marker(log, &header)?))) {
                 Ok((header, marker)) => {
                     producers.fold(&header, marker);
                     at = header.next_offset();
                 }
                 Err(error) => {
-                    let gone = matches!(error, ReadError::Corrupt { .. })
-                        || (lost && matches!(error, ReadError::Io { .. }));
+                    let gone =
+                        lost && matches!(error, ReadError::Corrupt { .. } | ReadError::Io { .. });
                     if !gone {
                         return Err((at, error));
                     }
@@ -142,7 +147,7 @@ impl Producers {
                     producers.uncommitted.clear();
                     producers.newest.forget();
                     producers.committed.forget();
-                    producers.transactions.skip_unreadable();
+                    producers.transactions.skip_unreadable(at);
                     producers.partial = true;
                 }
             }
@@ -155,24 +160,9 @@ impl Producers {
         Ok((producers, damaged))
     }
 
-    /// Reads the marker that has `header`, if it is one. Headers are read without their CRC, so
-    /// this also verifies a batch that would open a transaction, or be a marker but for one flipped
-    /// bit.
-    fn read_marker(
-        &self,
-        log: &LogSnapshot,
-        header: &BatchHeader,
-    ) -> Result<Option<Marker>, ReadError> {
-        let opens = || {
-            !self
-                .transactions
-                .newest()
-                .open()
-                .contains_key(&header.producer_id)
-        };
-        let is_decisive = header.is_control()
-            || header.is_transactional() && (header.size == MARKER_SIZE || opens());
-        if !is_decisive {
+    /// Reads the marker that has `header`, if it is one.
+    fn read_marker(log: &LogSnapshot, header: &BatchHeader) -> Result<Option<Marker>, ReadError> {
+        if !header.is_control() {
             return Ok(None);
         }
         let from = header.base_offset.max(log.log_start());
@@ -231,8 +221,9 @@ impl Producers {
         self.uncommitted.push_back((*batch, base_offset));
     }
 
-    /// Records that the batch at `base_offset` is part of a transaction, if it is.
-    pub fn fold_transactional(&mut self, header: &BatchHeader, base_offset: Offset) {
+    /// Records the size of the batch at `base_offset`, and its transaction if it has one.
+    pub fn fold_batch(&mut self, header: &BatchHeader, base_offset: Offset) {
+        self.unwritten += header.size / BYTES_PER_BATCH;
         if header.is_transactional() {
             self.transactions
                 .fold(Entry::Records(header.producer()), base_offset);
@@ -272,7 +263,7 @@ impl Producers {
         if let Some(marker) = marker {
             return self.fold_marker(&marker, header.base_offset);
         }
-        self.fold_transactional(header, header.base_offset);
+        self.fold_batch(header, header.base_offset);
         match sequenced(header) {
             Some(batch) => {
                 self.newest.fold(&batch, header.base_offset);
@@ -284,6 +275,7 @@ impl Producers {
 
     /// Advances the committed state to `hw`.
     pub fn commit(&mut self, hw: Offset) {
+        self.committed_to = self.committed_to.max(hw);
         self.transactions.commit(hw);
         while let Some((batch, base_offset)) = self.uncommitted.front()
             && end_of(batch, *base_offset) <= hw
@@ -302,6 +294,7 @@ impl Producers {
         }
         self.uncommitted
             .retain(|(batch, base_offset)| end_of(batch, *base_offset) <= to);
+        self.committed_to = self.committed_to.min(to);
         self.newest = self.committed.clone();
         for (batch, base_offset) in &self.uncommitted {
             self.newest.fold(batch, *base_offset);
@@ -342,7 +335,12 @@ impl Producers {
         let aborted = self.transactions.aborted().len();
         let enough = SNAPSHOT_INTERVAL.max(8 * self.committed.len()).max(aborted);
         let many = self.unwritten >= if force { 1 } else { enough };
-        many && !self.partial && hw > self.written_at
+        many && self.may_store_at(hw) && hw > self.written_at
+    }
+
+    /// A state that is ahead of `hw` no longer knows which transactions were open there.
+    pub fn may_store_at(&self, hw: Offset) -> bool {
+        !self.partial && hw >= self.committed_to
     }
 
     /// Whether part of the log was unreadable, so that producers may be missing.

@@ -26,7 +26,7 @@ pub(super) struct Transactions {
     aborted: AbortedIndex,
     /// Entries that are in `newest` but not in `committed`, with their base offsets.
     uncommitted: VecDeque<(Entry, Offset)>,
-    /// The first offset of a transaction whose marker may be among unreadable batches.
+    /// From here on, transactions may begin or end among unreadable batches.
     in_doubt: Option<Offset>,
 }
 
@@ -98,10 +98,15 @@ impl Transactions {
         self.newest.note_verified(id, number);
     }
 
-    /// Records that some batches could not be read. A transaction that begins among them is safe,
-    /// because no consumer can read them either.
-    pub fn skip_unreadable(&mut self) {
-        self.in_doubt = self.in_doubt.or(self.newest.first_unstable_offset());
+    /// Records that batches from `at` on could not be read. They may be readable a moment later,
+    /// and belong to an aborted transaction.
+    pub fn skip_unreadable(&mut self, at: Offset) {
+        self.in_doubt
+            .get_or_insert(self.newest.first_unstable_offset().unwrap_or(at));
+    }
+
+    pub fn in_doubt(&self) -> Option<Offset> {
+        self.in_doubt
     }
 
     /// Advances the committed state to `hw`.

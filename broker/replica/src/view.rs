@@ -87,6 +87,9 @@ pub struct PartitionView {
     lso: Offset,
     /// `None` while the producer state cannot be rebuilt.
     aborted: Option<AbortedIndex>,
+    /// From here on, damage hides which transactions were aborted.
+    in_doubt: Option<Offset>,
+    is_damaged: bool,
     cleaning: Option<CleaningView>,
     log: LogSnapshot,
     /// Set while this replica leads.
@@ -135,6 +138,8 @@ impl PartitionView {
             visible_hw: parts.visible_hw,
             lso: parts.hw,
             aborted: None,
+            in_doubt: None,
+            is_damaged: false,
             cleaning: None,
             log: parts.log,
             repeated: None,
@@ -151,11 +156,22 @@ impl PartitionView {
     pub(crate) fn with_transactions(mut self, known: Option<&Transactions>, before: &Self) -> Self {
         let unstable = known.and_then(Transactions::first_unstable_offset);
         self.lso = unstable.map_or(self.hw, |first| first.max(self.log_start()).min(self.hw));
+        self.in_doubt = known.and_then(Transactions::in_doubt);
         self.aborted = known.map(|known| known.aborted().clone());
         if self.bugs.has(SeededBug::AbortedListLags) && self.lso > before.lso {
             self.aborted = before.aborted.clone().or(self.aborted);
         }
         self
+    }
+
+    pub(crate) fn with_damage(self, is_damaged: bool) -> Self {
+        Self { is_damaged, ..self }
+    }
+
+    /// Whether some of this replica's records cannot be read.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
     }
 
     pub(crate) fn with_repeated_fetches(self, repeated: Option<Arc<RepeatedFetches>>) -> Self {
@@ -222,6 +238,22 @@ impl PartitionView {
         match isolation == Isolation::ReadCommitted && self.aborted.is_none() {
             true => Err(ResponseError::KafkaStorageError),
             false => Ok(()),
+        }
+    }
+
+    /// [`Self::check_isolation`] for a read at `offset`.
+    ///
+    /// # Errors
+    /// Also where damage holds the last stable offset back, which must not pass for the log's end.
+    pub fn check_isolation_at(
+        &self,
+        isolation: Isolation,
+        offset: Offset,
+    ) -> Result<(), ResponseError> {
+        let is_in_doubt = self.in_doubt.is_some_and(|from| from <= offset);
+        match isolation == Isolation::ReadCommitted && is_in_doubt {
+            true => Err(ResponseError::KafkaStorageError),
+            false => self.check_isolation(isolation),
         }
     }
 

@@ -177,6 +177,16 @@ const PARTITION_GAUGES: &[PartitionGauge] = &[
         |view| i64::from(view.epoch.get()),
     ),
     (
+        "broker_partition_damaged",
+        "1 while this replica has records that cannot be read",
+        |view| i64::from(view.is_damaged()),
+    ),
+    (
+        "broker_partition_offline",
+        "1 while the partition has no leader",
+        |view| i64::from(view.leader.is_none()),
+    ),
+    (
         "broker_partition_is_leader",
         "1 where this broker leads",
         |view| i64::from(view.is_leader()),

@@ -28,6 +28,9 @@ use crate::admin::bounded::{BoundedListener, Caller};
 use crate::admin::exposition::{Exposition, Sources};
 use crate::net::{self, TcpListener};
 
+const UNAVAILABLE: &str = "unavailable";
+const PARTITIONS_LISTED: usize = 20;
+
 /// State shared by the handlers.
 struct Shared {
     sources: Arc<Sources>,
@@ -37,11 +40,11 @@ struct Shared {
 /// The response of `/healthz`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Health {
-    /// `ok` or `unavailable`.
+    /// `ok`, `degraded` if some partitions are damaged or offline, or `unavailable`.
     pub status: &'static str,
     /// This broker's id.
     pub broker: i32,
-    /// Why it is unavailable; empty when it is ok.
+    /// Why it is not ok.
     pub why: Vec<String>,
 }
 
@@ -119,8 +122,29 @@ pub fn health(sources: &Sources) -> Health {
     if sources.store.disk_is_full() {
         why.push("the log cannot be written: the disk is full".to_owned());
     }
+    let is_available = why.is_empty();
+    let routing = sources.context.replicas.routing();
+    let mut troubles = routing.partitions().flat_map(|partition| {
+        let (topic, tp) = (partition.topic(), partition.tp());
+        let damage = partition.view().is_damaged().then(|| {
+            format!(
+                "{topic}-{} has records that cannot be read: they are fetched from another \
+                 replica, or else fail until they are deleted",
+                tp.partition
+            )
+        });
+        damage.into_iter().chain(image.why_offline(tp))
+    });
+    why.extend(troubles.by_ref().take(PARTITIONS_LISTED));
+    if let more @ 1.. = troubles.count() {
+        why.push(format!("and {more} more: see /metrics"));
+    }
     Health {
-        status: if why.is_empty() { "ok" } else { "unavailable" },
+        status: match (is_available, why.is_empty()) {
+            (false, _) => UNAVAILABLE,
+            (true, false) => "degraded",
+            (true, true) => "ok",
+        },
         broker: id.get(),
         why,
     }
@@ -128,7 +152,8 @@ pub fn health(sources: &Sources) -> Health {
 
 async fn healthz(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
     let health = health(&shared.sources);
-    let status = match health.why.is_empty() {
+    // A degraded broker serves its other partitions, and a restart would not help.
+    let status = match health.status != UNAVAILABLE {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
     };

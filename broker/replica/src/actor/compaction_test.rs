@@ -27,7 +27,7 @@ const SEGMENTS: Retention = Retention {
 type Writer = Option<(i64, i32, bool)>;
 
 /// A batch of records such as `a=1`, and tombstones such as `a`, all written at time 1000.
-fn keyed(records: &str, writer: Writer, compression: Compression) -> ProducedBatch {
+pub(super) fn keyed(records: &str, writer: Writer, compression: Compression) -> ProducedBatch {
     let (producer_id, sequence, transactional) = writer.unwrap_or((-1, -1, false));
     let record = |(text, at): (&str, i32)| {
         let (key, value) = text
@@ -61,20 +61,20 @@ fn keyed(records: &str, writer: Writer, compression: Compression) -> ProducedBat
     batch.with_codec(codec, &batch.bytes()[61..])
 }
 
-fn leading_on(disk: &MemoryStorage, bugs: BugSet) -> Bench {
+pub(super) fn leading_on(disk: &MemoryStorage, bugs: BugSet) -> Bench {
     let mut bench = started(disk, bugs);
     bench.store.enable_compaction();
     bench.image(meta(1, 1, 1, &[1, 2]));
     bench
 }
 
-fn compacting(bugs: BugSet) -> Bench {
+pub(super) fn compacting(bugs: BugSet) -> Bench {
     leading_on(&MemoryStorage::new(), bugs)
 }
 
 impl Bench {
     /// Appends a batch without replicating it.
-    fn write_batch(&mut self, batch: &ProducedBatch) -> PendingResponse {
+    pub(super) fn write_batch(&mut self, batch: &ProducedBatch) -> PendingResponse {
         let (reply, response) = oneshot::channel();
         let number = TransactionNumber(self.end());
         let verified = batch.header().is_transactional().then_some(Ok(number));
@@ -84,19 +84,19 @@ impl Bench {
     }
 
     /// Appends and replicates the batches, which commas separate.
-    fn write(&mut self, batches: &str, writer: Writer) {
+    pub(super) fn write(&mut self, batches: &str, writer: Writer) {
         for records in batches.split(", ") {
             self.write_batch(&keyed(records, writer, Compression::None));
         }
         self.catch_up();
     }
 
-    fn catch_up(&mut self) {
+    pub(super) fn catch_up(&mut self) {
         self.commit();
         self.fetched(self.actor.core.epoch().get(), self.end());
     }
 
-    fn end_transaction(&mut self, producer: i64, committed: bool) {
+    pub(super) fn end_transaction(&mut self, producer: i64, committed: bool) {
         let (producer, number) = (ProducerIdAndEpoch::new(producer, 0), self.end());
         let number = Some(TransactionNumber(number));
         let marker = Marker::new(producer, committed, LeaderEpoch(0), number);
@@ -106,7 +106,10 @@ impl Bench {
         self.catch_up();
     }
 
-    fn ask<T>(&mut self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+    pub(super) fn ask<T>(
+        &mut self,
+        request: impl FnOnce(oneshot::Sender<T>) -> Request,
+    ) -> Option<T> {
         let (reply, mut response) = oneshot::channel();
         self.turn(vec![Message::Compaction(CompactionRequest(request(reply)))]);
         response.try_recv().ok()
@@ -141,7 +144,7 @@ impl Bench {
     }
 
     /// Cleans as far as it may at `now`.
-    fn clean(&mut self, now: i64) {
+    pub(super) fn clean(&mut self, now: i64) {
         let pass = self.begin_pass(self.end(), now, u64::MAX);
         assert!(self.finish_pass(pass));
     }
@@ -179,7 +182,7 @@ impl Bench {
     }
 
     /// The log's records as `offset:key=value`, and its markers as `offset:commit`.
-    fn content(&self) -> String {
+    pub(super) fn content(&self) -> String {
         let bytes = self.read(self.actor.log.log_start().get(), Isolation::Replica);
         let (mut at, mut all) = (0, Vec::new());
         for header in headers(&bytes).map(Result::unwrap) {
@@ -204,7 +207,7 @@ impl Bench {
     }
 
     /// Fetches the leader's log as broker 2 would send it, and then its high watermark.
-    fn fetch_from(&mut self, leader: &Bench) {
+    pub(super) fn fetch_from(&mut self, leader: &Bench) {
         let from = self.actor.log.fetch_position().0;
         let records = leader.read(from.get(), Isolation::Replica);
         let first = headers(&records).next().unwrap().unwrap();
@@ -234,7 +237,7 @@ impl Bench {
     }
 }
 
-fn following_on(disk: &MemoryStorage) -> Bench {
+pub(super) fn following_on(disk: &MemoryStorage) -> Bench {
     let mut bench = started(disk, BugSet::NONE);
     bench.store.enable_compaction();
     bench.image(meta(2, 2, 2, &[1, 2]));

@@ -73,7 +73,10 @@ impl Actor {
     pub(super) fn truncate(&mut self, to: Offset) -> Result<(), AppendError> {
         let end = self.log.written_end();
         info!(partition = %self.tp, %to, %end, "truncating what the leader does not have");
-        let to = self.log.truncate(to)?;
+        let to = self
+            .log
+            .truncate(to)
+            .inspect_err(|_| self.note_damage(to))?;
         let known = self.producers.as_mut();
         if !known.is_some_and(|known| known.truncate(to)) {
             self.rebuild_producers();

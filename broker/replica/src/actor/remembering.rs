@@ -48,13 +48,15 @@ impl Actor {
                 Some(producers)
             }
             Err((at, error)) => {
-                warn!(
-                    partition = %self.tp, %error,
-                    "the log does not say now who has written what: until it does, idempotent \
-                     producers are told to try again"
-                );
                 let same = refused.filter(|(offset, _)| *offset == at);
-                let refused = matches!(error, ReadError::Io { .. });
+                if same.is_none() {
+                    warn!(
+                        partition = %self.tp, %error,
+                        "the producer state cannot be rebuilt: until it can, idempotent producers \
+                         and consumers of committed transactions are told to retry"
+                    );
+                }
+                let refused = matches!(error, ReadError::Io { .. } | ReadError::Corrupt { .. });
                 self.unreadable = refused.then(|| same.unwrap_or((at, now)));
                 self.retry_rebuild_at = now + REBUILD_BACKOFF;
                 self.note_damage(at);
@@ -69,20 +71,10 @@ impl Actor {
         self.producers = Some(Producers::of(empty, self.bugs()));
     }
 
-    /// Rebuilds partial producer state once the damage behind it is truncated or deleted.
+    /// Rebuilds missing or partial producer state once the damage behind it is gone.
     pub(super) fn rebuild_partial_producers(&mut self) {
-        let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
-        if partial && !self.log.is_damaged() {
+        if self.is_impaired() && !self.log.is_damaged() {
             self.rebuild_producers();
-        }
-    }
-
-    /// Like [`Self::rebuild_partial_producers`], for a transient read error, and with a backoff.
-    pub(super) fn retry_partial_producers(&mut self) {
-        let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
-        if partial && self.now() >= self.retry_rebuild_at {
-            self.retry_rebuild_at = self.now() + REBUILD_BACKOFF;
-            self.rebuild_partial_producers();
         }
     }
 
@@ -101,6 +93,7 @@ impl Actor {
         };
         let mut folded = producers.end() <= end;
         if cfg!(any(debug_assertions, feature = "simulation"))
+            && !producers.is_partial()
             && let Ok((fold, _)) = Producers::read(&log, hw, bugs, false)
         {
             folded &= producers.agrees_with(&fold);

@@ -59,9 +59,19 @@ impl Actor {
     /// Repaired batches can be read at once, so their aborted transactions must be known first. A
     /// long repair rereads the log only at its end, or when the state is needed.
     fn reread_producers(&mut self) {
-        self.producers = None;
+        (self.producers, self.unreadable) = (None, None);
         if !self.log.is_damaged() || self.core.as_leader().is_some() {
             self.rebuild_producers();
+        }
+    }
+
+    /// Tries what was unreadable again, since the error may have passed.
+    pub(super) fn retry_damaged(&mut self) {
+        if self.core.as_leader().is_some() && self.log.is_damaged() {
+            self.repair_as_leader();
+        } else if self.is_impaired() {
+            self.log.recheck_damage();
+            self.rebuild_partial_producers();
         }
     }
 

@@ -56,7 +56,7 @@ impl Bench {
     }
 
     /// The last stable offset, and the first offsets of the aborted transactions below it.
-    fn stable(&self) -> (i64, Vec<i64>) {
+    pub(super) fn stable(&self) -> (i64, Vec<i64>) {
         let view = self.actor.published.load();
         let aborted = view.bound(ReadCommitted).aborted(Offset(0), view.lso());
         (
@@ -158,8 +158,7 @@ fn a_damaged_marker_holds_the_last_stable_offset_back() {
         let key = bytes.windows(6).position(|it| it == [8, 0, 0, 0, 0, 28]);
         bytes[key.unwrap() + 4] ^= 1;
     });
-    bench.actor.rebuild_producers();
-    bench.turn(Vec::new());
+    bench.give_up_unreadable();
     assert_eq!(bench.stable(), (0, vec![]));
 }
 
