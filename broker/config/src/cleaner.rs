@@ -38,8 +38,9 @@ impl Default for CleanerConfig {
 pub(crate) const BACKOFF: &str = "log.cleaner.backoff.ms";
 pub(crate) const DEDUPE_BUFFER: &str = "log.cleaner.dedupe.buffer.size";
 pub(crate) const IO_MAX: &str = "log.cleaner.io.max.bytes.per.second";
+pub(crate) const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
 
-/// The cleaner's own settings that can be altered at runtime.
+/// The settings for cleaning up records and producers that can be altered at runtime.
 pub static CLEANER_SETTINGS: &[TopicSetting] = &[
     TopicSetting {
         name: BACKOFF,
@@ -64,5 +65,13 @@ pub static CLEANER_SETTINGS: &[TopicSetting] = &[
         kafka_default: "1.7976931348623157E308",
         help: "The log cleaner reads and writes at most this much in a second",
         allowed: Allowed::Whole(1, i64::MAX),
+    },
+    TopicSetting {
+        name: PRODUCER_EXPIRATION,
+        broker_name: Some(PRODUCER_EXPIRATION),
+        kind: Kind::Int,
+        kafka_default: "86400000",
+        help: "How long a partition remembers an idle producer",
+        allowed: Allowed::Whole(1, i32::MAX as i64),
     },
 ];

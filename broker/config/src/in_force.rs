@@ -189,6 +189,14 @@ impl<'a> EffectiveConfig<'a> {
         }
     }
 
+    /// Returns `producer.id.expiration.ms` on this broker.
+    #[must_use]
+    pub fn producer_id_expiration(&self) -> Duration {
+        let altered = self.altered(cleaner::PRODUCER_EXPIRATION).next();
+        let altered = altered.and_then(|layer| layer.value.parse().ok());
+        altered.map_or(self.config.producer_id_expiration, Duration::from_millis)
+    }
+
     /// Returns the topic's record validation settings.
     #[must_use]
     pub fn admission(&self) -> Admission {

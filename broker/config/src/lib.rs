@@ -86,6 +86,10 @@ pub struct BrokerConfig {
     pub log_retention_ms: i64,
     /// `log.retention.check.interval.ms`.
     pub log_retention_check_interval: Duration,
+    /// `producer.id.expiration.ms`.
+    pub producer_id_expiration: Duration,
+    /// `producer.id.expiration.check.interval.ms`.
+    pub producer_id_expiration_check_interval: Duration,
     /// Largest request frame, in bytes.
     pub max_request_bytes: usize,
     /// Largest record batch, in bytes (`message.max.bytes`).
@@ -181,6 +185,8 @@ impl Default for BrokerConfig {
             log_retention_bytes: -1,
             log_retention_ms: -1,
             log_retention_check_interval: Duration::from_secs(5),
+            producer_id_expiration: Duration::from_secs(24 * 3600),
+            producer_id_expiration_check_interval: Duration::from_secs(600),
             max_request_bytes: 100 << 20,
             max_message_bytes: 1_048_588,
             max_connections: 1000,

@@ -431,7 +431,18 @@ impl PartitionLog {
         if to.min(self.state.end) <= self.state.log_start {
             return Ok(());
         }
-        let to = to.min(self.state.end);
+        self.store_log_start(to.min(self.state.end), producers)
+    }
+
+    /// Replaces the producer state that is stored with the log start offset.
+    ///
+    /// # Errors
+    /// The WAL is closed.
+    pub fn note_deleted_producers(&mut self, producers: Bytes) -> Result<(), AppendError> {
+        self.store_log_start(self.log_start(), producers)
+    }
+
+    fn store_log_start(&mut self, to: Offset, producers: Bytes) -> Result<(), AppendError> {
         let before = self.held_log_start();
         let end = self.rewrite(|log| {
             // A page that cannot be read keeps its bytes on disk until it is deleted whole.

@@ -36,6 +36,11 @@ impl Arrivals {
         let Ok(kept) = u64::try_from(retention.retention_ms).map(Duration::from_millis) else {
             return Offset::ZERO;
         };
+        self.older_than(kept, now, committed)
+    }
+
+    /// Like [`Self::note`], for the records that arrived more than `kept` ago.
+    pub fn older_than(&mut self, kept: Duration, now: Duration, committed: Offset) -> Offset {
         let age = |mark: &(Duration, Offset)| now.saturating_sub(mark.0);
         if self
             .marks

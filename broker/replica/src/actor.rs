@@ -115,6 +115,7 @@ pub(super) struct Actor {
     repeated: Option<Arc<RepeatedFetches>>,
     alarms: AlarmWatch,
     arrivals: Arrivals,
+    producer_arrivals: Arrivals,
 }
 
 enum Response {
@@ -182,6 +183,7 @@ impl Actor {
             awaits_tick: false,
             repeated: None,
             arrivals: Arrivals::default(),
+            producer_arrivals: Arrivals::default(),
             alarms,
         };
         actor.rebuild_producers();
@@ -223,7 +225,10 @@ impl Actor {
         let now = self.now();
         self.record_repeated_fetches();
         // Retention changes the log rarely, and then sets `grew`.
-        self.changed_since_tick |= !matches!(message, Message::Retain { .. });
+        self.changed_since_tick |= !matches!(
+            message,
+            Message::Retain { .. } | Message::ExpireProducers(_)
+        );
         match message {
             Message::Append {
                 batch,
@@ -291,6 +296,7 @@ impl Actor {
                 (self.changed_since_tick, self.awaits_tick) = (false, false);
             }
             Message::Retain { retention, now } => self.retain(&retention, now),
+            Message::ExpireProducers(after) => self.expire_producers(after),
             Message::Damaged(offset) => {
                 self.note_damage(offset);
                 // A consumer of committed transactions may be waiting for the producer state.

@@ -28,6 +28,8 @@ mod any_damage;
 mod compaction;
 #[path = "actor/damage_test.rs"]
 mod damage;
+#[path = "actor/expiry_test.rs"]
+mod expiry;
 #[path = "../../replication/src/fixtures_test.rs"]
 mod fixtures;
 #[path = "actor/transactions_test.rs"]
@@ -76,6 +78,7 @@ fn bench_of(broker: i32, store: LogStore, bugs: BugSet) -> Bench {
             behind: 100,
         },
         alarms: Arc::default(),
+        has_freed_memory: AtomicBool::default(),
         inbox: Arc::new(Inbox::new(1 << 20)),
     };
     let (own, mailbox) = mpsc::unbounded_channel();

@@ -72,6 +72,8 @@ struct Incarnation {
     deletions: usize,
     /// When an erasure was last not pending.
     erased: Instant,
+    /// When the partitions last looked for idle producers.
+    expired: Instant,
 }
 
 impl Incarnation {
@@ -100,6 +102,7 @@ impl Incarnation {
                 behind: config.follower_lag_alarm,
             },
             alarms: Arc::clone(&manager.alarms),
+            has_freed_memory: AtomicBool::default(),
         });
         Self {
             manager,
@@ -112,6 +115,7 @@ impl Incarnation {
             ended: watch::Sender::new(false),
             deletions: 0,
             erased: Instant::now(),
+            expired: Instant::now(),
         }
     }
 
@@ -157,6 +161,7 @@ impl Incarnation {
                 Event::Tick => {
                     self.tick();
                     self.erase_deleted();
+                    self.expire_producers();
                 }
                 Event::Checkpoint => self.checkpoint(),
                 Event::Retain => self.retain(),
@@ -202,6 +207,21 @@ impl Incarnation {
             let held = topic.partitions.iter().flatten();
             for partition in held.filter(|partition| partition.view().is_leader()) {
                 partition.send(Message::Retain { retention, now });
+            }
+        }
+    }
+
+    fn expire_producers(&mut self) {
+        if self.shared.has_freed_memory.swap(false, Ordering::Relaxed) {
+            exec::release_free_memory();
+        }
+        let config = &self.manager.config;
+        let after = EffectiveConfig::new(config, &self.applied, &Default::default())
+            .producer_id_expiration();
+        if self.expired.elapsed() >= config.producer_id_expiration_check_interval.min(after / 4) {
+            self.expired = Instant::now();
+            for held in self.held.values() {
+                held.partition.send(Message::ExpireProducers(after));
             }
         }
     }

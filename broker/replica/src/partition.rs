@@ -137,6 +137,8 @@ pub enum Message {
         /// Wall-clock time, in milliseconds since 1970.
         now: i64,
     },
+    /// Forgets the producers that have been idle for this long.
+    ExpireProducers(std::time::Duration),
     /// The log on disk is corrupt around this offset.
     Damaged(Offset),
     /// A client's DeleteRecords request.

@@ -63,6 +63,8 @@ pub(super) struct Producers {
     /// Part of the log is corrupt. Such a state is never snapshotted; it is rebuilt after the
     /// repair.
     partial: bool,
+    /// Producers that wrote nothing from this offset on have expired.
+    expired_below: Offset,
     transactions: Transactions,
     bugs: BugSet,
 }
@@ -79,6 +81,7 @@ impl Producers {
             unwritten: 0,
             written_at: Offset::ZERO,
             partial: false,
+            expired_below: Offset::ZERO,
             transactions: Transactions::default().with_bugs(bugs),
             bugs,
         }
@@ -289,7 +292,9 @@ impl Producers {
     /// Truncates the state to `to`. Returns false if that cuts into the committed state, which must
     /// then be rebuilt from the log.
     pub fn truncate(&mut self, to: Offset) -> bool {
-        if self.committed.end() > to || !self.transactions.truncate(to, self.bugs) {
+        if self.committed.end().max(self.expired_below) > to
+            || !self.transactions.truncate(to, self.bugs)
+        {
             return false;
         }
         self.uncommitted
@@ -322,6 +327,28 @@ impl Producers {
         let entries = self.committed.ids().filter_map(|id| self.committed.get(id));
         let batches = entries.flat_map(|entry| entry.batches().map(|batch| batch.base_offset));
         batches.chain(self.transactions.last_markers()).collect()
+    }
+
+    /// Forgets the producers that have written nothing from the committed offset `below` on, and
+    /// have no open transaction. Returns how many.
+    pub fn expire(&mut self, below: Offset) -> usize {
+        let transactions = self.transactions.newest();
+        let is_idle = |id: &ProducerId| {
+            let last = self.newest.get(*id).and_then(|it| it.batches().last());
+            last.is_none_or(|it| it.last_offset < below) && transactions.is_idle_since(*id, below)
+        };
+        let known = self
+            .newest
+            .ids()
+            .chain(transactions.markers().keys().copied());
+        let idle = BTreeSet::from_iter(known.filter(is_idle));
+        for id in &idle {
+            self.newest.expire(*id);
+            self.committed.expire(*id);
+            self.transactions.expire(*id);
+            self.expired_below = self.expired_below.max(below);
+        }
+        idle.len()
     }
 
     /// Frees the aborted transactions below `at`, whose records are deleted or compacted away.
@@ -360,7 +387,8 @@ impl Producers {
 
     /// Whether `fold`, rebuilt from the log, matches the most recent part of this state.
     pub fn agrees_with(&self, fold: &Self) -> bool {
-        self.newest.agrees_with(&fold.newest)
+        // The log may still have batches of expired producers.
+        self.expired_below > Offset::ZERO || self.newest.agrees_with(&fold.newest)
     }
 
     /// The response to DescribeProducers.

@@ -1,6 +1,7 @@
 //! State shared by all partition actors of a broker.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use broker_meta::handle::MetadataHandle;
 use broker_replication::alarm::{AlarmCounts, Limits};
@@ -34,4 +35,6 @@ pub struct Shared {
     pub alarm_limits: Limits,
     /// Counts of fired alarms.
     pub alarms: Arc<AlarmCounts>,
+    /// Producers have expired since memory was last returned to the operating system.
+    pub has_freed_memory: AtomicBool,
 }

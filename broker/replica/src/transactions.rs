@@ -61,7 +61,9 @@ impl Transactions {
 
     /// Whether no transaction is known to have been committed or aborted here, or to be open.
     pub fn is_empty(&self) -> bool {
-        self.committed.open().is_empty() && self.committed.markers().is_empty()
+        self.committed.open().is_empty()
+            && self.committed.markers().is_empty()
+            && self.aborted.is_empty()
     }
 
     pub fn newest(&self) -> &PartitionTransactions {
@@ -75,6 +77,11 @@ impl Transactions {
     /// The offset of each producer's last committed marker.
     pub fn last_markers(&self) -> impl Iterator<Item = Offset> {
         self.committed.marker_offsets()
+    }
+
+    pub fn expire(&mut self, id: ProducerId) {
+        self.newest.expire(id);
+        self.committed.expire(id);
     }
 
     pub fn forget_open(&mut self) {

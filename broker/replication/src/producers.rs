@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! * I19: the state is a fold over the log's batch headers in offset order, and depends on nothing
-//!   else (no clock), so replicas with equal logs have equal states. After truncation it is rebuilt
+//!   but expiry, so replicas with equal logs have equal states. After truncation it is rebuilt
 //!   from the log. When a log prefix is deleted, its producer state is stored with the new log
 //!   start offset, and rebuilding starts from that. A replica that starts at the leader's log start
 //!   offset never saw the prefix, and marks its state as incomplete.
@@ -20,8 +20,8 @@
 //! Memory is bounded within the fold: beyond [`PRODUCERS_REMEMBERED`] producers, the one that wrote
 //! least recently is evicted.
 //!
-//! Deliberately absent: expiry by wall clock (`producer.id.expiration.ms`), which would make
-//! replicas differ and trusts client timestamps. Transactions are a separate fold, in `broker-txn`.
+//! The shell also expires idle producers (`producer.id.expiration.ms`), each replica by itself.
+//! Transactions are a separate fold, in `broker-txn`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -156,6 +156,18 @@ impl ProducerStates {
         self.forgotten = true;
     }
 
+    /// Forgets one producer, whose next batch is then accepted with any sequence number.
+    pub fn expire(&mut self, id: ProducerId) {
+        if let Some(newest) = self
+            .producers
+            .remove(&id)
+            .and_then(|mut it| it.batches.pop_back())
+        {
+            self.by_age.remove(&(newest.base_offset, id));
+            self.forgotten = true;
+        }
+    }
+
     /// An empty state that accepts any first sequence, as left by M26.
     #[must_use]
     pub fn forgetful() -> Self {
@@ -251,7 +263,7 @@ impl ProducerStates {
             .entry(batch.producer_id)
             .or_insert_with(|| ProducerEntry {
                 epoch: batch.producer_epoch,
-                batches: VecDeque::with_capacity(BATCHES_REMEMBERED),
+                batches: VecDeque::new(),
             });
         if let Some(newest) = entry.batches.back() {
             self.by_age.remove(&(newest.base_offset, batch.producer_id));
@@ -267,6 +279,8 @@ impl ProducerStates {
         if entry.batches.len() == remembered {
             entry.batches.pop_front();
         }
+        // Many producers write only once.
+        entry.batches.reserve_exact(1);
         entry.batches.push_back(AppendedBatch {
             first_sequence: batch.base_sequence,
             last_sequence: batch.last_sequence(),

@@ -100,3 +100,13 @@ where
         after(result);
     })
 }
+
+/// Returns freed memory to the operating system. By itself, glibc keeps all that lies below a live
+/// allocation.
+pub fn release_free_memory() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    // SAFETY: it takes the allocator's own locks, and touches only free memory.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}

@@ -159,6 +159,19 @@ impl PartitionTransactions {
         }
     }
 
+    /// Forgets the last marker of a producer.
+    pub fn expire(&mut self, id: ProducerId) {
+        if let Some(last) = self.markers.remove(&id) {
+            self.markers_by_offset.remove(&last.offset);
+        }
+    }
+
+    /// Whether the producer has neither an open transaction, nor a marker from `offset` on.
+    #[must_use]
+    pub fn is_idle_since(&self, id: ProducerId, offset: Offset) -> bool {
+        !self.open.contains_key(&id) && self.markers.get(&id).is_none_or(|it| it.offset < offset)
+    }
+
     /// Returns the state without its open transactions.
     #[must_use]
     pub fn without_open(mut self) -> Self {

@@ -77,6 +77,10 @@ impl Actor {
             .log
             .truncate(to)
             .inspect_err(|_| self.note_damage(to))?;
+        if to < self.core.hw() {
+            // Those offsets will be used again, by producers that are not idle.
+            self.producer_arrivals = Default::default();
+        }
         let known = self.producers.as_mut();
         if !known.is_some_and(|known| known.truncate(to)) {
             self.rebuild_producers();

@@ -1,6 +1,7 @@
 //! Producer state in the partition actor: rebuilding it from the log, verifying it on becoming
-//! leader, and snapshotting it.
+//! leader, expiring and snapshotting it.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_base::invariants::{Invariant, uphold};
@@ -101,6 +102,36 @@ impl Actor {
         uphold(Invariant::ProducersAreFolded, bugs, folded);
     }
 
+    /// Forgets the producers whose last batch arrived more than `after` ago. Kafka goes by the
+    /// batch's timestamp, and so forgets a running producer of old records, whose retry it then
+    /// stores twice.
+    pub(super) fn expire_producers(&mut self, after: Duration) {
+        let (hw, start) = (self.core.hw(), self.log.log_start());
+        let old = self.producer_arrivals.older_than(after, self.now(), hw);
+        let is_intact = !self.log.is_damaged();
+        let Some(producers) = self
+            .producers
+            .as_mut()
+            .filter(|it| is_intact && it.may_store_at(hw))
+        else {
+            return;
+        };
+        producers.commit(hw);
+        let expired = producers.expire(old.min(hw));
+        if expired == 0 {
+            return;
+        }
+        debug!(partition = %self.tp, expired, "idle producers have expired");
+        self.shared.has_freed_memory.store(true, Ordering::Relaxed);
+        if start > Offset::ZERO {
+            // It fails only if the WAL is closed.
+            let _ = self
+                .log
+                .note_deleted_producers(producers.store(start, start, hw));
+        }
+        self.write_snapshot();
+    }
+
     /// Advances the committed producer state, and snapshots it after enough batches, or after any
     /// if `force`.
     pub(super) fn snapshot_producers(&mut self, force: bool) {
@@ -109,14 +140,23 @@ impl Actor {
             return;
         };
         producers.commit(hw);
-        // Even the headers of corrupt batches may be wrong.
         if !self.log.is_damaged() && producers.is_snapshot_due(hw, force) {
-            let cleaned = self.log.cleaner_checkpoint().cleaned_everywhere();
-            let snapshot = producers.store(self.log.log_start().max(cleaned), hw, hw);
-            match self.log.note_producers(hw, snapshot) {
-                Ok(()) => producers.written(hw),
-                Err(error) => debug!(partition = %self.tp, %error, "producers are not noted"),
-            }
+            self.write_snapshot();
+        }
+    }
+
+    fn write_snapshot(&mut self) {
+        let Some(producers) = &mut self.producers else {
+            return;
+        };
+        let (hw, cleaned) = (
+            self.core.hw(),
+            self.log.cleaner_checkpoint().cleaned_everywhere(),
+        );
+        let snapshot = producers.store(self.log.log_start().max(cleaned), hw, hw);
+        match self.log.note_producers(hw, snapshot) {
+            Ok(()) => producers.written(hw),
+            Err(error) => debug!(partition = %self.tp, %error, "producers are not noted"),
         }
     }
 }
