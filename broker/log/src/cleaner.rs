@@ -353,7 +353,7 @@ impl WalCleaner {
     /// Handles a finished job and returns the next one, if any.
     pub fn collect_outcomes(&mut self, done: JobOutcome) -> Option<Job> {
         match done {
-            JobOutcome::Synced { .. } => None,
+            JobOutcome::Synced { .. } | JobOutcome::Evicted => None,
             JobOutcome::PointerWritten(Ok(())) => {
                 let InFlight { floor, kept, .. } = self.in_flight.take()?;
                 self.shrunk = true;

@@ -46,6 +46,11 @@ const SYNC_BYTES: u64 = 8 << 20;
 /// appends.
 const UNSYNCED_MAX: usize = 8;
 
+/// Above this many bytes a second, the page cache keeps only the last [`PAGE_CACHE_BYTES`] of the
+/// full files. Reusing their pages costs far less than new ones, above all in a virtual machine.
+const EVICTING_RATE: f64 = 64e6;
+const PAGE_CACHE_BYTES: u64 = 128 << 20;
+
 const PADDING: [u8; FRAME_ALIGN] = [0; FRAME_ALIGN];
 
 /// A record with its LSN.
@@ -96,6 +101,7 @@ struct ActiveFile {
     file: Arc<dyn File>,
     path: PathBuf,
     base: Lsn,
+    created: Instant,
     /// Whether something was written since the last sync.
     dirty: bool,
     /// The file's directory entry is not yet synced.
@@ -300,11 +306,27 @@ impl Wal {
             while self.syncing > UNSYNCED_MAX {
                 self.collect_outcomes(true)?;
             }
-            self.current = None;
+            if let Some(full) = self.current.take() {
+                self.evict_behind(&full);
+            }
             self.current = Some(self.new_file()?);
             self.metrics.files.set(self.files.count() as u64);
         }
         Ok(self.current.as_ref().expect("made just now"))
+    }
+
+    /// Drops an older file from the page cache if `full` was written quickly, unless readers lag
+    /// behind, who would then compete for the disk.
+    fn evict_behind(&mut self, full: &ActiveFile) {
+        let bytes = self.written.get() - full.base.get();
+        let is_read = self.files.take_bytes_read() > bytes / 4;
+        let is_quick = bytes as f64 > EVICTING_RATE * full.created.elapsed().as_secs_f64();
+        if is_quick
+            && !is_read
+            && let Some(old) = self.written.get().checked_sub(PAGE_CACHE_BYTES + bytes / 2)
+        {
+            self.jobs.submit(Job::Evict(self.files.base_of(Lsn(old))));
+        }
     }
 
     fn new_file(&self) -> Result<ActiveFile, WalError> {
@@ -328,6 +350,7 @@ impl Wal {
             file,
             path,
             base,
+            created: Instant::now(),
             dirty: true,
             new,
             writeback_to: 0,

@@ -13,6 +13,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_base::types::Lsn;
@@ -116,6 +117,7 @@ pub(super) struct WalFiles {
     files: ArcSwap<Vec<Arc<WalFile>>>,
     /// Base LSNs of the kept files, which precede the others.
     kept: ArcSwap<BTreeSet<Lsn>>,
+    bytes_read: AtomicU64,
     /// Open files, in order of opening. Locked only to open or drop one.
     opened: Mutex<VecDeque<Arc<WalFile>>>,
 }
@@ -126,6 +128,7 @@ impl WalFiles {
         Self {
             files: ArcSwap::from_pointee(files.collect()),
             kept: ArcSwap::default(),
+            bytes_read: AtomicU64::default(),
             storage,
             dir: dir.to_owned(),
             opened: Mutex::new(Lock::WalOpened, VecDeque::new()),
@@ -169,6 +172,11 @@ impl WalFiles {
             found.extend(files.filter(|base| **base < floor));
         }
         found
+    }
+
+    /// The bytes read since the last call.
+    pub fn take_bytes_read(&self) -> u64 {
+        self.bytes_read.swap(0, Ordering::Relaxed)
     }
 
     /// Number of files.
@@ -228,6 +236,8 @@ impl WalFiles {
 
     /// Fills `buffer` with the frame bytes at `lsn`, which must lie in one file and be written.
     pub fn read(&self, lsn: Lsn, buffer: &mut [u8]) -> Result<(), ReadError> {
+        self.bytes_read
+            .fetch_add(buffer.len() as u64, Ordering::Relaxed);
         // The file may be removed during the read.
         let read = self.read_in_place(lsn, buffer);
         read.map_err(|error| self.holding(lsn).err().unwrap_or(error))

@@ -1,6 +1,6 @@
 //! Background jobs of the WAL writer: syncs, pointer file writes and file removals.
 //!
-//! Each job makes something durable, which on a busy disk takes as long as a hundred writes. Jobs
+//! Most jobs make something durable, which on a busy disk takes as long as a hundred writes. Jobs
 //! run one at a time in submission order. Recovery relies on this: a checkpoint is synced before
 //! the pointer file refers to it, and the pointer file is written before the files that the
 //! checkpoint replaces are removed.
@@ -32,6 +32,8 @@ pub(super) enum Job {
         /// The LSN that this sync makes durable.
         end: Lsn,
     },
+    /// Drops a synced file from the page cache.
+    Evict(Lsn),
     /// Writes the checkpoint pointer file.
     WritePointer(CheckpointPointer),
     /// Takes these oldest `files` out of the WAL, in order.
@@ -52,6 +54,7 @@ pub(super) enum JobOutcome {
         micros: u64,
         result: io::Result<()>,
     },
+    Evicted,
     PointerWritten(io::Result<()>),
     Removed {
         /// Number of files removed.
@@ -169,6 +172,12 @@ impl Directory {
                     micros: u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX),
                     result,
                 }
+            }
+            Job::Evict(base) => {
+                if let Ok(file) = self.storage.open(&self.dir.join(file_name(base)), false) {
+                    file.evict();
+                }
+                JobOutcome::Evicted
             }
             Job::WritePointer(pointer) => {
                 JobOutcome::PointerWritten(pointer.write(&*self.storage, &self.dir))

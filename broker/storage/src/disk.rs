@@ -67,6 +67,13 @@ impl File for DiskFile {
         unsafe { libc::sync_file_range(file, from, len, libc::SYNC_FILE_RANGE_WRITE) };
     }
 
+    #[cfg(target_os = "linux")]
+    fn evict(&self) {
+        use std::os::fd::AsRawFd;
+        // SAFETY: the arguments are plain integers, and the file is open as long as `self` lives.
+        unsafe { libc::posix_fadvise(self.0.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.set_len(len)
     }

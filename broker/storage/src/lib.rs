@@ -37,6 +37,9 @@ pub trait File: Send + Sync {
     /// later [`Self::datasync`].
     fn start_writeback(&self, _from: u64, _len: u64) {}
 
+    /// Advises the kernel to drop the synced pages of this file from its cache.
+    fn evict(&self) {}
+
     /// Truncates the file, or extends it with zeros.
     ///
     /// # Errors
