@@ -5,6 +5,7 @@ mod groups;
 mod hostile;
 mod lifecycle;
 mod mutual_tls;
+mod offline;
 mod requests;
 mod running;
 mod secured;

@@ -13,7 +13,7 @@ use broker::meta::command::Command;
 use broker::meta::handle::MetadataHandle;
 use broker::replica::manager::{Found, ReplicaManager};
 use broker::replica::view::PartitionView;
-use broker::types::{BrokerId, Offset};
+use broker::types::{BrokerId, Durability, Offset};
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::{FetchRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -43,21 +43,31 @@ pub struct Cluster {
     gates: BTreeMap<i32, Arc<AtomicBool>>,
     fetch_wait: Duration,
     lag_max: Duration,
+    durability: Durability,
 }
 
 impl Cluster {
     pub async fn start(partitions: i32) -> Self {
         let (fetch_wait, lag_max) = (Duration::from_millis(300), Duration::from_millis(600));
-        Self::start_with(partitions, fetch_wait, lag_max).await
+        Self::start_with(partitions, fetch_wait, lag_max, Durability::Fsync).await
     }
 
     /// An idle long poll outlasts the test, and no follower leaves the ISR for lag.
     pub async fn start_without_timers(partitions: i32) -> Self {
-        let long = Duration::from_secs(600);
-        Self::start_with(partitions, long, long).await
+        Self::start_without_timers_in(Durability::Fsync, partitions).await
     }
 
-    async fn start_with(partitions: i32, fetch_wait: Duration, lag_max: Duration) -> Self {
+    pub async fn start_without_timers_in(durability: Durability, partitions: i32) -> Self {
+        let long = Duration::from_secs(600);
+        Self::start_with(partitions, long, long, durability).await
+    }
+
+    async fn start_with(
+        partitions: i32,
+        fetch_wait: Duration,
+        lag_max: Duration,
+        durability: Durability,
+    ) -> Self {
         let dirs = (1..=3).map(|id| (id, tempfile::tempdir().expect("a directory")));
         let mut cluster = Self {
             controller: Arc::default(),
@@ -67,6 +77,7 @@ impl Cluster {
             gates: (1..=3).map(|id| (id, Arc::default())).collect(),
             fetch_wait,
             lag_max,
+            durability,
         };
         for id in 1..=3 {
             cluster.restart(id).await;
@@ -111,6 +122,7 @@ impl Cluster {
         let config = Arc::new(BrokerConfig {
             id: BrokerId(id),
             data_dir: self.dirs[&id].path().to_owned(),
+            durability: self.durability,
             replica_lag_time_max: self.lag_max,
             replica_fetch_wait_max: self.fetch_wait,
             watermark_alarm: Duration::from_millis(100),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use broker::api::produce as produce_api;
+use broker::types::Durability;
 use tokio::time::Instant;
 
 use super::client::{Read, list_offsets, produce, produce_request, produced, read, read_all};
@@ -209,4 +210,16 @@ async fn an_invalid_request_gets_its_error_and_affects_no_other() {
     assert_eq!(misled.error_code, 6, "NOT_LEADER_OR_FOLLOWER");
     let response = produce(ctx, 0, -1, sound).await;
     assert_eq!((response.error_code, response.base_offset), (0, 0));
+}
+
+/// A follower that left the partition out of one long poll would let a write time out.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn no_write_waits_for_a_followers_long_poll() {
+    // Each leader has an idle partition too, which keeps the poll open.
+    let cluster = Cluster::start_without_timers_in(Durability::Replicated, 6).await;
+    let leader = cluster.wait_leader(0).await;
+    for offset in 0..10_000 {
+        let response = produce(cluster.ctx(leader), 0, -1, batch(&numbered("a", 1))).await;
+        assert_eq!((response.error_code, response.base_offset), (0, offset));
+    }
 }

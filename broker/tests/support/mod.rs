@@ -6,6 +6,7 @@ pub mod client;
 pub mod controller;
 pub mod hex;
 pub mod nodes;
+pub mod processes;
 pub mod producer;
 pub mod raw;
 pub mod raw_batch;

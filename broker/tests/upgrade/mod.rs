@@ -3,18 +3,14 @@
 mod old;
 mod transactions;
 
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::thread::JoinHandle;
 
-use nix::sys::signal::{Signal, kill};
-
 use crate::support::admin::{SET, TOPIC};
 use crate::support::client::Client;
-use crate::support::nodes::{endpoint, free_ports};
+use crate::support::processes::Cluster;
 use crate::support::records::{batch, idempotent, numbered};
 use crate::support::requests::produce_request;
 use crate::support::wait::wait_until;
@@ -23,94 +19,6 @@ const PARTITIONS: i32 = 3;
 const RECORDS: i32 = 10;
 const NOT_LEADER: i16 = 6;
 const UNSUPPORTED_VERSION: i16 = 35;
-
-struct Cluster {
-    dir: tempfile::TempDir,
-    ports: BTreeMap<i32, [u16; 4]>,
-    running: BTreeMap<i32, Child>,
-}
-
-impl Cluster {
-    fn start(binary: &Path) -> Self {
-        let mut cluster = Self {
-            dir: tempfile::tempdir().expect("a directory"),
-            ports: (1..=3).map(|id| (id, free_ports())).collect(),
-            running: BTreeMap::new(),
-        };
-        (1..=3).for_each(|id| cluster.replace(id, binary));
-        cluster
-    }
-
-    fn client(&self) -> Client {
-        Client::new(
-            self.ports
-                .iter()
-                .map(|(id, ports)| (*id, endpoint(ports[0])))
-                .collect(),
-        )
-    }
-
-    /// Shuts broker `id` down gracefully, if it runs, and starts `binary` on its directory.
-    fn replace(&mut self, id: i32, binary: &Path) {
-        if let Some(mut child) = self.running.remove(&id) {
-            let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
-            kill(pid, Signal::SIGTERM).expect("it is our child");
-            assert!(child.wait().expect("it ends").success(), "broker {id}");
-        }
-        let voters: Vec<_> = self
-            .ports
-            .iter()
-            .map(|(id, ports)| format!("{id}@127.0.0.1:{}", ports[2]))
-            .collect();
-        let listeners = ["client", "replication", "controller", "admin"]
-            .iter()
-            .zip(self.ports[&id]);
-        let child = Command::new(binary)
-            .env_clear()
-            .args(["--id", &id.to_string(), "--voters", &voters.join(",")])
-            // A busy machine must not look like a second failed broker.
-            .args([
-                "--broker-session-timeout-ms=9000",
-                "--log=error,openraft=off",
-            ])
-            .args(listeners.map(|(name, port)| format!("--{name}-listen=127.0.0.1:{port}")))
-            .arg("--data-dir")
-            .arg(self.dir.path().join(id.to_string()))
-            .spawn();
-        self.running.insert(id, child.expect("it can be started"));
-    }
-
-    /// Like [`Self::replace`], and waits until the next broker may be stopped.
-    fn replace_and_rejoin(&mut self, id: i32, binary: &Path) {
-        self.replace(id, binary);
-        let mut client = self.client();
-        wait_until("full ISRs", || {
-            let partitions = client.describe(id, "load").partitions;
-            !partitions.is_empty() && partitions.iter().all(|one| one.isr_nodes.len() == 3)
-        });
-    }
-
-    /// Starts `old` on the directory of broker `id`, and waits until it exits with EX_IOERR.
-    fn expect_refusal(&mut self, id: i32, old: &Path) {
-        self.replace(id, old);
-        let child = self.running.get_mut(&id).expect("it was started");
-        wait_until("the old broker to refuse what it cannot read", || {
-            child.try_wait().expect("our child").is_some()
-        });
-        assert_eq!(child.wait().expect("it has ended").code(), Some(74));
-        self.running.remove(&id);
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for child in self.running.values_mut() {
-            // An error means that it has already exited.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
 
 #[derive(Default)]
 struct Progress {
@@ -230,5 +138,22 @@ fn a_rolling_upgrade_loses_and_refuses_nothing() {
     );
     load.goes_on();
     load.stop_and_check(&mut client);
+    cluster.expect_refusal(3, &old);
+}
+
+#[test]
+#[ignore = "nightly: builds an earlier release from the repository's history"]
+fn a_rolling_upgrade_from_format_5_loses_nothing_without_fsync() {
+    let (old, new) = (
+        old::build_format(5, "3bad4d7"),
+        Path::new(env!("CARGO_BIN_EXE_broker")),
+    );
+    let mut cluster = Cluster::start_with(&old, &["--durability=replicated"]);
+    let load = Load::start(&cluster);
+    for (id, binary) in [(1, new), (2, new), (2, &old), (3, new), (2, new)] {
+        cluster.replace_and_rejoin(id, binary);
+        load.goes_on();
+    }
+    load.stop_and_check(&mut cluster.client());
     cluster.expect_refusal(3, &old);
 }

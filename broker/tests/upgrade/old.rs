@@ -106,20 +106,22 @@ pub fn build_format_1() -> PathBuf {
     build(&dir, NAME)
 }
 
-/// Builds the last broker without transactions, whose crates have the names and paths of today's.
-pub fn build_without_transactions() -> PathBuf {
-    const NAME: &str = "broker-format-3";
-    let dir = unpack("821a160", &["broker"], NAME);
+/// Builds the broker of `commit` and its metadata `format`, whose crates have the names of today's.
+pub fn build_format(format: u8, commit: &str) -> PathBuf {
+    let name = &format!("broker-format-{format}");
+    let dir = unpack(commit, &["broker"], name);
     let mut manifest = workspace();
     let workspace = manifest["workspace"].as_table_mut().expect("a table");
     workspace.insert("members".to_owned(), vec!["broker"].into());
+    let needs = root().join("test-needs").display().to_string();
+    workspace["dependencies"]["test-needs"]["path"] = needs.into();
     // Cargo tells artifacts apart by name, version and path within the workspace. With today's
     // version, each build would replace the other's.
-    workspace["package"]["version"] = "0.0.3".into();
+    workspace["package"]["version"] = format!("0.0.{format}").into();
     fs::write(dir.join("Cargo.toml"), manifest.to_string()).expect("written");
 
     let path = dir.join("broker/Cargo.toml");
-    let binary = format!("[[bin]]\nname = '{NAME}'\npath = 'src/main.rs'\n");
+    let binary = format!("[[bin]]\nname = '{name}'\npath = 'src/main.rs'\n");
     fs::write(&path, format!("{}\n{binary}", read(&path))).expect("written");
-    build(&dir, NAME)
+    build(&dir, name)
 }
