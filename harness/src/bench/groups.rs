@@ -32,6 +32,10 @@ pub struct Timed {
     pub per_second: f64,
     pub p50_ms: f64,
     pub p99_ms: f64,
+    pub max_ms: f64,
+    /// A transaction from its begin to its commit. The times above are those of the commit alone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub begin_to_commit: Option<Box<Timed>>,
 }
 
 impl Timed {
@@ -49,6 +53,8 @@ impl Timed {
             per_second: times.len() as f64 / seconds.as_secs_f64(),
             p50_ms: percentile(50),
             p99_ms: percentile(99),
+            max_ms: times[times.len() - 1].as_secs_f64() * 1e3,
+            begin_to_commit: None,
         })
     }
 }

@@ -3,6 +3,7 @@
 //! * [`plan`] lists the cases; [`load`], [`failover`], [`groups`] and [`transactions`] measure
 //!   them
 //! * [`floor`]: a plain relay, which bounds what a broker can reach on this machine
+//! * [`disk`]: the latency of fsync without a broker
 //! * [`cluster`]: the cluster; [`usage`]: its CPU and memory; [`table`]: formats the results
 //!
 //! The reference broker and any other (`--bootstrap`) get the same client, cases and clock, so
@@ -10,6 +11,7 @@
 
 mod args;
 mod cluster;
+mod disk;
 mod failover;
 mod floor;
 mod groups;
@@ -147,7 +149,14 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
         + warm_ups.sum::<Duration>().as_secs_f64()
         + discards as f64 * cluster::ERASED_WITHIN.as_secs_f64()
         + kills as f64 * failover::TAKES.as_secs_f64();
-    let seconds = (each * clusters.len() as f64 + floors).ceil() as u64;
+    let modes = args.durability.iter().filter(|_| args.bootstrap.is_none());
+    let disks = modes.flat_map(|mode| {
+        cases
+            .iter()
+            .filter_map(|it| plan::disk_rate(it, Some(*mode)))
+    });
+    let disks = (disks.count() * args.targets.len()) as f64 * args.seconds.as_secs_f64();
+    let seconds = (each * clusters.len() as f64 + floors + disks).ceil() as u64;
     if args.json {
         let object = serde_json::json!({
             "cases": all, "leader-kills": kills, "clusters": clusters, "seconds": seconds,
@@ -241,9 +250,10 @@ async fn measure(
         true => Some(measure_floor(args, bed).await?),
         false => None,
     };
-    let mut cases = Vec::new();
+    let (mut cases, mut disk) = (Vec::new(), Vec::new());
     let mut base_rate = None;
     for case in plan::cases(args).map_err(anyhow::Error::msg)? {
+        let disk_rate = plan::disk_rate(&case, durability);
         let Some(case) = with_rate(case, base_rate) else {
             continue;
         };
@@ -253,6 +263,9 @@ async fn measure(
             base_rate = Some(measured.messages_per_second);
         }
         cases.push(measured);
+        if let Some(rate) = disk_rate {
+            disk.push(measure_disk(args, bed, &case, rate).await?);
+        }
     }
     let mut groups = Vec::new();
     for case in plan::of_groups(args) {
@@ -291,6 +304,7 @@ async fn measure(
         results,
         transactions,
         floor,
+        disk,
     })
 }
 
@@ -301,6 +315,26 @@ async fn measure_floor(args: &BenchArgs, bed: &BenchCluster) -> anyhow::Result<f
     let floor = floor.context("the plain relay failed")?;
     to_stderr!("{}", table::floor_line(&floor));
     Ok(floor)
+}
+
+async fn measure_disk(
+    args: &BenchArgs,
+    bed: &BenchCluster,
+    case: &Case,
+    rate: f64,
+) -> anyhow::Result<groups::Timed> {
+    let (dir, replicas, seconds) = (
+        bed.folder.file("disk"),
+        bed.replication_factor(),
+        args.seconds,
+    );
+    let bytes = rate * case.size as f64;
+    let times = on_thread("disk", move || disk::run(&dir, replicas, bytes, seconds)).await;
+    let times = times.context("the disk alone cannot be measured")?;
+    let mut timed = groups::Timed::of(format!("{}, disk alone", case.name), times, seconds)?;
+    timed.per_second = rate;
+    to_stderr!("{}", table::group_line(&timed));
+    Ok(timed)
 }
 
 async fn measure_transactions(

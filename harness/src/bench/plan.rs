@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::args::BenchArgs;
-use crate::options::Target;
+use crate::options::{DurabilityName, Target};
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::clients::Acks;
 
@@ -103,6 +103,14 @@ fn is_chosen(args: &BenchArgs, name: &str) -> bool {
 /// Whether the plain relay is measured. It shares the disk only with a managed cluster.
 pub fn has_floor(args: &BenchArgs) -> bool {
     args.bootstrap.is_none() && args.targets.contains(&Target::Broker) && is_chosen(args, FLOOR)
+}
+
+/// The rate at which the disk alone is measured after `case`, if it is.
+pub fn disk_rate(case: &Case, durability: Option<DurabilityName>) -> Option<f64> {
+    match (case.load, durability) {
+        (Load::Rate(rate), Some(DurabilityName::Fsync)) => Some(rate),
+        _ => None,
+    }
 }
 
 /// The unmeasured loads that precede a cluster's cases, with their durations. If Kafka is among the

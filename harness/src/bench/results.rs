@@ -28,11 +28,13 @@ pub struct Results {
 pub(super) struct Report {
     #[serde(flatten)]
     pub results: Results,
-    /// The percentiles are those of the commit alone.
     pub transactions: Vec<groups::Timed>,
     /// The plain relay, measured beside the idle reference broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub floor: Option<floor::Floor>,
+    /// The disk alone, right after each case with fsync at a fixed rate.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub disk: Vec<groups::Timed>,
 }
 
 impl std::ops::Deref for Report {

@@ -16,12 +16,14 @@ fn base(replication_factor: i16) -> String {
 
 pub fn line(measured: &Measured) -> String {
     format!(
-        "{:28} {:>9.0} msg/s {:>7.1} MB/s   p50 {:>7.1} ms  p99 {:>7.1} ms{}{}",
+        "{:28} {:>9.0} msg/s {:>7.1} MB/s   p50 {:>7.1} ms  p99 {:>7.1} ms  \
+         max {:>7.1} ms{}{}",
         measured.case.title(),
         measured.messages_per_second,
         measured.megabytes_per_second,
         measured.p50_ms,
         measured.p99_ms,
+        measured.max_ms,
         measured
             .read_per_second
             .map_or_else(String::new, |read| format!("  read {read:.0}/s")),
@@ -40,17 +42,20 @@ pub fn floor_line(floor: &Floor) -> String {
 }
 
 pub fn group_line(timed: &Timed) -> String {
+    let timed = timed.begin_to_commit.as_deref().unwrap_or(timed);
     format!(
-        "{:28} {:>9.0} per second   p50 {:>7.1} ms  p99 {:>7.1} ms",
-        timed.name, timed.per_second, timed.p50_ms, timed.p99_ms
+        "{:28} {:>9.0} per second   p50 {:>7.1} ms  p99 {:>7.1} ms  max {:>7.1} ms",
+        timed.name, timed.per_second, timed.p50_ms, timed.p99_ms, timed.max_ms
     )
 }
 
-/// Formats the cases of groups and of transactions.
-fn coordinators(all: &[Report]) -> String {
-    let groups = "groups | cluster | per second | p50 ms | p99 ms";
-    let transactions = "transactions | cluster | per second | commit p50 ms | commit p99 ms";
-    timed(all, groups, |it| &it.groups) + &timed(all, transactions, |it| &it.transactions)
+/// Formats the disk alone, and the cases of groups and of transactions.
+fn timed_cases(all: &[Report]) -> String {
+    timed(all, "append and fdatasync", |it| &it.disk)
+        + &timed(all, "groups", |it| &it.groups)
+        + &timed(all, "transactions, from begin to commit", |it| {
+            &it.transactions
+        })
 }
 
 /// Formats some cases of every cluster; empty if there are none.
@@ -60,10 +65,11 @@ fn timed(all: &[Report], head: &str, cases: fn(&Report) -> &[Timed]) -> String {
     for at in 0..most.unwrap_or(0) {
         for results in all {
             if let Some(one) = cases(results).get(at) {
+                let one = one.begin_to_commit.as_deref().unwrap_or(one);
                 let _ = writeln!(
                     rows,
-                    "| {} | {} | {:.0} | {:.1} | {:.1} |",
-                    one.name, results.cluster, one.per_second, one.p50_ms, one.p99_ms
+                    "| {} | {} | {:.0} | {:.1} | {:.1} | {:.1} |",
+                    one.name, results.cluster, one.per_second, one.p50_ms, one.p99_ms, one.max_ms
                 );
             }
         }
@@ -71,7 +77,8 @@ fn timed(all: &[Report], head: &str, cases: fn(&Report) -> &[Timed]) -> String {
     if rows.is_empty() {
         return rows;
     }
-    format!("\n| {head} |\n|---|---|---:|---:|---:|\n{rows}")
+    let columns = "cluster | per second | p50 ms | p99 ms | max ms";
+    format!("\n| {head} | {columns} |\n|---|---|---:|---:|---:|---:|\n{rows}")
 }
 
 pub fn markdown(results: &Report) -> String {
@@ -93,10 +100,10 @@ pub fn markdown(results: &Report) -> String {
         add("This is not the shipped broker: it was built with seeded bugs.\n");
     }
     add(
-        "| case | msg/s | MB/s | p50 ms | p99 ms | p99.9 ms | read/s | brokers CPU s/MB | client \
-         CPU s/MB | broker memory MB | failed |",
+        "| case | msg/s | MB/s | p50 ms | p99 ms | p99.9 ms | max ms | read/s | brokers CPU s/MB \
+         | client CPU s/MB | broker memory MB | failed |",
     );
-    add("|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|");
+    add("|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|");
     for one in &results.cases {
         add(&row(one));
     }
@@ -115,7 +122,7 @@ pub fn markdown(results: &Report) -> String {
             add(&format!("| {who} | {node} | {waited:.0} | {back} |"));
         }
     }
-    page.push_str(&coordinators(std::slice::from_ref(results)));
+    page.push_str(&timed_cases(std::slice::from_ref(results)));
     page.push_str(&machine(results));
     page
 }
@@ -145,7 +152,7 @@ pub fn compared(all: &[Report]) -> String {
     for floor in all.iter().filter_map(|one| one.floor.as_ref()) {
         let _ = writeln!(page, "\n{}", floor_line(floor));
     }
-    page.push_str(&coordinators(all));
+    page.push_str(&timed_cases(all));
     if let Some(first) = all.first() {
         page.push_str(&machine(first));
     }
@@ -155,10 +162,14 @@ pub fn compared(all: &[Report]) -> String {
 fn side_by_side(all: &[Report]) -> String {
     let mut page = String::from("\n| case |");
     for results in all {
-        let _ = write!(page, " {}: msg/s | p50 ms | p99 ms |", results.cluster);
+        let _ = write!(
+            page,
+            " {}: msg/s | p50 ms | p99 ms | max ms |",
+            results.cluster
+        );
     }
     page.push_str("\n|---|");
-    page.push_str(&"---:|---:|---:|".repeat(all.len()));
+    page.push_str(&"---:|---:|---:|---:|".repeat(all.len()));
     page.push('\n');
     let cases = all.first().map_or(&[][..], |results| &results.cases);
     for case in cases {
@@ -169,9 +180,13 @@ fn side_by_side(all: &[Report]) -> String {
             let _ = match found {
                 Some(one) => {
                     let (rate, p50, p99) = (one.messages_per_second, one.p50_ms, one.p99_ms);
-                    write!(page, " {rate:.0} | {p50:.1} | {p99:.1} |")
+                    write!(
+                        page,
+                        " {rate:.0} | {p50:.1} | {p99:.1} | {:.1} |",
+                        one.max_ms
+                    )
                 }
-                None => write!(page, " - | - | - |"),
+                None => write!(page, " - | - | - | - |"),
             };
         }
         page.push('\n');
@@ -184,7 +199,7 @@ fn side_by_side(all: &[Report]) -> String {
                 .filter(|one| one.controller_too == controller_too)
                 .map(|one| format!("{:.0}", one.unavailable_ms))
                 .collect();
-            let _ = write!(page, " {} | | |", waits.join(", "));
+            let _ = write!(page, " {} | | | |", waits.join(", "));
         }
         page.push('\n');
     }
@@ -199,13 +214,14 @@ fn row(one: &Measured) -> String {
     let Measured { case, .. } = one;
     let _ = write!(
         row,
-        "| {} | {:.0} | {:.1} | {:.1} | {:.1} | {:.1} | {} | {} | {:.4} | {} | {} |",
+        "| {} | {:.0} | {:.1} | {:.1} | {:.1} | {:.1} | {:.1} | {} | {} | {:.4} | {} | {} |",
         case.title(),
         one.messages_per_second,
         one.megabytes_per_second,
         one.p50_ms,
         one.p99_ms,
         one.p999_ms,
+        one.max_ms,
         optional(one.read_per_second, 0),
         optional(one.brokers_cpu_per_mb, 4),
         one.client_cpu_per_mb,

@@ -1,4 +1,4 @@
-//! Benchmarks small transactions: how many are committed per second, and how long a commit takes.
+//! Benchmarks small transactions: how many are committed per second, and how long each takes.
 //!
 //! Each producer begins its next transaction as soon as the last is committed. Version 1 uses
 //! librdkafka, and version 2, which that lacks, the harness's own client.
@@ -60,8 +60,11 @@ pub async fn run(
         let work = commits(producer, number, from..from + seconds);
         async move { tokio::spawn(run_concurrently(library, "transactions", work)).await? }
     });
-    let times = try_join_all(loops).await?.concat();
-    Timed::of(case.name(), times, seconds).map(Some)
+    let (whole, commits) = try_join_all(loops).await?.into_iter().flatten().unzip();
+    Ok(Some(Timed {
+        begin_to_commit: Some(Box::new(Timed::of(case.name(), whole, seconds)?)),
+        ..Timed::of(case.name(), commits, seconds)?
+    }))
 }
 
 async fn start(
@@ -79,12 +82,12 @@ async fn start(
     }
 }
 
-/// Returns the durations of the commits that finished within `window`.
+/// Returns the durations of each transaction that finished within `window`, and of its commit.
 async fn commits(
     mut producer: TransactionalProducer,
     number: i32,
     window: std::ops::Range<Instant>,
-) -> anyhow::Result<Vec<Duration>> {
+) -> anyhow::Result<Vec<(Duration, Duration)>> {
     let message = |at: i32| Outgoing {
         partition: (number + at) % PARTITIONS,
         value: 0,
@@ -92,16 +95,17 @@ async fn commits(
     };
     let (batch, mut times) = (Vec::from_iter((0..MESSAGES).map(message)), Vec::new());
     while Instant::now() < window.end {
+        let began = Instant::now();
         producer.begin()?;
         let sent = producer.send_batch(&batch, &|| false).await;
         let errors = sent.errors.to_json().unwrap_or_default();
         ensure!(sent.kind == Kind::Ok, "a send failed: {errors}");
-        let began = Instant::now();
+        let committing = Instant::now();
         if let Some(error) = producer.commit().await.error {
             bail!("a commit failed: {error}");
         }
         if window.contains(&Instant::now()) {
-            times.push(began.elapsed());
+            times.push((began.elapsed(), committing.elapsed()));
         }
     }
     Ok(times)
