@@ -60,7 +60,7 @@ fn result(summary: &Summary) -> String {
         Conclusion::Invalid => invalid(summary),
         Conclusion::Infrastructure => {
             format!(
-                "Infrastructure: {}; the run says nothing about the broker.",
+                "Infrastructure: {}; the run says nothing about the broker's guarantees.",
                 summary.testbed_failures[0].trim_end_matches('.')
             )
         }

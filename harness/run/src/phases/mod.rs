@@ -113,6 +113,14 @@ impl Session<'_> {
                 && !run.is_interrupted()
                 && self.config.workload.existing_topic().is_none()
                 && self.config.workload.flags.text(&CONFORM).is_none();
+            // An error code such as UNKNOWN_SERVER_ERROR leaves the reason to the log.
+            if may_be_a_defect
+                && let Some(cluster) = testbed.runtime.as_deref()
+                && cluster.kind() != harness_cluster::runtime::RuntimeKind::External
+                && let Some(node) = cluster.nodes().first()
+            {
+                notice!("{}", cluster.log_tail_of(*node));
+            }
             let hint = if may_be_a_defect {
                 "; `harness conform` shows what works on this cluster"
             } else {

@@ -38,7 +38,15 @@ impl Testbed {
                 if let Some(node) = silent.map(NodeId).or(cluster.nodes().first().copied()) {
                     notice!("{}", cluster.log_tail_of(node));
                 }
-                Err(NotReady::Late { silent, what }.into())
+                let late = NotReady::Late { silent, what };
+                // Brokers that advertise a wrong address may not find each other either.
+                if is_target
+                    && silent.is_none()
+                    && let Err(error) = self.check_target_advertises().await
+                {
+                    bail!("{error:#}; also, {late}");
+                }
+                Err(late.into())
             }
             ready => Ok(ready?),
         }
@@ -46,7 +54,11 @@ impl Testbed {
 
     async fn check_target_advertises(&self) -> anyhow::Result<()> {
         let views = self.direct.views(None, WITHIN).await;
-        let brokers = views.values().take(1).flat_map(|view| &view.brokers);
+        let brokers = views
+            .values()
+            .filter(|view| !view.brokers.is_empty())
+            .take(1)
+            .flat_map(|view| &view.brokers);
         let advertised = Vec::from_iter(brokers.map(|it| (it.id, it.address.as_str())));
         // Behind a proxy of the harness, the login is the proxy's, and was checked already.
         if self.client_access.access.connector.is_some() {

@@ -72,7 +72,8 @@ const RECORDS: &[Rule] = &[
     cause(
         REWRITE,
         &[WRONG_OFFSET],
-        "The base offset in the Produce response is not the one at which the batch was appended.",
+        "The base offset in the Produce response is not the one at which the batch was appended, \
+         or its records were not appended contiguously.",
     ),
     cause(
         REWRITE,
