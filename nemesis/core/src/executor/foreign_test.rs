@@ -37,6 +37,8 @@ struct State {
 #[derive(Default)]
 struct Fake {
     brokers: u32,
+    /// The id before the first broker's.
+    ids_after: u32,
     has_services: bool,
     exits_without_zookeeper: bool,
     syncs: bool,
@@ -109,7 +111,9 @@ impl Fake {
 #[async_trait]
 impl Cluster for Fake {
     fn nodes(&self) -> Vec<NodeId> {
-        (1..=self.brokers).map(NodeId).collect()
+        (1..=self.brokers)
+            .map(|it| NodeId(self.ids_after + it))
+            .collect()
     }
 
     fn services(&self) -> Vec<Service> {
@@ -496,6 +500,17 @@ async fn another_broker_may_continue_after_a_failed_sync() {
     let (_, fault) = one(fake, Action::SyncError { target: LEADER }).await;
     assert_eq!(fault.measured["effective"]["failed-syncs"], 1);
     assert_eq!(fault.measured["about"]["requires"], "nothing");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blackout_counts_nodes_from_one_whatever_their_ids() {
+    let fake = Fake {
+        ids_after: 10,
+        ..cluster(3, false)
+    };
+    let (nodes, torn) = (vec![NodeId(1), NodeId(3)], false);
+    let (_, fault) = one(fake, Action::Blackout { nodes, torn }).await;
+    assert_eq!(fault.targets, [NodeId(11), NodeId(13)]);
 }
 
 fn new_disks() -> [Action; 2] {

@@ -106,8 +106,9 @@ impl Behavior for Blackout {
     }
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
-        resolution.targets.clone_from(&self.nodes);
-        let (nodes, torn) = (self.nodes.clone(), self.torn);
+        let nth = |node: &NodeId| resolution.context.nth(*node);
+        resolution.targets = self.nodes.iter().map(nth).collect();
+        let (nodes, torn) = (resolution.targets.clone(), self.torn);
         Some(Box::new(PowerLossEffect { nodes, torn }))
     }
 }
