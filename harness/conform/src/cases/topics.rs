@@ -119,12 +119,13 @@ cases!(
     #[case("KIP-195", each = CreatePartitions)]
     async fn add_partitions(client: &Client) -> Outcome {
         let (topic, _) = client.topic_of(&["old"]).await?;
-        client.add_partitions(&topic, 2).await?.supported()?;
-        let added = client.ready(&topic.name, 2).await?.partition(1);
+        client.add_partitions(&topic, 3).await?.supported()?;
+        let added = client.ready(&topic.name, 3).await?.partition(2);
+        let numbered = [0, 1, 2].map(|index| json!({"partition_index": index}));
         client
             .describe(&topic.name)
             .await?
-            .expect(json!({"partitions": [{"partition_index": 0}, {"partition_index": 1}]}))?;
+            .expect(json!({"partitions": numbered}))?;
         client.append(&added, batch(&["new"])).await?;
         client.expect_values(&added, &["new"]).await?;
         client.expect_values(&topic, &["old"]).await?;
