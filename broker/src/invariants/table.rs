@@ -556,10 +556,7 @@ pub const TABLE: &[Entry] = &[
             link("log/src/snapshot.rs", "fn check_stored"),
         ],
         checked: &[
-            link(
-                "log/src/tests/damage.rs",
-                "fn a_flipped_bit_is_mended_refused_or_cut_off",
-            ),
+            link("log/src/tests/damage.rs", "fn a_flipped_bit_loses_nothing"),
             link(
                 "log/src/tests/seeded.rs",
                 "fn m24_takes_a_torn_batch_for_a_record",
