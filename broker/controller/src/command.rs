@@ -12,7 +12,7 @@ use broker_base::types::{
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{CodecError, Format};
-use crate::image::{Configs, Profile, Resource};
+use crate::image::{Configs, METADATA_VERSION, Profile, Resource};
 use crate::users::Credentials;
 
 /// One entry of the metadata log.
@@ -162,7 +162,7 @@ pub enum Command {
     /// registrations of all voters, each of which has reported support.
     EnableTransactions(Vec<(BrokerId, BrokerEpoch)>),
     /// Raises the finalized metadata version, like Kafka's `metadata.version`. Starts metadata
-    /// format 5, or a later one.
+    /// format 5.
     FinalizeVersion {
         /// The highest version that all voters support.
         version: u8,
@@ -171,6 +171,24 @@ pub enum Command {
     },
     /// Several ISR proposals, each decided on its own and in order. Requires metadata format 5.
     AlterPartitions(Vec<AlterPartition>),
+    /// [`Self::FinalizeVersion`] from format 6 on. Brokers of format 5 accept any version in that
+    /// command, and would then decide differently. A broker without the version cannot read this.
+    RequireVersion {
+        /// The highest version that all voters support.
+        #[serde(deserialize_with = "supported_version")]
+        version: u8,
+        /// The registrations that reported their support, one for each voter.
+        voters: Vec<(BrokerId, BrokerEpoch)>,
+    },
+}
+
+fn supported_version<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u8, D::Error> {
+    match u8::deserialize(from)? {
+        version @ ..=METADATA_VERSION => Ok(version),
+        version => Err(serde::de::Error::custom(format!(
+            "metadata format {version} needs a newer broker"
+        ))),
+    }
 }
 
 /// A starting broker's claim about the completeness of its log (invariant I16).
@@ -360,6 +378,7 @@ impl Command {
             | Self::SetUser { .. }
             | Self::EnableTransactions(_)
             | Self::FinalizeVersion { .. }
+            | Self::RequireVersion { .. }
             | Self::AlterPartitions(_)
             | Self::ElectPreferred(_)
             | Self::ReorderReplicas { .. } => true,

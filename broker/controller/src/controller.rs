@@ -305,8 +305,7 @@ pub fn elect_unclean(
         replicas: old.replicas.clone(),
         isr: vec![leader],
         elr: Vec::new(),
-        // The operator has given up what the others have.
-        last_known_elr: Vec::from_iter(old.last_known_elr.first().map(|_| leader)),
+        last_known_elr: Vec::new(),
         last_known_leader: Some(leader),
         leader: Some(leader),
         leader_epoch: LeaderEpoch(old.leader_epoch.0 + 1),

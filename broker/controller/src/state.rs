@@ -9,7 +9,7 @@
 //! * `DeleteTopic`: identified by topic id, which is never reused;
 //! * `CreatePartitions`: gives the total count;
 //! * `SetProfiles`, `ElectPreferred`: tied to broker epochs and leader epochs, respectively;
-//! * `EnableTransactions`, `FinalizeVersion`: only the first has an effect;
+//! * `EnableTransactions`, `FinalizeVersion`, `RequireVersion`: only the first has an effect;
 //! * `SetConfigs`, `SetUser`, `ReorderReplicas`: compare-and-swap;
 //! * `AlterPartition`, `AlterPartitions`: compare-and-swap on the partition epoch, which is also
 //!   bumped by the one rejection that lets the leader roll back;
@@ -188,7 +188,10 @@ impl MetadataState {
                 credentials,
             } => self.set_user(name, seen, credentials),
             Command::EnableTransactions(voters) => self.enable_transactions(&voters),
-            Command::FinalizeVersion { version, voters } => self.finalize_version(version, &voters),
+            Command::FinalizeVersion { version, voters }
+            | Command::RequireVersion { version, voters } => {
+                self.finalize_version(version, &voters)
+            }
             Command::Barrier => Ok(Applied::Done),
             Command::ElectPreferred(leaderships) => Ok(self.elect_preferred(&leaderships)),
             Command::ReorderReplicas {
@@ -384,7 +387,11 @@ impl MetadataState {
     fn elect_unclean(&mut self, at: TopicPartition, leader: BrokerId) -> Result<Applied, Rejected> {
         let old = self.image.partition(at).ok_or(Rejected::UnknownPartition)?;
         let active = self.image.is_active(leader);
-        let new = controller::elect_unclean(old, leader, active)?;
+        let mut new = controller::elect_unclean(old, leader, active)?;
+        if self.image.has_last_known_elr() && self.image.topics[&at.topic].min_isr(old) > 1 {
+            // The operator has given up what the others have, so no recovery may choose another.
+            new.last_known_elr = vec![leader];
+        }
         let applied = Applied::PartitionAltered {
             partition_epoch: new.partition_epoch,
             isr: new.isr.clone(),

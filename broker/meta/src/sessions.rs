@@ -174,7 +174,10 @@ impl Sessions {
             commands.push(Command::EnableTransactions(voters.clone()));
         }
         if image.metadata_version < Some(version) {
-            commands.push(Command::FinalizeVersion { version, voters });
+            commands.push(match version {
+                5 => Command::FinalizeVersion { version, voters },
+                _ => Command::RequireVersion { version, voters },
+            });
         }
         commands
     }

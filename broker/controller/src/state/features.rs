@@ -40,7 +40,7 @@ impl MetadataState {
 mod tests {
     use super::*;
     use crate::command::Command;
-    use crate::image::{MetadataImage, TRANSACTION_STATE_TOPIC};
+    use crate::image::{METADATA_VERSION, MetadataImage, TRANSACTION_STATE_TOPIC};
 
     #[test]
     fn the_features_epoch_is_the_first_entry_and_older_brokers_refuse_the_snapshot() {
@@ -68,6 +68,21 @@ mod tests {
         assert!(state.image().compaction_enabled());
         assert_eq!(state.encode()[0], 5);
         assert_eq!(MetadataState::decode(&state.encode()).unwrap(), state);
+    }
+
+    #[test]
+    fn a_broker_cannot_read_that_a_later_version_is_required() {
+        let reads = |version| {
+            Command::decode(
+                &Command::RequireVersion {
+                    version,
+                    voters: Vec::new(),
+                }
+                .encode(),
+            )
+            .is_ok()
+        };
+        assert!(reads(METADATA_VERSION) && !reads(METADATA_VERSION + 1));
     }
 
     #[test]

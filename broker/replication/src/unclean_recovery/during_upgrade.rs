@@ -45,7 +45,7 @@ impl UncleanRecovery {
     pub fn begin(settings: &Settings, meta: &PartitionMeta, now: Duration) -> Option<Self> {
         let is_needed = meta.leader == Some(settings.me)
             && meta.isr.len() == 1
-&& meta.last_known_elr.is_empty()
+            && meta.last_known_elr.is_empty()
             && meta.leader_epoch > LeaderEpoch(0)
             // A minimum of 1 asks for availability, and promises nothing after a power loss.
             && meta.min_isr > 1
