@@ -314,6 +314,41 @@ fn a_second_process_and_a_damaged_file_are_refused_with_the_path() {
     assert!(error.contains("raft.redb"), "{error}");
 }
 
+#[tokio::test]
+async fn a_flipped_bit_is_refused_or_changes_nothing() {
+    let (disk, rng) = (MemoryStorage::new(), &mut ChaCha8Rng::seed_from_u64(1));
+    let (mut store, entries) = (
+        open(&disk),
+        Vec::from_iter((0..3).map(|index| entry(1, index))),
+    );
+    for entry in &entries {
+        store
+            .blocking_append([entry.clone()])
+            .await
+            .expect("stored");
+    }
+    let mut refused = 0;
+    for _ in 0..100 {
+        let (crashed, mut at) = (disk.copy(), 0);
+        crashed.tamper(&Path::new(DIR).join("raft.redb"), |bytes| {
+            // Most of the file is unused.
+            let mut places = std::iter::repeat_with(|| rng.random_range(0..bytes.len()));
+            at = places
+                .find(|at| !matches!(bytes[*at], 0 | 0xff))
+                .expect("endless");
+            bytes[at] ^= 1 << rng.random_range(0..8);
+        });
+        match MetaStore::open(&crashed, Path::new(DIR), WriterMode::Inline) {
+            Ok((mut store, _)) => assert!(
+                store.try_get_log_entries(..).await.expect("read") == entries,
+                "byte {at}"
+            ),
+            Err(_) => refused += 1,
+        }
+    }
+    assert!(refused > 0);
+}
+
 #[test]
 fn a_full_disk_is_waited_for_and_ends_no_store() {
     let disk = MemoryStorage::new();

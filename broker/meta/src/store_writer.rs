@@ -273,7 +273,9 @@ impl Writer {
 
     /// One transaction, durable when this returns (redb's `Durability::Immediate`, the default).
     fn commit(&self, changes: Vec<Change>) -> Result<(), redb::Error> {
-        let transaction = self.database.begin_write()?;
+        let mut transaction = self.database.begin_write()?;
+        // Otherwise damage to the last commit passes for a torn write, and is rolled back silently.
+        transaction.set_two_phase_commit(true);
         {
             let mut log = transaction.open_table(LOG)?;
             let mut values = transaction.open_table(VALUES)?;
