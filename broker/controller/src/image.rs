@@ -241,6 +241,12 @@ impl MetadataImage {
         self.metadata_version >= Some(6)
     }
 
+    /// Whether no broker can go back to a release that does not know of kept WAL files.
+    #[must_use]
+    pub fn keeps_wal_files(&self) -> bool {
+        self.metadata_version >= Some(6)
+    }
+
     /// What a partition without a leader waits for, and how an operator can end that.
     #[must_use]
     pub fn why_offline(&self, tp: TopicPartition) -> Option<String> {

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker_base::types::{Lsn, TopicId, TopicPartition};
+use broker_base::types::{Lsn, Offset, TopicId, TopicPartition};
 
 use crate::checkpoint;
 use crate::checkpoint::CheckpointPointer;
@@ -89,6 +89,8 @@ pub(super) struct WalCleaner {
     shrunk: bool,
     /// A batch could be neither copied nor set aside.
     stuck: bool,
+    /// The extents that are set aside, and were not tried since the last checkpoint.
+    to_retry: Vec<(TopicPartition, Offset)>,
     /// Bytes of this deleted topic, and of earlier ones, may remain in the files below this LSN.
     remains: Option<(TopicId, Lsn)>,
     /// The files below this LSN are being erased, however much live data they hold.
@@ -134,6 +136,7 @@ impl WalCleaner {
             copying_to: Lsn(0),
             shrunk: true,
             stuck: false,
+            to_retry: Vec::new(),
         }
     }
 
@@ -210,6 +213,9 @@ impl WalCleaner {
         }
         if self.in_flight.is_some() || self.removing {
             return false;
+        }
+        if !full && self.copying_to <= self.folded && self.retry_set_aside(enqueue).is_some() {
+            return true;
         }
         if self.advance_erasure(wal, enqueue) {
             return true;
@@ -288,9 +294,11 @@ impl WalCleaner {
     }
 
     fn to_keep(&self, floor: Lsn) -> BTreeSet<Lsn> {
-        self.config
-            .files
-            .overlapping(self.wal_state.set_aside(), floor)
+        let ranges = self
+            .wal_state
+            .set_aside()
+            .map(|(_, it)| (it.lowest(), it.lsn));
+        self.config.files.overlapping(ranges, floor)
     }
 
     fn queue_checkpoint(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
@@ -357,6 +365,11 @@ impl WalCleaner {
             JobOutcome::PointerWritten(Ok(())) => {
                 let InFlight { floor, kept, .. } = self.in_flight.take()?;
                 self.shrunk = true;
+                self.to_retry = self
+                    .wal_state
+                    .set_aside()
+                    .map(|(tp, it)| (tp, it.base))
+                    .collect();
                 self.config.metrics.checkpoints.add(1);
                 self.drop_below(floor, kept)
             }

@@ -255,9 +255,9 @@ impl PartitionLog {
     fn replace(&mut self, extent: &Extent, batches: &[u8]) -> Result<(), AppendError> {
         self.page_in_above(extent)?;
         // Earlier releases derived snapshots from unverified headers. Without a snapshot the whole
-        // log must be reread, so it stays if the headers were right.
+        // log must be reread, so it stays unless a header reads wrong.
         let damaged = self.snapshot().bytes_of(extent, batches.len());
-        if !damaged.is_ok_and(|(bytes, _)| batch::headers(&bytes).eq(batch::headers(batches))) {
+        if damaged.is_ok_and(|(bytes, _)| batch::headers(&bytes).ne(batch::headers(batches))) {
             self.forget_producer_snapshot()?;
         }
         let queued = self.enqueue_batches(Payload::moved(self.tp, batches), false)?;

@@ -3,7 +3,7 @@
 //! CRC-32C distinguishes all single-bit errors in up to 2^31 - 1 bits: each position has its own
 //! syndrome (actual CRC XOR expected CRC). If undoing one flip restores the CRC, either that flip
 //! was the damage, or a multi-bit error has the same syndrome, with probability 2^-32 for each bit
-//! of the frame. The caller must therefore verify the result independently.
+//! of the frame. The caller must therefore verify the result, or bound that risk.
 
 /// The CRC-32C polynomial in reflected form, as the crc32c crates use it.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

@@ -34,11 +34,13 @@ use crate::frame::{
     FRAME_ALIGN, FRAME_HEADER, FrameHeader, PAYLOAD_MAX, Record, batches_at, decode_record,
     frame_len, is_checkpoint,
 };
-use crate::wal_files::{FILE_HEADER, kept_among, parse_name, position_in, proves_durable};
+use crate::wal_files::{
+    FILE_HEADER, kept_among, parse_name, position_in, proves_durable, unmarked,
+};
 use crate::{flipped_bit, frame};
 
 /// In a frame without batches no second CRC confirms a flipped bit, so one is corrected only in
-/// this many last bytes. A torn write passes for that once in 130,000 times.
+/// this many last bytes. Other damage passes for that once in 130,000 times.
 const UNCONFIRMED_BYTES: usize = 4096;
 
 /// Bytes per file read.
@@ -104,7 +106,7 @@ pub(super) struct CorrectedFrame {
 impl CorrectedFrame {
     /// The `len` corrected bytes at `lsn`, if they lie within this frame's batches.
     pub fn bytes(&self, lsn: Lsn, len: u32) -> Option<&[u8]> {
-        let from = lsn.get().checked_sub(batches_at(self.at).get())?;
+        let from = unmarked(lsn).get().checked_sub(batches_at(self.at).get())?;
         let from = usize::try_from(from).ok()? + frame::APPEND_PREFIX;
         self.payload.get(from..from + len as usize)
     }
@@ -440,6 +442,9 @@ impl<'a> Scan<'a> {
                 at: self.lsn,
                 payload: payload.as_slice().into(),
             });
+        } else if payload.as_chunks().0.contains(&[0; 256]) {
+            // A sector was never written, and the CRC matches by chance.
+            return Ok(None);
         } else if payload.len() - at > UNCONFIRMED_BYTES {
             // As a torn tail, it could take acknowledged frames of its group with it.
             let reason = "a bit seems to be flipped in a large frame without batches".to_owned();

@@ -345,6 +345,11 @@ impl LogStore {
         self.inner.torn_tail.as_ref()
     }
 
+    /// Lets the WAL cleaner set unreadable batches aside. Earlier releases cannot open the result.
+    pub fn enable_kept_files(&self) {
+        self.inner.files.may_keep.store(true, Ordering::Relaxed);
+    }
+
     /// The store's metrics.
     #[must_use]
     pub fn metrics(&self) -> &LogMetrics {

@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_base::types::Lsn;
@@ -117,6 +117,8 @@ pub(super) struct WalFiles {
     files: ArcSwap<Vec<Arc<WalFile>>>,
     /// Base LSNs of the kept files, which precede the others.
     kept: ArcSwap<BTreeSet<Lsn>>,
+    /// See `LogStore::enable_kept_files`.
+    pub may_keep: AtomicBool,
     bytes_read: AtomicU64,
     /// Open files, in order of opening. Locked only to open or drop one.
     opened: Mutex<VecDeque<Arc<WalFile>>>,
@@ -128,6 +130,7 @@ impl WalFiles {
         Self {
             files: ArcSwap::from_pointee(files.collect()),
             kept: ArcSwap::default(),
+            may_keep: AtomicBool::default(),
             bytes_read: AtomicU64::default(),
             storage,
             dir: dir.to_owned(),
@@ -327,7 +330,7 @@ pub(super) const fn position_in(base: Lsn, lsn: Lsn) -> u64 {
     FILE_HEADER as u64 + (unmarked(lsn).get() - base.get())
 }
 
-const fn unmarked(lsn: Lsn) -> Lsn {
+pub(super) const fn unmarked(lsn: Lsn) -> Lsn {
     Lsn(lsn.get() & !SET_ASIDE)
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use broker_base::types::{Lsn, TopicId, TopicPartition};
 use bytes::Bytes;
 
-use crate::extent::Cached;
+use crate::extent::{Cached, Extent};
 use crate::frame::{Record, batches_at};
 use crate::partition_state::PartitionState;
 
@@ -59,15 +59,13 @@ impl WalState {
         states.filter_map(|state| state.index.lowest()).min()
     }
 
-    /// The part of the WAL in which each extent that is set aside has its bytes.
-    pub fn set_aside(&self) -> impl Iterator<Item = (Lsn, Lsn)> {
+    /// The extents that are set aside.
+    pub fn set_aside(&self) -> impl Iterator<Item = (TopicPartition, &Extent)> {
         let extents = self
             .partitions
-            .values()
-            .flat_map(|it| it.index.iter_from(0));
-        extents
-            .filter(|it| it.is_set_aside())
-            .map(|it| (it.lowest(), it.lsn))
+            .iter()
+            .flat_map(|(tp, state)| state.index.iter_from(0).map(|it| (*tp, it)));
+        extents.filter(|(_, it)| it.is_set_aside())
     }
 
     /// Applies the record at `lsn`, whose batches may be `cached`. Fails if it contradicts earlier

@@ -242,6 +242,9 @@ impl Incarnation {
         if image.compaction_enabled() {
             self.manager.store.enable_compaction();
         }
+        if image.keeps_wal_files() {
+            self.manager.store.enable_kept_files();
+        }
         self.remove_deleted(image).await;
         let mut topics_changed = self.routing_differs(image);
         let before = std::mem::replace(&mut self.applied, Arc::clone(image));

@@ -1,5 +1,6 @@
 //! The broker as a process: startup, shutdown, restart, and hostile clients.
 
+mod damage;
 mod full_disk;
 mod groups;
 mod hostile;

@@ -2,6 +2,9 @@
 //!
 //! Batches that cannot be read are set aside: they stay where they are, and only their own file is
 //! kept. The read error may pass, so neither dropping them nor copying what was read would be safe.
+//! They are tried again after each checkpoint.
+
+use std::sync::atomic::Ordering;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Lsn, TopicPartition};
@@ -65,13 +68,7 @@ impl WalCleaner {
         end: Lsn,
         left: &mut usize,
     ) -> Result<(Payload, usize), ReadError> {
-        let log = LogSnapshot {
-            tp,
-            state: self.wal_state.partitions[&tp].clone(),
-            files: self.config.files.clone(),
-            bugs: BugSet::NONE,
-            relocated: Default::default(),
-        };
+        let log = self.snapshot(tp);
         let gone = || ReadError::Gone {
             position: end.get(),
         };
@@ -110,6 +107,39 @@ impl WalCleaner {
         Ok((payload, run.len()))
     }
 
+    fn snapshot(&self, tp: TopicPartition) -> LogSnapshot {
+        LogSnapshot {
+            tp,
+            state: self.wal_state.partitions[&tp].clone(),
+            files: self.config.files.clone(),
+            bugs: BugSet::NONE,
+            relocated: Default::default(),
+        }
+    }
+
+    /// Copies the next extent that was set aside, if it can be read now. Of an index page it takes
+    /// only the extents, whose turn comes next.
+    pub(super) fn retry_set_aside(&mut self, enqueue: Enqueue<'_>) -> Option<()> {
+        let (tp, base) = self.to_retry.pop()?;
+        let index = &self.wal_state.partitions.get(&tp)?.index;
+        let extent = index
+            .get(index.position(base))
+            .filter(|it| it.is_set_aside())?;
+        let log = self.snapshot(tp);
+        let payload = if extent.subtree.is_some() {
+            let children = log.children(extent).ok()?;
+            self.to_retry
+                .extend(children.iter().map(|it| (tp, it.base)));
+            log.restored_page(children)
+        } else {
+            let batches = log.verified(extent).ok()?;
+            log.replacement(extent.base..extent.next, &batches, None)
+                .ok()?
+        };
+        self.shrunk = true;
+        self.relocate(tp, payload, enqueue).then_some(())
+    }
+
     /// A record that sets `extent` aside, unless the `error` is not about its bytes in particular.
     fn set_aside(
         &self,
@@ -118,8 +148,9 @@ impl WalCleaner {
         error: ReadError,
     ) -> Result<(Payload, usize), ReadError> {
         let is_damage = matches!(error, ReadError::Corrupt { .. } | ReadError::Io { .. });
+        let may_keep = self.config.files.may_keep.load(Ordering::Relaxed);
         let newest = Lsn(self.folded.get() - 1);
-        if !is_damage || !self.may_splice() || self.config.files.read(newest, &mut [0]).is_err() {
+        if !is_damage || !may_keep || self.config.files.read(newest, &mut [0]).is_err() {
             return Err(error);
         }
         tracing::error!(

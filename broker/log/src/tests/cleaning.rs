@@ -334,14 +334,19 @@ fn damage_keeps_only_its_own_files_and_loses_nothing_if_it_passes() {
         let model = hit.model.clone();
         drop((hit, busy, store));
         let store = start(&disk);
-        let mut hit = Kept {
+        let hit = Kept {
             model,
             ..Kept::new(&store, 1)
         };
         assert!(hit.log.is_damaged() && store.metrics().files_kept.get() > 0);
         invert();
         assert_like(&hit.log, &hit.model, 1000);
-        hit.retain(&store, 0, b"");
+        let mut other = Kept::new(&store, 3);
+        for serial in 0..200 {
+            other.append(&store, serial);
+            other.retain(&store, 0, b"");
+        }
+        assert_like(&hit.log, &hit.model, 1000);
         assert_eq!(store.metrics().files_kept.get(), 0);
         assert!(!wal_files(&disk).contains(&damaged[0]));
     }

@@ -122,6 +122,7 @@ pub fn open(disk: &MemoryStorage, config: LogConfig) -> Result<(LogStore, Fatal)
     let on_fatal = Box::new(move |reason: &str| note.lock().unwrap().push(reason.to_owned()));
     let store = LogStore::open_manual(config, Arc::new(disk.clone()), on_fatal)?;
     store.enable_compaction();
+    store.enable_kept_files();
     Ok((store, fatal))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! One or three replicas run transactions, compaction and deletion in tiny WAL files, across
 //! restarts, repairs and elections. Bits flip in any file, and reads fail. All of that passes,
-//! except on broker 1, so in the end every replica of three must be whole again.
+//! except on the first of three replicas, so in the end every replica must be whole again.
 //! `DAMAGE_SEEDS=FROM..TO` tries other seeds.
 
 use std::path::PathBuf;
@@ -54,6 +54,7 @@ fn start(at: usize, disk: &MemoryStorage) -> Option<Bench> {
     let fatal = Box::new(|why: &str| panic!("{why}"));
     let store = LogStore::open_manual(config, Arc::new(disk.clone()), fatal).ok()?;
     store.enable_compaction();
+    store.enable_kept_files();
     Some(bench_of(id(at), store, BugSet::NONE))
 }
 
@@ -291,6 +292,7 @@ impl Cluster<'_> {
     }
 
     fn damage(&mut self, at: usize) {
+        let may_last = at == 0 && self.replicas.len() > 1;
         let Replica {
             disk,
             bench,
@@ -308,8 +310,8 @@ impl Cluster<'_> {
         let bit = any_bit(disk, &mut self.rng);
         match self.rng.random_range(0..10) {
             0 => disk.fail_reads(true),
-            1 if at == 0 => disk.add_bad_sector(&bit.0, bit.1 as u64 / 8),
-            2..7 if at == 0 => flip(disk, &bit),
+            1 if may_last => disk.add_bad_sector(&bit.0, bit.1 as u64 / 8),
+            2..7 if may_last => flip(disk, &bit),
             _ => {
                 flip(disk, &bit);
                 passing.push(bit);
@@ -358,11 +360,12 @@ impl Cluster<'_> {
         for replica in &mut self.replicas {
             heal(&replica.disk, &mut replica.passing);
         }
-        for (turn, leader) in [1, 2, 0].repeat(3).into_iter().enumerate() {
+        let replicas = self.replicas.len();
+        for (turn, leader) in (0..replicas).cycle().skip(1).take(9).enumerate() {
             self.elect(leader);
             // Only the leader's next record shows that a damaged tail has diverged.
             (0..5).for_each(|_| self.write());
-            for at in (0..3).cycle().take(30) {
+            for at in (0..replicas).cycle().take(30) {
                 self.replicas[at].scrub();
                 self.replicas[at].handle(Message::Tick);
                 self.fetch(at);
@@ -406,7 +409,7 @@ async fn a_consumer_gets_the_right_record_or_an_error() {
             counts: &mut counts,
         };
         cluster.elect(0);
-        if (0..STEPS).all(|_| cluster.step().is_some()) && replicas > 1 {
+        if (0..STEPS).all(|_| cluster.step().is_some()) {
             cluster.recover();
         }
     }
@@ -418,5 +421,5 @@ async fn a_consumer_gets_the_right_record_or_an_error() {
         repairs,
         refused_starts,
     } = counts;
-    assert!(reads > 20 * runs && errors > runs && repairs > runs / 4 && refused_starts < runs / 2);
+    assert!(reads > 20 * runs && errors > runs && repairs > runs / 4 && refused_starts < runs / 4);
 }
