@@ -106,8 +106,6 @@ fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
     }
 }
 
-/// Without unclean recovery, about one seed in twelve loses acknowledged writes: those in which the
-/// followers register again before the leader is fenced.
 #[test]
 fn one_power_loss_loses_nothing_however_late_the_complete_replica_returns() {
     for schedule in [
@@ -124,6 +122,8 @@ fn one_power_loss_loses_nothing_however_late_the_complete_replica_returns() {
     }
 }
 
+/// Without unclean recovery, about one seed in twelve loses acknowledged writes: those in which the
+/// followers register again before the leader is fenced.
 #[test]
 fn writes_survive_a_power_loss_of_the_leader_while_its_followers_crash() {
     let dir = tempfile::tempdir().expect("a folder");

@@ -157,7 +157,7 @@ impl Cluster for Fake {
             AgentCommand::Status => {}
             AgentCommand::Heal { .. } => self.lock().rules.retain(|(at, _)| *at != node),
             AgentCommand::Probe(probe) => {
-                let responds = probe.say.is_some() && node.0 <= self.brokers;
+                let responds = probe.say.is_some() && self.nodes().contains(&node);
                 reply.probes = Vec::from_iter(probe.to.iter().map(|to| {
                     let connected = self.connect(ip(node), *to);
                     ProbeResult {
