@@ -13,7 +13,7 @@
 //! themselves.
 //!
 //! A single flipped bit is a third case, identified by the frame's CRCs. The original frame is
-//! replayed, even at the tail, since it or a later one may have been acknowledged. The bytes on disk
+//! replayed, even at the tail, as it or a later one may have been acknowledged. The bytes on disk
 //! are left alone: a follower refetches such batches, and a leader rewrites them (`damage`).
 //!
 //! Replay never writes. The store truncates the tail, so that `dump` can read a directory without

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::*;
 use crate::partition::Inbox;
 
-#[path = "actor/damage_proptest.rs"]
+#[path = "actor/any_damage_test.rs"]
 mod any_damage;
 #[path = "actor/compaction_test.rs"]
 mod compaction;

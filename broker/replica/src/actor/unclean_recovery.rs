@@ -1,4 +1,4 @@
-//! Runs the [`UncleanRecovery`] of a cluster that is not fully upgraded. Meanwhile the core does not
+//! Runs the [`UncleanRecovery`] of a cluster that is not yet upgraded. Meanwhile the core does not
 //! know of its leader epoch, so clients and followers get retriable errors.
 
 use broker_controller::command::{AlterPartition, Command};

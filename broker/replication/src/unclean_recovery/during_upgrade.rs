@@ -1,4 +1,4 @@
-//! Unclean recovery before metadata format 6, which a cluster has until its last broker is upgraded.
+//! Unclean recovery before metadata format 6, which a cluster has until every broker is upgraded.
 //!
 //! The controller then elects the last known leader. Before it serves, it compares its log with the
 //! positions in the others' fetch requests, and hands the partition over to a longer log. It does
