@@ -217,4 +217,30 @@ cases!(
         response.compare(json!({"groups": [{"members": [{"member_id": member.id, "subscribed_topic_names": [member.topic.name]}]}]}));
         Ok(())
     }
+
+    /// A partition stays with a member that is slow to give it up.
+    #[case("KIP-848")]
+    async fn slow_revocation(client: &Client) -> Outcome {
+        let mut first = Consumer::first(client).await?;
+        first.heartbeat(json!({})).await?.succeeded()?;
+        let all = first.owned.clone();
+        let mut other = Consumer::join(first.member.peer(), json!({})).await?;
+        let mut is_told = false;
+        // A member lists its partitions only when they change, or after an error.
+        for owned in [Json::Null, all].iter().cycle().take(6) {
+            eventually(async || {
+                let response = first.heartbeat(json!({"topic_partitions": owned})).await?;
+                response.succeeded()?;
+                is_told |= first.partitions().len() < 3;
+                response.ensure(is_told, "it is asked to give up no partition", "one or two")
+            })
+            .await?;
+            other.heartbeat(json!({})).await?.ensure(
+                other.partitions().is_empty(),
+                "it assigns a partition that another member still owns",
+                "it only after its revocation",
+            )?;
+        }
+        Ok(())
+    }
 );

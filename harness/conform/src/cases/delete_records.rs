@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 
-async fn delete(client: &Client, topic: &Topic, offset: i64) -> Outcome<Response> {
+pub(super) async fn delete(client: &Client, topic: &Topic, offset: i64) -> Outcome<Response> {
     let body = json!({"topics": [{"name": topic.name, "partitions": [{"offset": offset}]}], "timeout_ms": TIMEOUT_MS});
     client
         .send(topic.leader(), DeleteRecords, body)

@@ -113,4 +113,43 @@ cases!(
             .compare_error("FETCH_SESSION_ID_NOT_FOUND");
         Ok(())
     }
+
+    /// A partition that a response had no room for is returned later in the session.
+    #[case("KIP-227")]
+    async fn partition_without_room(client: &Client) -> Outcome {
+        let both = client.neighbours().await?;
+        let id = open(client, &both[0]).await?;
+        for topic in &both {
+            client.append(topic, batch(&["a"])).await?;
+            client.expect_values(topic, &["a"]).await?;
+        }
+        let (mut changed, mut offset, mut unread) =
+            (Vec::from(both.each_ref()), 0, Vec::from(both.each_ref()));
+        for epoch in 1.. {
+            let changes = json!({"session_id": id, "session_epoch": epoch, "max_bytes": 1});
+            let response = next(client, &both[0], fetch_request(&changed, offset, changes)).await?;
+            changed.clear();
+            for partition in response
+                .each("responses")
+                .iter()
+                .flat_map(|it| it.each("partitions"))
+            {
+                let log = partition.consume(0, READ_UNCOMMITTED)?;
+                let is_read = |it: &mut &Topic| {
+                    *partition.get("partition_index") == it.partition && !log.records.is_empty()
+                };
+                changed.extend(unread.extract_if(.., is_read));
+                offset = offset.max(log.end);
+            }
+            if unread.is_empty() {
+                break;
+            }
+            response.ensure(
+                epoch < 6,
+                "a partition's record is not returned in five further requests",
+                "it in the next",
+            )?;
+        }
+        Ok(())
+    }
 );

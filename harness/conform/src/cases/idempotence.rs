@@ -231,4 +231,50 @@ cases!(
         response.compare(json!({"topics": [{"partitions": [{"active_producers": [{"producer_id": producer.id, "last_sequence": 1}]}]}]}));
         Ok(())
     }
+
+    /// After 2^31 - 1, the sequence numbers go on at 0.
+    #[case("KIP-98")]
+    async fn sequence_wraps(client: &Client) -> Outcome {
+        let (mut producer, topic, _) = after(client, &[]).await?;
+        // Some brokers want the first sequence number of an empty partition to be 0.
+        client.append(&topic, batch(&["a"])).await?;
+        producer
+            .produce(&topic, i32::MAX - 1, &["b"])
+            .await?
+            .supported()?;
+        for _ in 0..2 {
+            producer.produce(&topic, i32::MAX, &["c", "d"]).await?;
+        }
+        producer.produce(&topic, 1, &["e"]).await?.succeeded()?;
+        producer.epoch += 1;
+        producer.append(&topic, &["f"]).await?;
+        client.expect_values(&topic, &SAMPLE[..6]).await.map(drop)
+    }
+
+    /// In a new epoch, no batch is taken for a retry of one from the old epoch.
+    #[case("KIP-360")]
+    async fn same_sequences_in_a_new_epoch(client: &Client) -> Outcome {
+        let (mut producer, topic, _) = after(client, &SAMPLE[..3]).await?;
+        producer.epoch += 1;
+        producer.produce(&topic, 0, &["d"]).await?.supported()?;
+        for (first, value) in [(1, "e"), (2, "f"), (1, "e"), (3, "g")] {
+            producer.produce(&topic, first, &[value]).await?;
+        }
+        client.expect_values(&topic, &SAMPLE[..7]).await.map(drop)
+    }
+
+    /// A retry is recognised in every version of Produce that has sequence numbers.
+    #[case("KIP-98")]
+    async fn retry_in_every_version(client: &Client) -> Outcome {
+        let (mut producer, topic, _) = after(client, &[]).await?;
+        let mut sent = Vec::new();
+        for (first, version) in (0..).zip(client.use_each_version(Produce, 3..)) {
+            sent.push(format!("v{version}"));
+            let values = [sent[sent.len() - 1].as_str()];
+            producer.append(&topic, &values).await?;
+            producer.produce(&topic, first, &values).await?;
+        }
+        let sent = Vec::from_iter(sent.iter().map(String::as_str));
+        client.expect_values(&topic, &sent).await.map(drop)
+    }
 );

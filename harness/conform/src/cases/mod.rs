@@ -41,9 +41,11 @@ mod groups;
 mod idempotence;
 mod list_offsets;
 mod metadata;
+mod mixed_log;
 mod offsets;
 mod produce;
 mod records;
+mod retention;
 mod topics;
 mod transactions;
 
@@ -80,6 +82,8 @@ pub fn all() -> impl Iterator<Item = &'static Case> {
         fetch_sessions::CASES,
         list_offsets::CASES,
         delete_records::CASES,
+        mixed_log::CASES,
+        retention::CASES,
         idempotence::CASES,
         offsets::CASES,
         groups::CASES,

@@ -186,4 +186,56 @@ cases!(
         member.send(OffsetDelete, json!({"group_id": member.group, "topics": [{"name": member.topic.name, "partitions": [{}]}]})).await?.supported()?;
         member.fetch_offsets(Some(&[0, 1]), false).await?.expect(json!({"topics": [{"partitions": [{"committed_offset": -1}, {"committed_offset": 6}]}]}))
     }
+
+    /// In every version, a partition without a commit is not given the offset of another.
+    #[case("Protocol guide: OffsetFetch")]
+    async fn partitions_in_every_version(client: &Client) -> Outcome {
+        let member = client.committer().await?;
+        let partitions =
+            json!([{"committed_offset": 5}, {"partition_index": 2, "committed_offset": 7}]);
+        member.commit_partitions(partitions).await?.succeeded()?;
+        let none = member
+            .fetch_offsets(Some(&[1]), false)
+            .await?
+            .at("topics/0/partitions/0")?;
+        let offsets =
+            [5, none.number("committed_offset"), 7].map(|it| json!({"committed_offset": it}));
+        for _ in client.use_each_version(OffsetFetch, 1..) {
+            member
+                .fetch_offsets(Some(&[2, 1, 0]), false)
+                .await?
+                .expect(json!({"topics": [{"partitions": offsets}]}))?;
+        }
+        Ok(())
+    }
+
+    /// A group has an offset of its own in each topic, and keeps it when another topic is deleted.
+    #[case("Protocol guide: OffsetCommit")]
+    async fn several_topics(client: &Client) -> Outcome {
+        let kept = client.committer().await?;
+        let other = Member {
+            topic: client.topic().await?,
+            ..kept.clone()
+        };
+        kept.commit(5).await?;
+        other.commit(6).await?;
+        other.expect_committed(6).await?;
+        kept.expect_committed(5).await?;
+        client.delete(&other.topic).await?;
+        kept.expect_committed(5).await.map(drop)
+    }
+
+    /// A group that was deleted and is used again has none of its old offsets.
+    #[case("KIP-229")]
+    async fn recreated_group(client: &Client) -> Outcome {
+        let consumer = client.consumer().await?;
+        consumer.try_commit(5).await?.supported()?;
+        consumer
+            .send(DeleteGroups, json!({"groups_names": [consumer.group]}))
+            .await?
+            .supported()?;
+        let partitions = json!([{"partition_index": 1, "committed_offset": 6}]);
+        consumer.commit_partitions(partitions).await?.succeeded()?;
+        consumer.expect_forgotten(5).await
+    }
 );

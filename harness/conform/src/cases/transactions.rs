@@ -449,4 +449,63 @@ cases!(
         );
         Ok(())
     }
+
+    /// The last stable offset stays before an open transaction in every version of ListOffsets
+    /// that has an isolation level.
+    #[case("KIP-98")]
+    async fn stable_offset_in_every_version(client: &Client) -> Outcome {
+        let (mut producer, topic) = (client.transactional().await?, client.topic().await?);
+        let first = producer.append(&topic, &["a", "b"]).await?;
+        for _ in client.use_each_version(ListOffsets, 2..) {
+            let response = client.list_offsets(&topic, LATEST, READ_COMMITTED).await?;
+            let offset = response.number("offset");
+            response.ensure(
+                offset <= first,
+                format!("the last stable offset is {offset}"),
+                first,
+            )?;
+        }
+        Ok(())
+    }
+
+    /// A plain commit that follows the offset of an open transaction outlasts that transaction.
+    #[case("KIP-98")]
+    async fn offset_and_a_later_commit(client: &Client) -> Outcome {
+        for committed in [false, true] {
+            let (mut producer, member) = with_offset(client).await?;
+            member.commit(9).await?;
+            producer.end(committed).await?.succeeded()?;
+            // This waits for the markers.
+            producer.initialised().await?;
+            member.expect_committed(9).await?;
+        }
+        Ok(())
+    }
+
+    /// The offset of an aborted transaction is not committed with the producer's next one.
+    #[case("KIP-98")]
+    async fn aborted_offset_and_the_next_commit(client: &Client) -> Outcome {
+        let (mut producer, member) = with_offset(client).await?;
+        let other = Member {
+            topic: client.topic().await?,
+            ..member.clone()
+        };
+        producer.abort().await?;
+        producer.send_offset(&other, 7).await?.succeeded()?;
+        producer.commit().await?;
+        eventually(async || other.expect_committed(7).await).await?;
+        member.expect_committed(1).await.map(drop)
+    }
+
+    /// The aborted transaction of a deleted topic hides nothing in its successor.
+    #[case("KIP-516")]
+    async fn recreated_topic(client: &Client) -> Outcome {
+        let (mut producer, old) = begun(client).await?;
+        producer.abort().await?;
+        committed_are(client, &old, &[]).await?;
+        let (new, mut producer) = (client.recreate(&old).await?, producer.initialised().await?);
+        producer.append(&new, &["b"]).await?;
+        producer.commit().await?;
+        client.expect_committed(&new, &["b"]).await
+    }
 );

@@ -32,6 +32,12 @@ pub struct Fetched {
     pub record: Record<Bytes>,
 }
 
+impl Fetched {
+    pub fn value(&self) -> String {
+        String::from_utf8_lossy(self.record.value.as_deref().unwrap_or(b"null")).into_owned()
+    }
+}
+
 /// Records, and the last response that they came from.
 pub struct Log {
     pub records: Vec<Fetched>,
@@ -42,12 +48,7 @@ pub struct Log {
 
 impl Log {
     pub fn values(&self) -> Vec<String> {
-        self.records
-            .iter()
-            .map(|it| {
-                String::from_utf8_lossy(it.record.value.as_deref().unwrap_or(b"null")).into_owned()
-            })
-            .collect()
+        self.records.iter().map(Fetched::value).collect()
     }
 
     pub fn offsets(&self) -> Vec<i64> {
@@ -74,7 +75,7 @@ impl Log {
 }
 
 pub fn now() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
+    broker::clock::unix_millis()
 }
 
 pub fn record(value: &str) -> Record {

@@ -182,6 +182,22 @@ impl Client {
             .ok_or_else(|| lacking(" in a version that has this"))
     }
 
+    /// Goes through the advertised versions in a range that no earlier case has failed in. Each
+    /// applies to the requests of the API until the next is taken.
+    pub fn use_each_version(
+        &self,
+        api: ApiKey,
+        versions: impl RangeBounds<i16>,
+    ) -> impl Iterator<Item = i16> {
+        let advertised = self.suite.advertised(api).into_iter().flatten();
+        advertised
+            .take_while(move |it| *it <= definition(api)[0].last_version)
+            .filter(move |it| {
+                versions.contains(it) && !self.suite.avoided.borrow().contains(&(api as i16, *it))
+            })
+            .inspect(move |it| self.limit(api, *it..=*it))
+    }
+
     /// The newest version that the broker advertises, known to the harness or not.
     pub fn newest_advertised(&self, api: ApiKey) -> Option<i16> {
         self.suite.advertised(api).map(|it| *it.end())
