@@ -18,7 +18,11 @@ impl Testbed {
         listener: &mut dyn Listener,
     ) -> anyhow::Result<()> {
         let claim = self.claim.as_ref().map(Claim::try_clone).transpose()?;
-        let random = || format!("{}-", &harness_security::secrets::random()[..6]);
+        // A name decides which broker coordinates a group, so a simulation must repeat it.
+        let random = || match config.is_simulated() {
+            true => format!("{}-", config.seed),
+            false => format!("{}-", &harness_security::secrets::random()[..6]),
+        };
         let stem = format!(
             "{}conform-",
             claim

@@ -9,7 +9,7 @@ use harness_base::flag::{Scope, Settings};
 use serde_json::json;
 
 use crate::options::settings::Origin;
-use crate::options::{RunOptions, RuntimeName, flags};
+use crate::options::{RunOptions, flags};
 use crate::runs;
 use crate::search::Accepted;
 
@@ -66,12 +66,6 @@ pub fn main(args: ConformArgs) -> Result<Exit, (Exit, String)> {
     }
     if !args.compare.is_empty() {
         return compare(&args.compare, &run.get(&flags::OUT), run.get(&flags::JSON));
-    }
-    if run.runtime() == RuntimeName::Sim {
-        return Err((
-            Exit::Usage,
-            "conform needs a real cluster; leave out --runtime sim".to_owned(),
-        ));
     }
     run.set(&flags::CONFORM, args.only.join(","));
     run.drop_inapplicable(|_| Some(Origin::Flag))

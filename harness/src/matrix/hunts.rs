@@ -62,7 +62,10 @@ impl Hunts {
             hunts
                 .seconds
                 .push(found.map(|group| group.found_after_seconds));
-            if let (Some(group), None) = (found.filter(|_| shrinks), hunts.shrunk) {
+            if let (Some(group), None) = (
+                found.filter(|it| shrinks && it.cases.is_empty()),
+                hunts.shrunk,
+            ) {
                 let shrunk =
                     search::shrink_run(&group.folder, None, Some(TIME), false).map_err(failed)?;
                 hunts.shrunk = Some((shrunk.faults.len(), shrunk.seconds));

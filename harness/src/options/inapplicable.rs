@@ -24,7 +24,7 @@ impl RunOptions {
         let has_pipeline = has_command && values.text(&GUARANTEE).is_some();
         let needs_own_records = OF_MAIN_PHASE.contains(&flag) || flag == "random-records";
         Some(match flag {
-            "conform" | "max-versions" if self.runtime() == RuntimeName::Sim => {
+            "max-versions" if self.runtime() == RuntimeName::Sim => {
                 "it needs a real cluster, not --runtime sim"
             }
             "conform" if self.has_existing_topic() => {

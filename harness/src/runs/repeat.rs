@@ -9,7 +9,7 @@ use harness_base::program::quoted;
 use nemesis_core::Schedule;
 
 use crate::options::settings::without_secrets;
-use crate::options::{RunOptions, chains_of, flags};
+use crate::options::{RunOptions, RuntimeName, chains_of, flags};
 use crate::schedules;
 
 /// Flags that a schedule file replaces.
@@ -51,6 +51,9 @@ pub fn replay_command(args: &RunOptions, seed: u64, folder: &str) -> String {
         Some(cases) => format!("{} conform --only {}", called(), quoted(&cases)),
         None => format!("{} --nemesis {nemesis} --seed {seed}", called()),
     };
+    if is_conform && args.is_given(&flags::CONFORM) && args.runtime() == RuntimeName::Sim {
+        command += &format!(" --seed {seed}");
+    }
     settings.retain(|it| !(it.is(&flags::NEMESIS) || is_conform && it.is(&flags::CONFORM)));
     for Setting { flag, text, .. } in settings.iter() {
         command += &format!(" --{}", flag.name);

@@ -26,7 +26,7 @@ pub struct HuntArgs {
     /// A TOML file of findings that are known, and do not fail the hunt.
     #[arg(long, value_name = "FILE")]
     pub accepted: Option<PathBuf>,
-    /// On a real cluster, do not begin with the cases of `harness conform`.
+    /// Do not run the cases of `harness conform`.
     #[arg(long)]
     pub no_conform: bool,
     /// Stop at the first failure that is not accepted.

@@ -40,6 +40,9 @@ const BROKEN_STORED: u64 = 3;
 /// Shrinking one failure takes at most this share of the time that is left.
 const SHRINK_SHARE: u32 = 3;
 const WORKLOADS_PER_RUN: u64 = 3;
+/// A simulated hunt runs the conformance cases after this many plans. Those take no longer, and
+/// their failures can be shrunk and explained.
+const PLANS_BEFORE_CASES: u64 = 10;
 
 pub fn main(args: &HuntArgs, job: &Settings) -> Result<Exit, Refusal> {
     let (summary, record) = hunt(args, job.clone(), true)?;
@@ -202,11 +205,14 @@ impl Hunt<'_> {
             shown_time(self.args.time),
             kinds.join(", ")
         ));
+        let args = &executor.subject.args;
+        let mut are_cases_due =
+            !self.args.no_conform && !args.is_given(&flags::TOPIC) && args.odd().is_empty();
         if !self.capabilities.is_simulated {
-            let args = &executor.subject.args;
-            if !self.args.no_conform && !args.is_given(&flags::TOPIC) && args.odd().is_empty() {
+            if std::mem::take(&mut are_cases_due) {
                 let began = Instant::now();
-                self.conform(executor, first)?;
+                let cases = self.conform(executor, first)?;
+                self.draw_around(&cases, executor)?;
                 // Otherwise a short hunt would pass without drawing a plan.
                 deadline += began.elapsed();
             }
@@ -227,12 +233,22 @@ impl Hunt<'_> {
             if has_failed || left == 0 || Instant::now() >= deadline || executor.is_interrupted() {
                 return Ok(());
             }
+            let most = match PLANS_BEFORE_CASES.saturating_sub(self.summary.runs) {
+                _ if !are_cases_due => left,
+                0 => {
+                    // Plans are cheap here, so they need not avoid what fails.
+                    are_cases_due = false;
+                    self.conform(executor, first)?;
+                    continue;
+                }
+                before => left.min(before),
+            };
             // Simulations run ahead, and those after a new failure are drawn again.
             let (capabilities, next) = (
                 self.capabilities.clone(),
                 seeds
                     .clone()
-                    .take(usize::try_from(left).unwrap_or(usize::MAX)),
+                    .take(usize::try_from(most).unwrap_or(usize::MAX)),
             );
             executor.run_all(
                 |subject| {
@@ -372,11 +388,12 @@ impl Hunt<'_> {
             .count(&ran, excuse.is_some(), &reasons, &reached);
 
         let is_broken = verdict == Conclusion::Infrastructure;
+        let published = findings::published_bugs(&ran.outcome.verdict);
         let known = self
             .summary
             .groups
             .iter_mut()
-            .find(|it| it.covers(&new, &plan));
+            .find(|it| it.covers(&new, &published, &plan));
         let is_first = !new.is_empty() && known.map(|group| group.runs += 1).is_none();
         let mut place = None;
         if is_first || is_broken && self.summary.of(verdict) <= BROKEN_STORED {
@@ -389,7 +406,10 @@ impl Hunt<'_> {
                 folder.shown("report.html")
             ));
             if is_first {
-                folder.make_latest()?;
+                // `shrink` and `explain` have more to say about a plan than about a case.
+                if self.summary.groups.is_empty() || ran.outcome.verdict.cases.is_empty() {
+                    folder.make_latest()?;
+                }
                 self.unshrunk
                     .push((self.summary.groups.len(), ran.trial.clone()));
                 self.summary.groups.push(Group {
@@ -413,6 +433,7 @@ impl Hunt<'_> {
                     shrunk: None,
                     faults: Vec::new(),
                     drawn: plan.kinds(),
+                    published,
                 });
             }
         }

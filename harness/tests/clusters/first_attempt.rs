@@ -81,12 +81,7 @@ fn an_impossible_length_aborts_nothing() {
 fn a_hunt_reports_failed_cases_and_draws_around_them() {
     let it = Scripted::start(|api, version, request, response| {
         match api {
-            // Without groups and transactions, few cases wait for a timer.
-            ApiVersions => response["api_keys"].as_array_mut()?.retain(|it| {
-                it["api_key"] != FindCoordinator as i16
-                    && it["api_key"] != JoinGroup as i16
-                    && it["api_key"] != EndTxn as i16
-            }),
+            ApiVersions => without_coordinators(response)?,
             Produce => set(response, "base_offset", &json!(0)),
             _ => {}
         }
@@ -101,4 +96,48 @@ fn a_hunt_reports_failed_cases_and_draws_around_them() {
         "{summary}"
     );
     assert!(stored_text(&it.broker.out(), "report.html").contains("base_offset is 0"));
+}
+
+#[test]
+#[ignore = "its failing cases wait for a minute; `ci/nightly faults` runs it"]
+fn a_wrong_latest_offset_hides_no_loss_from_a_hunt() {
+    let it = Scripted::start(|api, _, request, response| {
+        let asked = &request["topics"][0];
+        match api {
+            ApiVersions => without_coordinators(response)?,
+            ListOffsets if asked["partitions"][0]["timestamp"] == -1 => {
+                let offset = &mut response["topics"][0]["partitions"][0]["offset"];
+                *offset = json!((offset.as_i64()? - 1).max(0));
+            }
+            // The plans' partitions lack their first batch.
+            Fetch if !asked["topic"].as_str()?.contains("conform") => {
+                for partition in response["responses"][0]["partitions"].as_array_mut()? {
+                    let records = partition["records"].as_str().unwrap_or_default();
+                    if records.starts_with(&"0".repeat(16)) {
+                        let length = usize::from_str_radix(&records[16..24], 16).ok()?;
+                        partition["records"] = json!(records[24 + 2 * length..]);
+                    }
+                }
+            }
+            _ => {}
+        }
+        None
+    });
+    let output =
+        it.run("hunt --runs 1 --seed 1 --workloads-per-run 1 --nemesis none --no-shrink --json");
+    assert_exit(&output, 1, "are no new findings");
+    let summary: Json = serde_json::from_slice(&output.stdout).unwrap();
+    let anomalies = summary["groups"][1]["anomalies"].to_string();
+    assert!(
+        anomalies.contains("lost-write") && !anomalies.contains("watermark"),
+        "{summary}"
+    );
+}
+
+/// Without groups and transactions, few cases wait for a timer.
+fn without_coordinators(api_versions: &mut Json) -> Option<()> {
+    let lacking = [FindCoordinator, JoinGroup, EndTxn];
+    let apis = api_versions["api_keys"].as_array_mut()?;
+    apis.retain(|it| lacking.iter().all(|api| it["api_key"] != *api as i16));
+    Some(())
 }

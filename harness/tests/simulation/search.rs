@@ -152,3 +152,39 @@ fn a_hunt_finds_a_bug_and_its_cause_names_the_fault_and_the_moment() {
     );
     assert!(read(dir, "out/latest/report.html").contains("without fault 1"));
 }
+
+#[test]
+fn the_conformance_cases_run_in_simulation_and_repeat_from_their_seed() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let (dir, conform) = (
+        dir.path(),
+        "conform --runtime sim --seed 3 --only idempotence,retention",
+    );
+    ok(dir, &format!("{conform} --out correct"), 0);
+    let verdict = read(dir, "correct/latest/verdict.json");
+    assert!(!verdict.contains("does not apply retention"), "{verdict}");
+    for out in ["first", "again"] {
+        ok(
+            dir,
+            &format!("{conform} --seeded-bug dedupe-window-1 --out {out}"),
+            1,
+        );
+    }
+    let history = |out| read(dir, &format!("{out}/latest/history.jsonl"));
+    assert!(history("first") == history("again"));
+    assert!(read(dir, "first/latest/run.json").contains("idempotence,retention --seed 3"));
+}
+
+#[test]
+fn a_simulated_hunt_reports_a_bug_that_only_a_conformance_case_meets() {
+    let dir = tempfile::tempdir().expect("a folder");
+    // These plans have neither sequence numbers nor faults.
+    let plans = "--no-idempotence --nemesis none --rate 5";
+    let hunt = format!("{HUNT} --runs 11 --fail-fast --seeded-bug dedupe-window-1 {plans}");
+    let found = ok(dir.path(), &hunt, 1);
+    let cases = found["groups"][0]["cases"].as_array().expect("cases");
+    assert!(
+        cases.contains(&json!("idempotence/retry-of-five")),
+        "{found}"
+    );
+}

@@ -60,6 +60,8 @@ pub fn is_of_conform(flag: &Definition) -> bool {
         OUT.name,
         FAIL_ON.name,
         KEEP.name,
+        FAST_AGING.name,
+        SEED.name,
     ];
     flag.scope == Scope::Cluster && ![TOPIC.name, ODD.name].contains(&flag.name)
         || further.contains(&flag.name)

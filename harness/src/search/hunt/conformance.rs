@@ -1,5 +1,5 @@
-//! The first step of a hunt on a real cluster: the conformance cases. Later plans leave out what
-//! those have shown to be broken, or every run would fail on the same bug.
+//! The conformance cases in a hunt. On a real cluster they come first, and later plans leave out
+//! what they have shown to be broken, or every run would fail on the same bug.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::options::flags::*;
 use crate::search::executor::{Executor, Ran};
 
 /// By the beginning of a case's name, the flags that would meet its bug.
-fn affected() -> [(&'static str, Vec<&'static Definition>); 14] {
+fn affected() -> [(&'static str, Vec<&'static Definition>); 15] {
     [
         ("records/", vec![&RANDOM_RECORDS]),
         ("compression/", vec![&COMPRESSION]),
@@ -25,6 +25,7 @@ fn affected() -> [(&'static str, Vec<&'static Definition>); 14] {
         ("connection/pipelined", vec![&PIPELINE]),
         // From here on, see `NARROW`.
         ("fetch/", vec![&RANDOM_READS]),
+        ("mixed-log/", vec![&RANDOM_READS]),
         ("idempotence/", vec![&ZOMBIES, &PIPELINE]),
         ("transactions/", vec![&TRANSACTIONS]),
         ("consumer-groups/", vec![&GROUP_PROTOCOL]),
@@ -47,12 +48,16 @@ const OF_LATEST_OFFSET: [&str; 3] = [
 ];
 
 impl Hunt<'_> {
-    pub(super) fn conform(&mut self, executor: &mut Executor, seed: u64) -> anyhow::Result<()> {
+    pub(super) fn conform(
+        &mut self,
+        executor: &mut Executor,
+        seed: u64,
+    ) -> anyhow::Result<Vec<CaseResult>> {
         let (mut plan, mut cases) = (Plan::default(), Vec::new());
         plan.settings.set(&CONFORM, "all".to_owned());
         plan.time_ms = 1_000;
         executor.subject.args.accepted_cases = self.accepted.cases();
-        self.say("running the conformance cases first (--no-conform skips them)");
+        self.say("running the conformance cases (--no-conform skips them)");
         executor.run_all(
             |_| Box::new([Ok(Trial::new(plan, seed))].into_iter()),
             |subject, ran| {
@@ -71,10 +76,14 @@ impl Hunt<'_> {
         for reason in cases.iter().filter_map(|it| it.accepted.clone()) {
             self.summary.accepted.insert(reason, 1);
         }
-        self.draw_around(&cases, executor)
+        Ok(cases)
     }
 
-    fn draw_around(&mut self, cases: &[CaseResult], executor: &mut Executor) -> anyhow::Result<()> {
+    pub(super) fn draw_around(
+        &mut self,
+        cases: &[CaseResult],
+        executor: &mut Executor,
+    ) -> anyhow::Result<()> {
         let (limits, mut settings) = (version_limits(cases), Vec::new());
         for case in cases.iter().filter(|it| it.status == Status::Fails) {
             let why = format!("the conformance case {} fails", case.name);

@@ -41,7 +41,7 @@ pub(crate) struct Summary {
     /// The runs that reached each situation.
     pub situations: BTreeMap<&'static str, u64>,
     pub clients: Clients,
-    /// The sentence of the conformance run with which it began.
+    /// The sentence of its conformance run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub conformance: Option<String>,
     /// What was measured on a real cluster.
@@ -112,7 +112,7 @@ impl fmt::Display for Summary {
         )?;
         write!(f, "{}", self.clients)?;
         if let Some(sentence) = &self.conformance {
-            writeln!(f, "Conformance was checked first. {sentence}")?;
+            writeln!(f, "Conformance was checked. {sentence}")?;
         }
         if let Some(sentence) = self.excused.sentence() {
             writeln!(f, "{sentence}")?;
