@@ -213,7 +213,7 @@ impl<'a> Chains<'a> {
     /// A chain around one of the transitions.
     pub fn around_replication(&mut self) -> Vec<Step> {
         let has_followers = u32::from(self.facts.replicas > 1);
-        let draws: [(u32, Draw<'a>); 6] = [
+        let draws: [(u32, Draw<'a>); 7] = [
             (30, Self::failovers),
             (25 * has_followers, Self::shrink),
             (45 * has_followers, Self::expansion),
@@ -223,6 +223,7 @@ impl<'a> Chains<'a> {
                 Self::coordination,
             ),
             (10, Self::random),
+            (12 * u32::from(self.facts.replicas > 2), Self::second_shrink),
         ];
         let steps = self.rng.weighted(&draws)(self);
         self.with_slow_disks(steps)
@@ -326,6 +327,29 @@ impl<'a> Chains<'a> {
         } else {
             steps.extend(self.election(shrunk, wait_ms));
         }
+        steps
+    }
+
+    /// The leader is alone in the ISR twice, and commits with one follower in between. When it
+    /// then fails, the other follower must not be eligible any more (KIP-966).
+    fn second_shrink(&mut self) -> Vec<Step> {
+        let cut = |which| self.cut_replication(&Target::Replica { which });
+        let roles = [
+            Replica::LastFollower,
+            Replica::FirstFollower,
+            Replica::Joiner,
+        ];
+        let [Some(first), stale, again] = roles.map(cut) else {
+            return self.shrink();
+        };
+        let mut steps = vec![Step::new(first, self.short_delay_ms()).until(LeaderAlone)];
+        steps.extend(self.throughout(stale).map(|it| it.when(IsrShrunk, 0)));
+        let wait_ms = self.long_delay_ms();
+        steps.extend(
+            self.throughout(again)
+                .map(|it| it.when(IsrExpanded, wait_ms)),
+        );
+        steps.extend(self.election(LeaderAlone, 0));
         steps
     }
 
