@@ -132,7 +132,7 @@ fn bugs(all: &[Matrix]) -> String {
 }
 
 const HEAD: &str = "\
-# Seeded bugs: which alarm rings
+# Seeded bugs
 
 Each bug switches off one rule of the reference broker. All were known when the search was written,
 so expect less on [unseen bugs](hunting.md#unseen-bugs).
@@ -147,7 +147,7 @@ const LEGEND: &str = "
 
 * *Tests inside* are the broker's own tests that find the bug without the harness.
 * *Caught in* counts the runs with an alarm, with the 95 % Wilson interval.
-* *By* counts the runs in which each alarm rang.
+* *By* counts the runs that raised each alarm.
 * *First after* is the number of runs, and the seconds on their own clock, until the first alarm.
 
 Alarms are the checker's [anomalies](anomalies.md), the verdict `stalled`, and `assertion`: a
@@ -225,7 +225,7 @@ fn cells(row: Option<&Row>) -> String {
         _ => "-".to_owned(),
     };
     let by = match (row.tally.alarms, row.tally.broken.first_key_value()) {
-        (0, None) => "**escapes**".to_owned(),
+        (0, None) => "none".to_owned(),
         (0, Some((_, why))) => {
             let some = row.tally.broken.len();
             format!("no verdict, but {some} runs ended early; the first: {why}")
@@ -288,10 +288,10 @@ fn controls(matrix: &Matrix) -> String {
 
 fn odd(matrix: &Matrix) -> String {
     let mut page = format!(
-        "\n## Odd brokers: {}\n\nThese keep every promise, and answer as other brokers may \
-         (`harness list oddities`). *Rightly said* counts true findings about those answers; \
-         any other finding is a false accusation.\n\n| odd in | false accusations | by | rightly \
-         said | flags | acknowledged | test bed failed |\n|---|---|---|---|---|---:|---:|\n",
+        "\n## Odd brokers: {}\n\nThese keep every promise, and respond as other brokers may \
+         (`harness list oddities`). *True findings* are about those responses; any other \
+         finding is a false alarm.\n\n| oddities | false alarms | by | true findings \
+         | flags | acknowledged | test bed failed |\n|---|---|---|---|---|---:|---:|\n",
         matrix.runtime
     );
     for row in &matrix.odd {
@@ -355,10 +355,7 @@ mod tests {
         let caught = "3 of 20 (5-36 %) | lost-write 3 | 2 runs, 80 s | `--nemesis kill`";
         assert!(page.contains(caught), "{page}");
         let page = markdown(&[matrix(0)]);
-        assert!(
-            page.contains("0 of 20 (0-16 %) | **escapes** | -"),
-            "{page}"
-        );
+        assert!(page.contains("0 of 20 (0-16 %) | none | -"), "{page}");
     }
 
     #[test]
