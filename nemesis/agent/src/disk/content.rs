@@ -18,13 +18,20 @@ const SECTOR: u64 = 512;
 /// whole writes survive and vanish often enough.
 const ODDS: [f64; 4] = [0.0, 0.5, 0.9, 1.0];
 
+/// The undo log is filled in blocks of this size.
+static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
+
 /// An undo log entry: the state before one change.
 #[derive(Debug)]
 struct Note {
     at: u64,
     /// The number of bytes written; 0 if only the length changed.
     wrote: u64,
-    old: Vec<u8>,
+    /// How many bytes from `at` on it has replaced or cut.
+    replaced: u64,
+    /// Those of them that were not zero, with their positions. Kafka cuts megabytes of holes from
+    /// each of its index files.
+    old: Vec<(u64, Vec<u8>)>,
     old_len: u64,
     made: Instant,
 }
@@ -98,32 +105,41 @@ impl Content {
 
     pub fn write(&mut self, at: u64, bytes: &[u8]) -> io::Result<()> {
         let wrote = bytes.len() as u64;
-        let old = self.read(at, wrote)?;
-        self.note(at, wrote, old);
+        self.note(at, wrote, wrote)?;
         self.file.write_all_at(bytes, at)?;
         self.len = self.len.max(at + wrote);
         Ok(())
     }
 
     pub fn set_len(&mut self, len: u64) -> io::Result<()> {
-        let cut = self.len.saturating_sub(len);
-        let old = self.read(len, cut)?;
-        self.note(len, 0, old);
+        self.note(len, 0, u64::MAX)?;
         self.file.set_len(len)?;
         self.len = len;
         Ok(())
     }
 
-    fn note(&mut self, at: u64, wrote: u64, old: Vec<u8>) {
-        let old_len = self.len;
+    /// Logs up to `size` bytes from `at` on.
+    fn note(&mut self, at: u64, wrote: u64, size: u64) -> io::Result<()> {
+        let (old_len, mut old) = (self.len, Vec::new());
+        let replaced = size.min(old_len.saturating_sub(at));
+        for from in (at..at + replaced).step_by(ZEROS.len()) {
+            let mut block = self.read(from, (at + replaced - from).min(ZEROS.len() as u64))?;
+            if block != ZEROS[..block.len()] {
+                block.truncate(block.iter().rposition(|it| *it != 0).map_or(0, |it| it + 1));
+                block.shrink_to_fit();
+                old.push((from, block));
+            }
+        }
         self.notes.push(Note {
             at,
             wrote,
+            replaced,
             old,
             old_len,
             made: Instant::now(),
         });
         self.changed = SystemTime::now();
+        Ok(())
     }
 
     /// Returns the mark for an fsync that begins now.
@@ -162,7 +178,12 @@ impl Content {
             None => Vec::new(),
         };
         for note in notes.iter().rev() {
-            self.file.write_all_at(&note.old, note.at)?;
+            // What a truncation has cut comes back as a hole.
+            let overwritten = note.replaced.min(note.wrote) as usize;
+            self.file.write_all_at(&vec![0; overwritten], note.at)?;
+            for (at, bytes) in &note.old {
+                self.file.write_all_at(bytes, *at)?;
+            }
             self.file.set_len(note.old_len)?;
             self.len = note.old_len;
         }
@@ -244,6 +265,23 @@ mod tests {
             (all(&content).as_slice(), content.len()),
             (&b"abcdef"[..], 6)
         );
+    }
+
+    #[test]
+    fn holes_take_no_memory_and_come_back_as_zeros() {
+        let mut content = content();
+        content.write(0, b"head").unwrap();
+        content.write(3 << 20, b"a\0b").unwrap();
+        content.set_len(10 << 20).unwrap();
+        content.synced(content.mark());
+        let before = all(&content);
+        content.write(1 << 20, b"in a hole").unwrap();
+        content.set_len(2).unwrap();
+        content.write(5 << 20, b"beyond").unwrap();
+        let logged = content.notes.iter().flat_map(|it| &it.old);
+        assert!(logged.map(|it| it.1.capacity()).sum::<usize>() < 3 * ZEROS.len());
+        content.lose(WHOLE).unwrap();
+        assert!(all(&content) == before);
     }
 
     #[test]
