@@ -92,7 +92,22 @@ fn elect_unclean(admin: &Endpoint, order: &Order, tls: &InterBrokerTlsConfig) ->
     }
 }
 
+/// Lets glibc reuse the buffers of large requests. By default it returns them to the kernel, and
+/// each of their pages is then faulted in and cleared again.
+fn keep_freed_buffers() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    for (option, bytes) in [
+        (libc::M_MMAP_THRESHOLD, 32 << 20),
+        (libc::M_TRIM_THRESHOLD, 64 << 20),
+        (libc::M_TOP_PAD, 16 << 20),
+    ] {
+        // SAFETY: the arguments are plain integers. A refused option keeps its default.
+        unsafe { libc::mallopt(option, bytes) };
+    }
+}
+
 fn serve(mut settings: Serve) -> ExitCode {
+    keep_freed_buffers();
     if let Err(error) = crate::logging::start(&settings.log_filter) {
         return fail(&error, cli::EXIT_CONFIG);
     }
