@@ -268,7 +268,7 @@ cases!(
     async fn retry_in_every_version(client: &Client) -> Outcome {
         let (mut producer, topic, _) = after(client, &[]).await?;
         let mut sent = Vec::new();
-        for (first, version) in (0..).zip(client.use_each_version(Produce, 3..)) {
+        for (first, version) in (0..).zip(client.use_each_version(Produce, 3..)?) {
             sent.push(format!("v{version}"));
             let values = [sent[sent.len() - 1].as_str()];
             producer.append(&topic, &values).await?;

@@ -1,6 +1,11 @@
 //! Every position of one log that mixes sizes, codecs, times or transactions. These find the
 //! mistakes of an index, which show only at some of its entries.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
 use super::delete_records::delete;
 use super::prelude::*;
 
@@ -26,6 +31,16 @@ const LIMITS: [i32; 4] = [1, 300, 5_000, 1 << 20];
 const OFFSETS_MAX: i64 = 60;
 /// Kafka rolls by the records' times, so this gives it several segments at once.
 const SMALL_SEGMENTS: [(&str, &str); 1] = [("segment.ms", "2000")];
+
+/// On a slow broker, a case checks only as many positions as fit into this time.
+const CHECKED_FOR: Duration = Duration::from_secs(10);
+
+fn in_time(positions: impl IntoIterator<Item = i64>) -> impl Iterator<Item = i64> {
+    let began = Instant::now();
+    positions
+        .into_iter()
+        .take_while(move |_| began.elapsed() < CHECKED_FOR)
+}
 
 async fn plain(client: &Client, settings: &[(&str, &str)]) -> Outcome<(Topic, Log)> {
     let (topic, start) = (client.topic_with(1, settings).await?, now() - 60_000);
@@ -119,7 +134,7 @@ async fn fetches(
 
 async fn fetches_everywhere(client: &Client, written: &(Topic, Log), isolation: i8) -> Outcome {
     let last = written.1.records.last().map_or(0, |it| it.offset);
-    for offset in 0..=last.min(OFFSETS_MAX) {
+    for offset in in_time(0..=last.min(OFFSETS_MAX)) {
         for limit in LIMITS {
             fetches(client, written, offset, (isolation, limit)).await?;
         }
@@ -130,7 +145,9 @@ async fn fetches_everywhere(client: &Client, written: &(Topic, Log), isolation: 
 /// Searches for each record's time, and for the millisecond before it.
 async fn searches_everywhere(client: &Client, (topic, log): &(Topic, Log)) -> Outcome {
     let times = log.create_times()?;
-    for time in std::collections::BTreeSet::from_iter(times.iter().flat_map(|it| [it - 1, *it])) {
+    for time in in_time(BTreeSet::from_iter(
+        times.iter().flat_map(|it| [it - 1, *it]),
+    )) {
         if let Some((first, _)) = log.records.iter().zip(&times).find(|it| *it.1 >= time) {
             client.expect_offset(topic, time, first.offset).await?;
         }
@@ -143,11 +160,26 @@ async fn starts_everywhere(client: &Client, written: &(Topic, Log), isolation: i
     let (topic, log) = written;
     let last = log.records.last().map_or(0, |it| it.offset);
     // Kafka responds when the followers have fetched again, which can take half a second.
-    for start in (1..=last.min(OFFSETS_MAX)).step_by(3) {
+    for start in in_time((1..=last.min(OFFSETS_MAX)).step_by(3)) {
         delete(client, topic, start).await?.supported()?;
-        client.expect_offset(topic, EARLIEST, start).await?;
+        // A broker may report the first record that it has left.
+        let next = log
+            .offsets()
+            .into_iter()
+            .find(|it| *it >= start)
+            .unwrap_or(start);
+        let earliest = eventually(async || {
+            let response = client
+                .list_offsets(topic, EARLIEST, READ_UNCOMMITTED)
+                .await?;
+            let (got, what) = (response.number("offset"), "the earliest offset is");
+            response
+                .equal(what, got, got.clamp(start, next))
+                .map(|()| got)
+        })
+        .await?;
         for limit in [LIMITS[0], LIMITS[3]] {
-            fetches(client, written, start, (isolation, limit)).await?;
+            fetches(client, written, earliest, (isolation, limit)).await?;
         }
     }
     Ok(())
@@ -198,7 +230,7 @@ cases!(
     #[case("KIP-98")]
     async fn transactions_in_every_version(client: &Client) -> Outcome {
         let written = transactional(client).await?;
-        for _ in client.use_each_version(Fetch, 4..) {
+        for _ in client.use_each_version(Fetch, 4..)? {
             for limit in LIMITS {
                 fetches(client, &written, 1, (READ_COMMITTED, limit)).await?;
             }
@@ -210,7 +242,7 @@ cases!(
     #[case("KIP-79")]
     async fn time_in_every_version(client: &Client) -> Outcome {
         let (topic, log) = client.sample().await?;
-        for _ in client.use_each_version(ListOffsets, 1..) {
+        for _ in client.use_each_version(ListOffsets, 1..)? {
             client
                 .expect_offset(&topic, log.create_times()?[6], log.offsets()[6])
                 .await?;

@@ -200,7 +200,7 @@ cases!(
             .at("topics/0/partitions/0")?;
         let offsets =
             [5, none.number("committed_offset"), 7].map(|it| json!({"committed_offset": it}));
-        for _ in client.use_each_version(OffsetFetch, 1..) {
+        for _ in client.use_each_version(OffsetFetch, 1..)? {
             member
                 .fetch_offsets(Some(&[2, 1, 0]), false)
                 .await?

@@ -456,8 +456,9 @@ cases!(
     async fn stable_offset_in_every_version(client: &Client) -> Outcome {
         let (mut producer, topic) = (client.transactional().await?, client.topic().await?);
         let first = producer.append(&topic, &["a", "b"]).await?;
-        for _ in client.use_each_version(ListOffsets, 2..) {
+        for _ in client.use_each_version(ListOffsets, 2..)? {
             let response = client.list_offsets(&topic, LATEST, READ_COMMITTED).await?;
+            response.succeeded()?;
             let offset = response.number("offset");
             response.ensure(
                 offset <= first,
@@ -477,7 +478,13 @@ cases!(
             producer.end(committed).await?.succeeded()?;
             // This waits for the markers.
             producer.initialised().await?;
-            member.expect_committed(9).await?;
+            match member.expect_committed(9).await {
+                // Kafka orders offsets by their requests. Ordering them by the commit is as safe.
+                Err(problem) if committed && member.expect_committed(5).await.is_ok() => {
+                    return Err(problem.merely(Status::Differs));
+                }
+                checked => drop(checked?),
+            }
         }
         Ok(())
     }

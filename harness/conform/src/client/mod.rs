@@ -188,14 +188,17 @@ impl Client {
         &self,
         api: ApiKey,
         versions: impl RangeBounds<i16>,
-    ) -> impl Iterator<Item = i16> {
+    ) -> Outcome<impl Iterator<Item = i16>> {
+        self.limit(api, (versions.start_bound(), versions.end_bound()));
+        let (newest, avoided) = (self.version(api)?, self.suite.avoided.borrow());
         let advertised = self.suite.advertised(api).into_iter().flatten();
-        advertised
-            .take_while(move |it| *it <= definition(api)[0].last_version)
-            .filter(move |it| {
-                versions.contains(it) && !self.suite.avoided.borrow().contains(&(api as i16, *it))
-            })
-            .inspect(move |it| self.limit(api, *it..=*it))
+        let older = advertised.take_while(|it| *it < newest);
+        let usable =
+            older.filter(|it| versions.contains(it) && !avoided.contains(&(api as i16, *it)));
+        let all = Vec::from_iter(usable.chain([newest]));
+        Ok(all
+            .into_iter()
+            .inspect(move |it| self.limit(api, *it..=*it)))
     }
 
     /// The newest version that the broker advertises, known to the harness or not.
