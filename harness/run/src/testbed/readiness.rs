@@ -70,8 +70,8 @@ impl Testbed {
                     Err(
                         error @ (RequestError::Malformed { .. } | RequestError::Protocol { .. }),
                     ) => (what, is_over) = (error.to_string(), true),
+                    Ok(_) | Err(RequestError::Unreachable { .. }) => {}
                     Err(error) => what += &format!(" ({error})"),
-                    Ok(_) => {}
                 }
             }
             if is_over {
