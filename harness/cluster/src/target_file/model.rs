@@ -56,6 +56,8 @@ pub struct Process {
     pub(super) ready: Vec<Template>,
     /// Clients connect to this service instead of the brokers.
     pub(crate) is_proxy: bool,
+    /// The service keeps what it has acknowledged, even through a power loss.
+    pub(super) is_durable: bool,
     pub(super) env: BTreeMap<String, Template>,
     pub(super) files: BTreeMap<String, Template>,
     /// The data directories inside a container.
@@ -142,6 +144,13 @@ impl TargetFile {
     pub fn services_without_data(&self) -> Vec<String> {
         let those = self.services.iter().filter(|it| it.data.is_empty());
         those.map(|it| it.name.clone()).collect()
+    }
+
+    /// Whether a service loses nothing when it is killed or loses power. A proxy has nothing.
+    #[must_use]
+    pub fn is_durable(&self, service: &str) -> bool {
+        let mut services = self.services.iter();
+        services.any(|it| it.name == service && (it.is_durable || it.is_proxy))
     }
 
     /// Whether any template reads this variable.

@@ -45,7 +45,7 @@ const CLUSTER_KEYS: [&str; 12] = [
     "timers",
     "aging",
 ];
-const SERVICE_KEYS: [&str; 4] = ["name", "count", "port", "proxy"];
+const SERVICE_KEYS: [&str; 5] = ["name", "count", "port", "proxy", "durable"];
 /// Files from before these keys may have a variable or a file of such a name.
 const NEWER_KEYS: [&str; 3] = ["aging", "ready", "standbys"];
 const ROLES: [&str; 4] = ["client", "replication", "controller", "admin"];
@@ -314,6 +314,7 @@ impl<'a> Table<'a> {
             init: self.words("init")?,
             ready: self.words("ready")?,
             is_proxy: self.get("proxy", |it| self.switch(it))?.unwrap_or(false),
+            is_durable: self.get("durable", |it| self.switch(it))?.unwrap_or(false),
             env: self.texts("env", |name| {
                 let is_valid = !name.is_empty() && !name.contains(['=', '\0']);
                 (!is_valid).then_some("the name of a variable cannot be empty or contain `=`")
