@@ -23,7 +23,7 @@ fn main() -> ExitCode {
         }
         Some(Role::Broker) => return broker::process::main(arguments),
         Some(Role::Agent) => {
-            nemesis_core::agent::intercept::provide(harness_kafka::wire::peers::start_in_agent);
+            nemesis_core::agent::intercept::provide(harness_kafka::in_agent::start);
             return nemesis_core::agent::process::main(arguments);
         }
         None => {}

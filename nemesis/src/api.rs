@@ -47,5 +47,6 @@
 pub use nemesis_core::{
     Action, Capability, Chain, Cluster, ClusterError, Execution, Executor, Fault, FaultKind,
     Impairment, Journal, Layout, NodeId, Observer, Requirement, Roles, Schedule, ScheduleSpec,
-    Shape, Step, Target, agent::AgentRequest, executor::ExecutedFault, schedule::SpecError,
+    Shape, Step, Target, agent::AgentRequest, executor::ExecutedFault, http::HttpRequests,
+    schedule::SpecError,
 };

@@ -56,6 +56,11 @@ const NAMES: &[(&str, &str)] = &[
     ("application-kill", "application kill"),
     ("application-pause", "application pause"),
     ("application-stop", "application shutdown"),
+    ("http-error", "injected HTTP error"),
+    ("http-drop-response", "dropped HTTP response"),
+    ("http-delay-request", "delayed HTTP request"),
+    ("http-slow-body", "slow HTTP transfer"),
+    ("http-cut-body", "cut-off HTTP transfer"),
 ];
 
 fn known_name(kind: &str) -> Option<&'static str> {

@@ -3,11 +3,14 @@
 //! * [`kafka`]: a small client for requests to one specific broker; [`metrics`]: its `/metrics`
 //! * [`schema`]: Kafka's definitions of its messages, and a strict codec
 //! * [`wire`]: a proxy that injects faults into single requests and responses
+//! * [`http`]: the same for HTTP; [`in_agent`]: both proxies inside a node
 //! * [`secure`]: TLS, SASL, secrets, and cleaning up on external clusters
 
 #[macro_use]
 extern crate harness_base;
 
+pub mod http;
+pub mod in_agent;
 pub mod kafka;
 pub mod metrics;
 pub mod schema;

@@ -23,6 +23,7 @@ const CHAIN_TIMES: [&str; 4] = ["when", "wait-ms", "until", "for-ms"];
 const OPTIONAL: [&str; 1] = ["only"];
 /// The same for wire faults, which may apply to every broker and every partition.
 const OPTIONAL_FOR_WIRE: [&str; 4] = ["only", "target", "partition", "request"];
+const OPTIONAL_FOR_HTTP: [&str; 3] = ["target", "method", "path"];
 /// One day. A longer time is probably in the wrong unit.
 const LONGEST_MS: u64 = 86_400_000;
 
@@ -136,9 +137,10 @@ impl Reader<'_, '_> {
     fn unknown(&self, key: &Spanned<DeString<'_>>, action: &Action) -> SourceError {
         let written = serde_json::to_value(action).unwrap_or_default();
         let fields = written.as_object().into_iter().flat_map(Map::keys);
-        let optional: &[&str] = match action.kind().is_of_the_wire() {
-            true => &OPTIONAL_FOR_WIRE,
-            false => &OPTIONAL,
+        let optional: &[&str] = match action.kind() {
+            kind if kind.is_of_the_wire() => &OPTIONAL_FOR_WIRE,
+            kind if kind.is_of_http() => &OPTIONAL_FOR_HTTP,
+            _ => &OPTIONAL,
         };
         let more = self.times.iter().chain(optional).copied();
         let known: Vec<&str> = fields.map(String::as_str).chain(more).collect();

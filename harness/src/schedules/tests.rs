@@ -14,7 +14,13 @@ const LIMITS: Limits = Limits {
 };
 
 fn spec(kinds: Vec<FaultKind>) -> ScheduleSpec {
-    ScheduleSpec::new(kinds, LIMITS.nodes, LIMITS.partitions, LIMITS.main_ms)
+    let mut spec = ScheduleSpec::new(kinds, LIMITS.nodes, LIMITS.partitions, LIMITS.main_ms);
+    if spec.kinds.iter().any(|kind| kind.is_of_http()) {
+        let (name, instance) = ("store".to_owned(), None);
+        spec.coordinators
+            .push(nemesis_core::Target::Service { name, instance });
+    }
+    spec
 }
 
 fn parse(text: &str) -> Result<ScheduleFile, SourceError> {
@@ -52,7 +58,11 @@ fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
     }
     for platform in [Platform::Docker, Platform::Sim] {
         for seed in 0..100 {
-            let mut spec = spec(FaultKind::offered(platform).collect());
+            let mut spec = spec(
+                FaultKind::offered(platform)
+                    .filter(|it| !it.is_of_http())
+                    .collect(),
+            );
             spec.random = true;
             let schedule = Schedule::generate(seed, &spec).expect("drawn");
             let read = parse(&to_toml(&schedule, &[], &[])).expect("read");
@@ -210,4 +220,21 @@ fn two_new_disks_inside_one_fault_are_refused() {
     let two = fault(10, 5, "new-disk") + &fault(20, 5, "new-disk");
     assert_eq!(parse(&two).expect("read").check(&LIMITS), Ok(()));
     assert_error(message(&(two + &fault(1, 50, "pause"))), 5, "every copy");
+}
+
+#[test]
+fn an_http_fault_with_a_wrong_field_is_refused_at_its_line() {
+    let fault = "[[fault]]\nat-ms = 0\nfor-ms = 1\nkind = 'http-error'\npercent = 5\n";
+    for (fields, text) in [
+        ("status = 200", "from 400 to 599"),
+        ("method = 'put'\nstatus = 503", "`method` is GET, HEAD, PUT"),
+        ("path = 'bucket/*'\nstatus = 503", "begins with / or *"),
+        ("paht = '/*'\nstatus = 503", "did you mean `path`?"),
+        (
+            "target = { role = 'controller' }\nstatus = 503",
+            "needs a service",
+        ),
+    ] {
+        assert_error(message(&format!("{fault}{fields}")), 6, text);
+    }
 }

@@ -10,6 +10,7 @@ mod end_to_end;
 mod exec;
 mod external;
 mod first_attempt;
+mod http_faults;
 mod hunt;
 mod image;
 mod kernel;

@@ -1,4 +1,4 @@
-//! Passes other brokers' connections to a port of this node through a Kafka proxy in the holder.
+//! Passes other brokers' connections to a port of this node through a proxy in the holder.
 //!
 //! A TPROXY rule hands new connections to the proxy's socket without rewriting any packet, so the
 //! rules of other faults still match them. Established connections are reset, so that they return
@@ -61,7 +61,7 @@ impl Intercept {
     }
 }
 
-/// A Kafka proxy that forwards each connection to the address that it was meant for.
+/// A Kafka or HTTP proxy that forwards each connection to the address that it was meant for.
 pub trait Proxy: Send {
     /// Activates a fault, or says why the listener cannot have it.
     fn begin(&mut self, command: &Intercept) -> Result<(), String>;
@@ -182,7 +182,7 @@ pub(crate) fn begin(command: &Intercept) -> io::Result<()> {
     }
     let established = connections::connections(&[command.at.port()], &command.peers)?;
     let Some(response) = ask(&Request::Begin(command.clone()))? else {
-        let why = "this node's agent has no Kafka proxy; use the harness binary as the agent";
+        let why = "this node's agent has no proxy; use the harness binary as the agent";
         return Err(io::Error::other(why));
     };
     let senders = established.into_iter().map(|(_, sender)| sender);

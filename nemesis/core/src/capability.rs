@@ -43,4 +43,6 @@ pub enum Capability {
     Application,
     /// A broker's wall clock can be set.
     Clocks,
+    /// There is a supporting service, whose HTTP requests can pass through a proxy.
+    HttpProxy,
 }

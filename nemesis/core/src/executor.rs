@@ -425,7 +425,9 @@ impl FaultTask {
             (self.apply(context, effect.as_ref()).await, self.end_time())
         };
         if let Ok(measured) = &applied {
-            self.report(StepKind::Effective, targets, about, Some(measured));
+            let mut hit = targets.clone();
+            hit.retain(|node| !effect.has_spared(*node));
+            self.report(StepKind::Effective, &hit, about, Some(measured));
             self.mark(Progress::Active);
             self.hold(until).await;
         }

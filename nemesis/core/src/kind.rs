@@ -238,6 +238,12 @@ impl FaultKind {
         self.needs(Capability::KafkaProxy)
     }
 
+    /// Whether it acts on HTTP requests to a supporting service.
+    #[must_use]
+    pub fn is_of_http(self) -> bool {
+        self.needs(Capability::HttpProxy)
+    }
+
     /// Whether it acts on workload clients rather than on brokers.
     #[must_use]
     pub fn is_of_clients(self) -> bool {

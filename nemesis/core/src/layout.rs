@@ -86,6 +86,9 @@ impl Layout {
                 "needs separate ports for replication and the controller, and these brokers use \
                  one for both; use partition",
             ),
+            Capability::HttpProxy if !has_services => Some(
+                "needs a supporting service, such as an object store, and this cluster has none",
+            ),
             Capability::Replicas if self.replication_factor == Some(1) => Some(
                 "would destroy the only copy of a partition; it needs --replication-factor 2 or \
                  more",
@@ -155,6 +158,7 @@ impl Action {
             kind.needs(Capability::ReplicationPort) || kind.needs(Capability::ClientAddresses);
         let suits_a_service = kind.is_of_one_process()
             || kind.is_of_disks()
+            || kind.is_of_http()
             || self.is_between_brokers()
             || kind.is_of_links() && !is_of_a_brokers_port;
         if !suits_a_service {
@@ -212,9 +216,12 @@ mod tests {
     fn kinds_that_make_no_sense_are_ruled_out() {
         let mut layout = Layout::new(3);
         let ruled_out = |layout: &Layout| {
-            Vec::from_iter(FaultKind::every().filter(|kind| layout.rules_out(*kind).is_some()))
+            let kinds = FaultKind::every().filter(|kind| layout.rules_out(*kind).is_some());
+            Vec::from_iter(kinds.filter(|kind| !kind.is_of_http()))
         };
         assert_eq!(ruled_out(&layout), []);
+        assert!(layout.rules_out(FaultKind::HttpError).is_some());
+        assert_eq!(with_zookeeper(1).rules_out(FaultKind::HttpError), None);
         layout.replication_factor = Some(1);
         layout.ports = Some(Ports {
             controller: Ports::REFERENCE.replication,

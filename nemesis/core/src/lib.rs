@@ -9,7 +9,7 @@
 //! * [`Capability`] and [`Layout`]: which faults make sense in a cluster.
 //! * [`executor`]: runs a schedule, and verifies each effect and each healing.
 //! * [`journal`]: active faults on disk, so that none outlives a harness that was killed.
-//! * [`wire`] and [`clock`]: the parameters of request-level faults and of clock skew.
+//! * [`wire`], [`http`] and [`clock`]: the parameters of request-level faults and of clock skew.
 //! * [`agent`]: the program that acts inside each node's network namespace.
 //! * [`compat`]: the released forms of the types that grow. Nothing else here uses them.
 //!
@@ -32,6 +32,7 @@ mod effect;
 pub mod executor;
 pub mod fault;
 mod faults;
+pub mod http;
 pub mod journal;
 pub mod kind;
 mod layout;

@@ -35,6 +35,7 @@ fn leaves_brokers_up(fault: &str) -> bool {
         "response",
         "request",
         "application",
+        "http-",
     ];
     kinds.contains(&fault) || words.iter().any(|word| fault.contains(word))
 }

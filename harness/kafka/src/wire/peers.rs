@@ -9,11 +9,10 @@ use std::time::Duration;
 use broker::meta::image::Endpoint;
 use broker::net::{self, TcpListener, TcpStream};
 use broker::sim::process::{machine, on_machine};
-use nemesis_core::WireCommand;
 use nemesis_core::agent::RuleStatus;
-use nemesis_core::agent::intercept::{self, HIT, Intercept, SEEN};
+use nemesis_core::agent::intercept::{HIT, Intercept, SEEN};
+use nemesis_core::{WireCommand, WireStatus};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
@@ -94,17 +93,20 @@ impl PeerProxy {
     /// The counters of the active faults, as an agent reports them.
     #[must_use]
     pub fn counters(&self) -> Vec<RuleStatus> {
-        let faults = self.wire.obey(&WireCommand::Status).into_iter();
-        let counters = faults.flat_map(|fault| {
-            [(SEEN, fault.seen), (HIT, fault.hit)].map(|(what, packets)| RuleStatus {
-                tag: fault.tag.clone(),
-                what: what.to_owned(),
-                packets,
-                bytes: 0,
-            })
-        });
-        counters.collect()
+        as_rules(self.wire.obey(&WireCommand::Status))
     }
+}
+
+pub(crate) fn as_rules(faults: Vec<WireStatus>) -> Vec<RuleStatus> {
+    let counters = faults.into_iter().flat_map(|fault| {
+        [(SEEN, fault.seen), (HIT, fault.hit)].map(|(what, packets)| RuleStatus {
+            tag: fault.tag.clone(),
+            what: what.to_owned(),
+            packets,
+            bytes: 0,
+        })
+    });
+    counters.collect()
 }
 
 impl Drop for PeerProxy {
@@ -141,40 +143,5 @@ pub async fn check_protocol(listener: SocketAddr) -> Result<(), String> {
             "port {port} did not respond to ApiVersions; the broker is stalled, or uses another \
              protocol there"
         )),
-    }
-}
-
-/// The proxy in an agent, which has no async runtime of its own.
-struct InAgent {
-    proxy: PeerProxy,
-    runtime: Runtime,
-}
-
-/// Starts the proxy in an agent; see [`intercept::provide`].
-pub fn start_in_agent(listener: std::net::TcpListener) -> io::Result<Box<dyn intercept::Proxy>> {
-    let runtime = Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()?;
-    let entered = runtime.enter();
-    listener.set_nonblocking(true)?;
-    let listener = tokio::net::TcpListener::from_std(listener)?;
-    let proxy = PeerProxy::on(TcpListener::Kernel(listener), None)?;
-    drop(entered);
-    Ok(Box::new(InAgent { proxy, runtime }))
-}
-
-impl intercept::Proxy for InAgent {
-    fn begin(&mut self, command: &Intercept) -> Result<(), String> {
-        self.runtime.block_on(check_protocol(command.at.into()))?;
-        self.proxy.begin(command)
-    }
-
-    fn end(&mut self, tag: Option<&str>) {
-        self.proxy.end(tag);
-    }
-
-    fn counters(&self) -> Vec<RuleStatus> {
-        self.proxy.counters()
     }
 }

@@ -56,6 +56,11 @@ pub(crate) trait Effect: Send + Sync {
         targets.to_vec()
     }
 
+    /// Whether applying it has left one of the fault's targets alone.
+    fn has_spared(&self, _: NodeId) -> bool {
+        false
+    }
+
     /// Whether it shows only in traffic that may be rare, or caused by a nested fault. It then
     /// lasts for its full time before it is skipped, and [`Effect::verify_active`] must not wait.
     fn waits_for_traffic(&self) -> bool {

@@ -12,6 +12,7 @@
 //! New kinds go at the end, because seeded draws depend on this order.
 
 mod definition;
+mod intercept;
 mod register;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,7 @@ pub use self::impair::{Impairment, TRICKLE_KIB};
 use self::register::{Parameter, register};
 use crate::clients::Client;
 use crate::clock::Skew;
+use crate::http::HttpRequests;
 use crate::node::{Listener, NodeId};
 use crate::shape::{Shape, Target};
 use crate::wire::WireFault;
@@ -181,4 +183,48 @@ register! {
     ApplicationPause = application::PAUSE => ApplicationPause {};
     /// Sends SIGTERM to the user's application, and starts it again some seconds later.
     ApplicationStop = application::STOP => ApplicationStop {};
+    /// HTTP requests to a service get an error status, and do not reach it.
+    HttpError in http = ERROR => HttpError {
+        /// A service. `None` means every one that speaks HTTP.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        #[serde(flatten)]
+        requests: HttpRequests,
+        status: u32,
+    };
+    /// A service handles an HTTP request, but the connection is closed instead of a response.
+    HttpDropResponse = http::DROP_RESPONSE => HttpDropResponse {
+        /// A service. `None` means every one that speaks HTTP.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        #[serde(flatten)]
+        requests: HttpRequests,
+    };
+    /// An HTTP request's connection is closed, and it reaches the service after its retry.
+    HttpDelayRequest = http::DELAY_REQUEST => HttpDelayRequest {
+        /// A service. `None` means every one that speaks HTTP.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        #[serde(flatten)]
+        requests: HttpRequests,
+        /// The time from the retry's response.
+        delay_ms: u32,
+    };
+    /// The body of an HTTP request, or else of its response, stops part-way for a time.
+    HttpSlowBody = http::SLOW_BODY => HttpSlowBody {
+        /// A service. `None` means every one that speaks HTTP.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        #[serde(flatten)]
+        requests: HttpRequests,
+        delay_ms: u32,
+    };
+    /// The body of an HTTP request, or else of its response, ends part-way.
+    HttpCutBody = http::CUT_BODY => HttpCutBody {
+        /// A service. `None` means every one that speaks HTTP.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        #[serde(flatten)]
+        requests: HttpRequests,
+    };
 }

@@ -4,8 +4,6 @@
 //! affected none: within a few seconds for Produce and Fetch, and otherwise by its end. It is
 //! healed when the proxy no longer has the fault and the client port accepts connections.
 
-mod peers;
-
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,8 +13,8 @@ use rand::Rng;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use self::peers::PeerEffect;
 use super::definition::{Behavior, Definition, InAll, Nesting, Runtimes};
+use super::intercept::{InterceptEffect, affected, to_json};
 use super::register::Parameter;
 use super::{Action, FaultKind, Wire};
 use crate::capability::Capability;
@@ -299,15 +297,19 @@ impl Behavior for Wire {
         let request = self.wire.share().map(|(request, _)| request);
         if let Some(request) = request.filter(|request| request.is_between_brokers()) {
             if self.target.is_none() {
-                resolution.targets = peers::receivers(resolution.context, request).await;
+                resolution.targets = receivers(resolution.context, request).await;
             }
-            let nodes = resolution.targets.clone();
-            return Some(Box::new(PeerEffect::new(
-                resolution.tag,
-                nodes,
+            let mut listeners = vec![request.listener()];
+            // With ZooKeeper, the controller is a broker and has no port of its own.
+            if matches!(
                 request,
-                self.wire,
-            )));
+                Request::AlterPartition | Request::AllocateProducerIds
+            ) {
+                listeners.push(Listener::Replication);
+            }
+            let (place, fault) = ((resolution.targets.clone(), listeners), json!(self.wire));
+            let effect = InterceptEffect::new(resolution.tag, place, request.to_string(), &fault);
+            return Some(Box::new(effect));
         }
         if self.target.is_none() {
             resolution.targets = resolution.context.cluster.nodes();
@@ -315,6 +317,19 @@ impl Behavior for Wire {
         let nodes = resolution.targets.clone();
         Some(Box::new(WireEffect::new(resolution.tag, nodes, self.wire)))
     }
+}
+
+/// The nodes that may receive a request: the brokers, or the controllers if they are a service.
+async fn receivers(context: &Context, request: Request) -> Vec<NodeId> {
+    let services = context.cluster.services();
+    if request.listener() == Listener::Controller && !services.is_empty() {
+        let leader = context.roles.controller().await;
+        if let Some(leader) = services.iter().find(|it| Some(it.node) == leader) {
+            let controllers = services.iter().filter(|it| it.name == leader.name);
+            return controllers.map(|it| it.node).collect();
+        }
+    }
+    context.cluster.nodes()
 }
 
 struct WireEffect {
@@ -365,25 +380,6 @@ impl WireEffect {
         }
         Ok(sum)
     }
-}
-
-/// Formats the counters for the history.
-fn to_json(counts: &WireStatus) -> Value {
-    let mut details = json!({"seen": counts.seen, "hit": counts.hit});
-    if let Some(client) = counts.client {
-        details["client"] = json!(client.to_string());
-    }
-    details
-}
-
-/// The counters, or the reason to skip a fault that has affected no request.
-fn affected(counts: &WireStatus, request: Request) -> Measured {
-    let why = match (counts.seen, counts.hit) {
-        (0, _) => format!("no {request} request arrived"),
-        (seen, 0) => format!("none of {seen} {request} requests was affected"),
-        _ => return Ok(to_json(counts)),
-    };
-    Err(Failure::NoTarget(why))
 }
 
 #[async_trait]

@@ -1,43 +1,34 @@
-//! Faults of the requests that brokers send each other. The agent of the receiving node passes its
-//! peers' connections through the Kafka proxy.
+//! The effect of faults of the requests that nodes send each other, in Kafka's protocol or in HTTP.
+//! The agent of the receiving node passes its peers' connections through a proxy.
 //!
-//! A node whose listener cannot be intercepted, because it is down or does not speak Kafka's
-//! protocol in plaintext, is left alone. The fault is skipped if that holds for all its nodes.
+//! A node whose listener cannot be intercepted, because it is down or does not speak the protocol
+//! in plaintext, is left alone. The fault is skipped if that holds for all its nodes.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::net::SocketAddrV4;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::to_json;
 use crate::agent::AgentCommand;
 use crate::agent::intercept::{HIT, Intercept, SEEN};
 use crate::cluster::ClusterError;
 use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::{Listener, NodeId};
-use crate::wire::{Request, WireFault, WireStatus};
+use crate::wire::WireStatus;
 
-/// The nodes that may receive a request: the brokers, or the controllers if they are a service.
-pub(super) async fn receivers(context: &Context, request: Request) -> Vec<NodeId> {
-    let services = context.cluster.services();
-    if request.listener() == Listener::Controller && !services.is_empty() {
-        let leader = context.roles.controller().await;
-        if let Some(leader) = services.iter().find(|it| Some(it.node) == leader) {
-            let controllers = services.iter().filter(|it| it.name == leader.name);
-            return controllers.map(|it| it.node).collect();
-        }
-    }
-    context.cluster.nodes()
-}
-
-pub(super) struct PeerEffect {
+pub(super) struct InterceptEffect {
     tag: String,
     nodes: Vec<NodeId>,
-    request: Request,
-    fault: WireFault,
+    /// Where a node may receive the requests, in the order to try.
+    listeners: Vec<Listener>,
+    /// Their name in messages.
+    request: String,
+    /// In JSON.
+    fault: String,
     state: Mutex<State>,
 }
 
@@ -49,13 +40,19 @@ struct State {
     counts: BTreeMap<NodeId, (u64, u64)>,
 }
 
-impl PeerEffect {
-    pub fn new(tag: &str, nodes: Vec<NodeId>, request: Request, fault: WireFault) -> Self {
+impl InterceptEffect {
+    pub fn new(
+        tag: &str,
+        (nodes, listeners): (Vec<NodeId>, Vec<Listener>),
+        request: String,
+        fault: &Value,
+    ) -> Self {
         Self {
             tag: tag.to_owned(),
             nodes,
+            listeners,
             request,
-            fault,
+            fault: fault.to_string(),
             state: Mutex::default(),
         }
     }
@@ -70,16 +67,9 @@ impl PeerEffect {
         nodes
     }
 
-    /// The addresses at which a node may receive the request, in the order to try.
-    fn listeners(&self, context: &Context, node: NodeId) -> Result<Vec<SocketAddrV4>, Failure> {
-        let mut listeners = vec![context.endpoint(node, self.request.listener())?];
-        // With ZooKeeper, the controller is a broker and has no port of its own.
-        if matches!(
-            self.request,
-            Request::AlterPartition | Request::AllocateProducerIds
-        ) {
-            listeners.push(context.endpoint(node, Listener::Replication)?);
-        }
+    fn addresses(&self, context: &Context, node: NodeId) -> Result<Vec<SocketAddrV4>, Failure> {
+        let endpoints = self.listeners.iter().map(|it| context.endpoint(node, *it));
+        let mut listeners = endpoints.collect::<Result<Vec<_>, _>>()?;
         listeners.dedup();
         listeners.retain(|listener| listener.port() != 0);
         Ok(listeners)
@@ -87,7 +77,7 @@ impl PeerEffect {
 
     async fn intercept(&self, context: &Context, node: NodeId) -> Result<(), Failure> {
         let mut why = "it has no such listener".to_owned();
-        for at in self.listeners(context, node)? {
+        for at in self.addresses(context, node)? {
             let mut peers = context.other_addresses(node)?;
             // The proxy's own connections come from the node's address.
             peers.retain(|peer| peer != at.ip());
@@ -95,8 +85,7 @@ impl PeerEffect {
                 "no other node has an address of its own".clone_into(&mut why);
                 break;
             }
-            let command =
-                Intercept::new(self.tag.clone(), at, peers, json!(self.fault).to_string());
+            let command = Intercept::new(self.tag.clone(), at, peers, self.fault.clone());
             match context.agent(node, AgentCommand::Intercept(command)).await {
                 Err(Failure::Cluster(ClusterError::Refused { why: error, .. })) => why = error,
                 done => return done.map(drop),
@@ -135,7 +124,11 @@ impl PeerEffect {
 }
 
 #[async_trait]
-impl Effect for PeerEffect {
+impl Effect for InterceptEffect {
+    fn has_spared(&self, node: NodeId) -> bool {
+        self.state().refused.contains_key(&node)
+    }
+
     fn waits_for_traffic(&self) -> bool {
         true
     }
@@ -147,19 +140,22 @@ impl Effect for PeerEffect {
             .into_iter()
             .collect::<Result<(), _>>()?;
         let state = self.state();
-        match state.refused.first_key_value() {
-            Some((node, why)) if state.refused.len() == self.nodes.len() => {
-                Err(Failure::NoTarget(format!(
-                    "{} requests to {node:#} cannot be intercepted: {why}",
-                    self.request
-                )))
-            }
-            _ => Ok(()),
+        if state.refused.is_empty() || state.refused.len() < self.nodes.len() {
+            return Ok(());
         }
+        let mut refused = Vec::from_iter(&state.refused);
+        refused.dedup_by_key(|it| it.1);
+        let reasons = refused.iter().map(|(node, why)| {
+            format!(
+                "{} requests to {node:#} cannot be intercepted: {why}",
+                self.request
+            )
+        });
+        Err(Failure::NoTarget(Vec::from_iter(reasons).join("; ")))
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        super::affected(&self.counts(context).await, self.request)
+        affected(&self.counts(context).await, &self.request)
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
@@ -181,4 +177,23 @@ impl Effect for PeerEffect {
         }
         Ok(json!({"holds": false, "all-in-all": to_json(&self.last_counts())}))
     }
+}
+
+/// Formats the counters for the history.
+pub(super) fn to_json(counts: &WireStatus) -> Value {
+    let mut details = json!({"seen": counts.seen, "hit": counts.hit});
+    if let Some(client) = counts.client {
+        details["client"] = json!(client.to_string());
+    }
+    details
+}
+
+/// The counters, or the reason to skip a fault that has affected no request.
+pub(super) fn affected(counts: &WireStatus, request: impl Display) -> Measured {
+    let why = match (counts.seen, counts.hit) {
+        (0, _) => format!("no {request} request arrived"),
+        (seen, 0) => format!("none of {seen} {request} requests was affected"),
+        _ => return Ok(to_json(counts)),
+    };
+    Err(Failure::NoTarget(why))
 }

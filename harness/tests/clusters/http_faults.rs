@@ -1,0 +1,71 @@
+//! HTTP faults on the services of a target file.
+
+use std::path::Path;
+
+use test_needs::needs;
+
+use crate::support::{HARNESS, LIGHT, assert_exit, healed_faults, run, stored};
+
+/// A web server, and a second service that downloads from it all the time.
+const SERVICES: &str = r#"
+[[service]]
+name = "web"
+port = 8000
+command = ["python3", "-m", "http.server", "8000"]
+
+[[service]]
+name = "reader"
+command = ["python3", "-c", """
+import time, urllib.request
+while True:
+    try:
+        urllib.request.urlopen('http://{{ services.web[0].ip }}:8000/target.toml').read()
+    except Exception as error:
+        print(repr(error), flush=True)
+    time.sleep(0.02)
+"""]
+"#;
+
+#[needs(namespaces, python)]
+#[test]
+fn each_kind_reaches_the_client_and_counts_only_where_it_hit_a_request() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let file = crate::target_file::write(dir.path(), Path::new(HARNESS), None);
+    std::fs::write(
+        &file,
+        std::fs::read_to_string(&file).expect("a file") + SERVICES,
+    )
+    .expect("written");
+    let faults = [
+        "kind = 'http-error'\nstatus = 503\nmethod = 'GET'\npath = '/*.toml'",
+        "kind = 'http-drop-response'\ntarget = { role = 'service', name = 'web' }",
+        "kind = 'http-delay-request'\ndelay-ms = 10",
+        "kind = 'http-slow-body'\ndelay-ms = 100",
+        "kind = 'http-cut-body'",
+        "kind = 'http-error'\nstatus = 500\nmethod = 'PUT'",
+    ];
+    let mut text = "[run]\ntime = 12\n".to_owned();
+    for (at_ms, fault) in (500..).step_by(1_800).zip(faults) {
+        text += &format!("[[fault]]\nat-ms = {at_ms}\nfor-ms = 1_500\npercent = 100\n{fault}\n");
+    }
+    let (schedule, out) = (dir.path().join("faults.toml"), dir.path().join("results"));
+    std::fs::write(&schedule, text).expect("written");
+    let (file, schedule) = (file.display(), schedule.display());
+    let flags = format!("{LIGHT} --target {file} --schedule {schedule} --no-restart");
+    assert_exit(
+        &run(&flags, &out),
+        0,
+        "(cut-off HTTP transfer) took effect on web",
+    );
+    assert_eq!(healed_faults(&out).len(), 5);
+    let skipped = &stored(&out, "schedule.json")["executed"][5]["skipped"];
+    assert_eq!(skipped, "no PUT request arrived");
+    let logs = std::fs::read_dir(out.join("latest/brokers"))
+        .expect("logs")
+        .flatten();
+    let logs = String::from_iter(logs.filter_map(|it| std::fs::read_to_string(it.path()).ok()));
+    for error in ["HTTPError 503", "RemoteDisconnected", "IncompleteRead"] {
+        assert!(logs.contains(error), "{error}");
+    }
+    assert!(!logs.contains("HTTPError 500"));
+}
