@@ -2,7 +2,7 @@
 //! plan would be a false alarm.
 
 use nemesis_core::wire::Request;
-use nemesis_core::{Action, Capability};
+use nemesis_core::{Action, Capability, Target};
 
 use crate::Plan;
 
@@ -33,6 +33,8 @@ impl Facts {
     /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them. With unclean
     /// recovery, only those that lose writes count.
     pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
+        // A service gets only the faults that it survives.
+        let actions = actions.filter(|it| !matches!(it.target(), Some(Target::Service { .. })));
         let unclean_restarts =
             |action: &Action| match self.recovers_uncleanly && !action.kind().loses_unsynced() {
                 true => 0,
@@ -56,8 +58,6 @@ impl Facts {
 
 #[cfg(test)]
 mod tests {
-    use nemesis_core::Target;
-
     use super::*;
     use crate::plan::tests::{kill, pause};
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use nemesis_core::executor::ExecutedFault;
-use nemesis_core::{FaultKind, NodeId};
+use nemesis_core::{FaultKind, NodeId, Service};
 use serde::Deserialize;
 
 /// A state of a chain's partition, as the nemesis recorded it.
@@ -86,7 +86,7 @@ const SITUATIONS: [(&str, Test); 18] = [
         })
     }),
     ("a majority of the brokers was down", |run| {
-        let down = |it: &&ExecutedFault| run.targets_at(start(it), FaultKind::stops_brokers).len();
+        let down = |it: &&ExecutedFault| run.brokers_down_at(start(it));
         run.faults.iter().any(|it| down(it) * 2 > run.brokers)
     }),
     ("the controller failed", |run| {
@@ -110,9 +110,41 @@ const SITUATIONS: [(&str, Test); 18] = [
     }),
 ];
 
-/// The names of all situations.
-pub fn all() -> impl Iterator<Item = &'static str> {
-    SITUATIONS.iter().map(|(name, _)| *name)
+const OF_SERVICES: [(&str, Test); 8] = [
+    ("a service was down or frozen", |run| {
+        run.hit_service(FaultKind::stops_brokers)
+    }),
+    ("a service had a network fault", |run| {
+        run.hit_service(FaultKind::is_of_links)
+    }),
+    ("a service had a disk fault", |run| {
+        run.hit_service(FaultKind::is_of_disks)
+    }),
+    ("a broker failed during a service's fault", |run| {
+        let mut of_brokers = run
+            .of_kind(FaultKind::stops_brokers)
+            .filter(|it| !is_of_service(it));
+        of_brokers.any(|it| run.targets_at(start(it), |_| true).iter().any(is_service))
+    }),
+    ("an HTTP request got an error", |run| {
+        run.hit(FaultKind::HttpError)
+    }),
+    ("an HTTP response was lost", |run| {
+        run.hit(FaultKind::HttpDropResponse)
+    }),
+    (
+        "an HTTP request was held back, and its connection closed",
+        |run| run.hit(FaultKind::HttpDelayRequest),
+    ),
+    ("an HTTP body was slow or cut off", |run| {
+        run.hit(FaultKind::HttpSlowBody) || run.hit(FaultKind::HttpCutBody)
+    }),
+];
+
+/// The names of all situations of a cluster.
+pub fn all(has_services: bool) -> impl Iterator<Item = &'static str> {
+    let of_services = OF_SERVICES.iter().filter(move |_| has_services);
+    SITUATIONS.iter().chain(of_services).map(|(name, _)| *name)
 }
 
 /// The situations that these faults reached. "Right after" means within `failover_ms`.
@@ -131,12 +163,23 @@ pub fn reached(
         brokers: facts.brokers as usize,
         failover_ms,
     };
-    let reached = SITUATIONS.iter().filter(|(_, test)| test(&run));
+    let reached = SITUATIONS
+        .iter()
+        .chain(&OF_SERVICES)
+        .filter(|(_, test)| test(&run));
     reached.map(|(name, _)| *name).collect()
 }
 
 fn start(fault: &ExecutedFault) -> u64 {
     fault.asked_ms.unwrap_or_default()
+}
+
+fn is_service(node: &NodeId) -> bool {
+    node.0 >= Service::FIRST_NODE
+}
+
+fn is_of_service(fault: &ExecutedFault) -> bool {
+    fault.targets.iter().any(is_service)
 }
 
 fn joiner(before: &State, now: &State) -> Option<NodeId> {
@@ -164,6 +207,15 @@ impl Run<'_> {
         let is_active = |it: &&ExecutedFault| (start(it)..it.healed_ms.unwrap_or(0)).contains(&ms);
         let active = self.of_kind(wanted).filter(is_active);
         active.flat_map(|it| it.targets.clone()).collect()
+    }
+
+    fn brokers_down_at(&self, ms: u64) -> usize {
+        let down = self.targets_at(ms, FaultKind::stops_brokers).into_iter();
+        BTreeSet::from_iter(down.filter(|it| !is_service(it))).len()
+    }
+
+    fn hit_service(&self, wanted: fn(FaultKind) -> bool) -> bool {
+        self.of_kind(wanted).any(is_of_service)
     }
 
     /// Whether `test` holds for such a fault of a chain, the chain's states, and that at its start.
@@ -199,9 +251,13 @@ impl Run<'_> {
     fn role_failed(&self, role: &str, exists: bool) -> bool {
         let mut faults = self.of_kind(FaultKind::stops_brokers);
         faults.any(|it| {
-            let down = BTreeSet::from_iter(self.targets_at(start(it), FaultKind::stops_brokers));
+            let own = if is_of_service(it) {
+                0
+            } else {
+                it.targets.len()
+            };
             // A rolling restart and a blackout hit every role, whoever has it.
-            let hits_all = down.len().max(it.targets.len()) >= self.brokers;
+            let hits_all = self.brokers_down_at(start(it)).max(own) >= self.brokers;
             it.measured["about"]["role"] == role || hits_all && exists
         })
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use harness_base::flag::{Need, Settings, Shrink, Timer};
 use harness_kafka::wire::odd::Oddity;
 use harness_search::draw::{Capabilities, Validator, draw, draw_trial};
-use harness_search::{Facts, Plan};
+use harness_search::{Facts, Plan, Service};
 use harness_workload::clients::Acks;
 use nemesis_core::wire::Request;
-use nemesis_core::{FaultKind, Platform};
+use nemesis_core::{FaultKind, Platform, Target};
 
 use crate::options::flags::*;
 use crate::options::{DurabilityName, RunOptions};
@@ -208,4 +208,57 @@ fn workloads_share_the_brokers_and_faults_of_their_run_and_must_survive_them() {
             );
         }
     }
+}
+
+#[test]
+fn half_of_the_plans_aim_at_services_and_only_a_durable_one_can_lose_data() {
+    let mut cluster = simulated();
+    let kinds = FaultKind::offered(Platform::Docker).filter(|it| !it.is_of_application());
+    (cluster.kinds, cluster.is_simulated) = (kinds.collect(), false);
+    cluster.services = [("cache", false), ("store", true)]
+        .map(|(name, is_durable)| Service::new(name.to_owned(), true, is_durable))
+        .into();
+    let (plans, mut drawn) = (plans(&cluster), BTreeSet::new());
+    let aims = plans.iter().filter(|plan| {
+        assert!(facts(&plan.settings).promises(plan), "{plan:?}");
+        let aimed = Vec::from_iter(plan.faults.iter().filter_map(|it| {
+            let kind = it.action.kind();
+            match it.action.target() {
+                Some(Target::Service { name, .. }) => Some(format!("{name} {kind}")),
+                _ => kind.is_of_http().then(|| kind.to_string()),
+            }
+        }));
+        drawn.extend(aimed.clone());
+        aimed.len() > 2
+    });
+    assert!((900..1100).contains(&aims.count()));
+    for kind in [
+        "pause",
+        "reset",
+        "partition",
+        "half-open",
+        "latency",
+        "slow-disk",
+    ] {
+        assert!(drawn.contains(&format!("cache {kind}")), "{kind}");
+    }
+    for kind in [
+        "kill",
+        "stop",
+        "lose-unsynced",
+        "torn-writes",
+        "disk-full",
+        "sync-error",
+    ] {
+        assert!(drawn.contains(&format!("store {kind}")), "{kind}");
+        assert!(!drawn.contains(&format!("cache {kind}")), "{kind}");
+    }
+    assert!(!drawn.contains("store bit-flip"));
+    cluster.kinds = vec![FaultKind::Kill];
+    cluster.services.pop();
+    let calm = self::plans(&cluster)
+        .into_iter()
+        .filter(|it| it.faults.is_empty());
+    assert!(calm.count() < 100);
+    assert_eq!(drawn.iter().filter(|it| it.starts_with("http-")).count(), 5);
 }

@@ -103,7 +103,7 @@ pub(crate) fn hunt(
     );
     let mut hunt = Hunt {
         args,
-        summary: Summary::new(first, &accepted),
+        summary: Summary::new(first, &accepted, !capabilities.services.is_empty()),
         truths: job
             .odd()
             .iter()
@@ -119,6 +119,7 @@ pub(crate) fn hunt(
         unshrunk: Vec::new(),
         suspects: Vec::new(),
         has_warned_of_load: false,
+        has_seen_http: false,
     };
     let searched = hunt.search(&mut executor, first, shard);
     let Hunt {
@@ -194,6 +195,7 @@ struct Hunt<'a> {
     /// The flags whose area has a failed conformance case, and which case.
     suspects: Vec<(&'static str, String)>,
     has_warned_of_load: bool,
+    has_seen_http: bool,
 }
 
 impl Hunt<'_> {
@@ -307,6 +309,14 @@ impl Hunt<'_> {
                 primary.outcome.verdict.verdict,
                 Conclusion::Stalled | Conclusion::Infrastructure
             );
+        // A service that has spoken HTTP before has merely closed one connection.
+        let executed = primary.outcome.summary.executed.iter().flatten();
+        let mut of_http = executed.filter(|it| it.fault.action.kind().is_of_http());
+        self.has_seen_http |= of_http.any(|it| it.effective_ms.is_some());
+        if let Some(why) = refusals::of_http(&primary).filter(|_| !self.has_seen_http) {
+            self.capabilities.kinds.retain(|kind| !kind.is_of_http());
+            self.leave_out((flags::NEMESIS.name, "http-*".to_owned()), &why);
+        }
         for (number, ran) in [primary].into_iter().chain(secondaries).enumerate() {
             self.summary.clients.count(&ran);
             self.leave_out_suspects(&ran);

@@ -1,10 +1,12 @@
 //! Finds out what a hunt may draw on its cluster, and how fast a real cluster reacts.
 
+use std::collections::BTreeSet;
+
 use harness_base::exit::Exit;
 use harness_base::flag::{Need, Setting, Timer};
 use harness_run::Features;
 use harness_search::draw::Capabilities;
-use harness_search::{Plan, Step, Trial};
+use harness_search::{Plan, Service, Step, Trial};
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{
     Action, Chain, FaultKind, HuntedCluster, Listener, Replica, Shape, Target, Trigger,
@@ -84,7 +86,7 @@ pub fn capabilities(
     } else {
         SEEDS_PER_CLUSTER
     };
-    cluster.services = args.layout().service_targets();
+    cluster.services = services(args);
     cluster.timers = match args.target_file() {
         _ if args.is_our_broker() => reference_timers(cluster.is_simulated),
         Some(file) if args.runtime() != RuntimeName::External => {
@@ -122,6 +124,22 @@ pub fn capabilities(
         }
     }
     Ok(cluster)
+}
+
+fn services(args: &RunOptions) -> Vec<Service> {
+    let (layout, file) = (args.layout(), args.target_file());
+    let service = |name: &String| {
+        let is_durable = file.as_ref().is_some_and(|it| it.is_durable(name));
+        Service::new(
+            name.clone(),
+            !layout.without_disk.contains(name),
+            is_durable,
+        )
+    };
+    BTreeSet::from_iter(&layout.services)
+        .into_iter()
+        .map(service)
+        .collect()
 }
 
 /// A simulated cluster has no `features`, and lacks none.

@@ -47,6 +47,8 @@ pub enum Theme {
     Outage,
     /// No faults and little traffic, so that nothing hides a missed wakeup.
     Calm,
+    /// Faults of supporting services, such as an object store.
+    Services,
 }
 
 /// A numeric broker setting, and the values to draw from.

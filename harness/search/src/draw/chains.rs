@@ -518,8 +518,8 @@ impl<'a> Chains<'a> {
             .capabilities
             .services
             .iter()
-            .filter(|_| kind.is_of_one_process());
-        targets.extend(services.map(|service| (1, service.clone())));
+            .filter(|it| kind.is_of_one_process() && it.survives.contains(&kind));
+        targets.extend(services.map(|service| (1, service.target())));
         self.rng.weighted(&targets)
     }
 

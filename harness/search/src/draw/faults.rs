@@ -7,8 +7,8 @@ use nemesis_core::{Action, Chain, FaultKind, Trigger, WireFault};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use super::Capabilities;
 use super::chains::Chains;
+use super::{Capabilities, services};
 use crate::{Facts, Plan, Step};
 
 /// Some writes are acknowledged before the first fault.
@@ -69,6 +69,14 @@ pub(super) fn draw(
                 let steps = chains.random();
                 push(&mut plan, &mut chains, steps);
             }
+        }
+        Theme::Services => {
+            services::draw(
+                &mut plan,
+                &mut chains,
+                &capabilities.services,
+                &capabilities.kinds,
+            );
         }
         Theme::Outage => {
             let steps = chains.outage(speed.failover_limit() * 1_000 + 2_000);

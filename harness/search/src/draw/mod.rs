@@ -3,15 +3,16 @@
 
 mod chains;
 mod faults;
+mod services;
 
 use std::collections::BTreeMap;
 
 use harness_base::flag::{Draw, Registry, Settings, Speed, Theme, Timer};
 use harness_base::rng::Rng;
 use harness_base::seed::{mix, plan_stream};
-use nemesis_core::{FaultKind, Target};
+use nemesis_core::FaultKind;
 
-use crate::{Facts, Plan, Trial};
+use crate::{Facts, Plan, Service, Trial};
 
 /// A few draws of settings are enough to find some that fit the user's own flags.
 const ATTEMPTS: u32 = 50;
@@ -23,7 +24,7 @@ pub struct Capabilities {
     /// The fault kinds to draw from.
     pub kinds: Vec<FaultKind>,
     /// The supporting services that faults may target.
-    pub services: Vec<Target>,
+    pub services: Vec<Service>,
     /// The flags to draw from.
     pub flags: Registry,
     /// The user's settings.
@@ -99,13 +100,19 @@ pub fn draw_trial(
     } else {
         (55, 2)
     };
-    let theme = of_run.get(0).weighted(&[
+    let mut themes = vec![
         (rare, Theme::Calm),
         (60 * has(FaultKind::stops_brokers), Theme::Replication),
         (requests * has(FaultKind::is_of_the_wire), Theme::Requests),
         (12 * has(|_| true), Theme::Mixed),
         (rare * has(FaultKind::stops_brokers), Theme::Outage),
-    ]);
+    ];
+    if services::can_be_hit(&cluster.services, &cluster.kinds) {
+        // As many plans aim at them as at the brokers.
+        let of_brokers = themes.iter().map(|it| it.0).sum::<u32>() - rare;
+        themes.push((of_brokers, Theme::Services));
+    }
+    let theme = of_run.get(0).weighted(&themes);
     let empty = Draw {
         theme,
         is_simulated: cluster.is_simulated,

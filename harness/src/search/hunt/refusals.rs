@@ -52,3 +52,15 @@ pub(super) fn of(ran: &Ran) -> Option<Refusal> {
     };
     (!settings.is_empty()).then(|| (settings, why.to_owned()))
 }
+
+/// Why a run has shown that no service can have HTTP faults.
+pub(super) fn of_http(ran: &Ran) -> Option<String> {
+    let executed = ran.outcome.summary.executed.iter().flatten();
+    let mut reasons = executed.filter_map(|it| it.skipped.as_ref());
+    reasons
+        .find(|why| {
+            why.split("; ")
+                .all(|it| it.contains(harness_kafka::http::NOT_HTTP))
+        })
+        .cloned()
+}

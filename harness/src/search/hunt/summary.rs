@@ -53,11 +53,13 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn new(seed: u64, accepted: &Accepted) -> Self {
+    pub(super) fn new(seed: u64, accepted: &Accepted, has_services: bool) -> Self {
         Self {
             seed,
             accepted: accepted.reasons().map(|it| (it.to_owned(), 0)).collect(),
-            situations: situations::all().map(|name| (name, 0)).collect(),
+            situations: situations::all(has_services)
+                .map(|name| (name, 0))
+                .collect(),
             ..Self::default()
         }
     }
@@ -108,7 +110,7 @@ impl fmt::Display for Summary {
         writeln!(f, "Situations, and the runs that reached them:")?;
         write_counts(
             f,
-            situations::all().map(|name| (name, self.situations[name])),
+            situations::all(true).filter_map(|name| Some((name, *self.situations.get(name)?))),
         )?;
         write!(f, "{}", self.clients)?;
         if let Some(sentence) = &self.conformance {

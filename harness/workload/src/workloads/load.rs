@@ -47,7 +47,7 @@ harness_base::flags! {
         .default("4")
         .shrunk(Shrink::To("1"))
         .drawn(|draw, rng| match draw.theme {
-            Theme::Requests | Theme::Calm => draw.set(&PRODUCERS, rng.pick(&[4, 8])),
+            Theme::Requests | Theme::Calm | Theme::Services => draw.set(&PRODUCERS, rng.pick(&[4, 8])),
             _ => draw.set(&PRODUCERS, rng.pick(&[1, 2, 4])),
         });
 
@@ -60,7 +60,7 @@ harness_base::flags! {
                 Theme::Calm if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(2, 60)),
                 _ if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(5, 30)),
                 _ if draw.is_secondary => (rng.pick(&[2, 8, 20]), rng.log_uniform(3, 10)),
-                Theme::Requests => (rng.pick(&[4, 8]), rng.log_uniform(40, 100)),
+                Theme::Requests | Theme::Services => (rng.pick(&[4, 8]), rng.log_uniform(40, 100)),
                 _ if rng.percent(15) => (5_000, 1),
                 _ => (rng.pick(&[1, 8, 20]), rng.log_uniform(5, 50)),
             };
