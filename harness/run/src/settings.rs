@@ -6,13 +6,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use checker_analysis::retention::UNKNOWN;
+use checker_base::suggest::nearest;
 use checker_history::LATE_INVOCATIONS;
 use checker_history::transactions::TIMEOUT_MS;
-use serde_json::{Value as Json, json};
+use serde_json::{Map, Value as Json, json};
 
 use harness_base::history::{FINAL_PHASE, OnlineChecker, Recorder};
 use harness_cluster::target::Setting;
 use harness_kafka::secure::concealed;
+use harness_security::secrets;
 use harness_workload::workloads::{
     SLOW_CONSUMERS, TRANSACTION_VERSION, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, Workload,
 };
@@ -171,7 +173,51 @@ pub async fn query(
         .topic_settings(&topic.name, &names, RESPONSE_WITHIN);
     let reported = reported.await;
     settings["brokers"] = json!(testbed.brokers.ids().len());
-    in_force(settings, config, topic, reported)
+    let mut notes = Vec::new();
+    // The reference broker refuses a setting that it does not know.
+    if !config.is_external()
+        && !config.is_reference_broker()
+        && !config.cluster.broker_config.is_empty()
+    {
+        let of_broker = testbed.direct.broker_settings(RESPONSE_WITHIN).await;
+        notes.extend(set_aside_unreported(settings, &of_broker));
+    }
+    notes.extend(in_force(settings, config, topic, reported));
+    notes
+}
+
+/// Records the broker settings that the cluster does not report back as merely declared, and
+/// returns a warning for each.
+fn set_aside_unreported(settings: &mut Json, reported: &BTreeMap<String, String>) -> Vec<String> {
+    let given = settings["broker-config"]
+        .as_object()
+        .cloned()
+        .unwrap_or_default();
+    if reported.is_empty() {
+        let names = Vec::from_iter(given.keys().cloned()).join(", ");
+        return vec![format!(
+            "The cluster reports no broker settings, so these may not be in force: {names}."
+        )];
+    }
+    // Nobody reports a secret.
+    let (in_force, others): (Map<_, _>, Map<_, _>) = given
+        .into_iter()
+        .partition(|(name, _)| reported.contains_key(name) || secrets::is_secret(name));
+    let warning = |name: &String| {
+        let near = nearest(name, reported.keys().map(String::as_str));
+        let end = near.map_or(".".to_owned(), |it| format!("; did you mean {it}?"));
+        format!(
+            "The cluster does not report the broker setting {name}, so it may not be in force{end}"
+        )
+    };
+    let warnings = Vec::from_iter(others.keys().map(warning));
+    if !others.is_empty() {
+        (
+            settings["broker-config"],
+            settings["declared-broker-config"],
+        ) = (in_force.into(), others.into());
+    }
+    warnings
 }
 
 fn in_force(
@@ -227,11 +273,9 @@ fn in_force(
         let value = actual.or((!topic.auto_created).then_some(asked));
         all.extend(value.map(|value| (name, value)));
     }
-    let declared = match config.is_external() {
-        true => BTreeMap::from_iter(config.cluster.broker_config.iter().cloned()),
-        false => BTreeMap::new(),
-    };
-    if !declared.is_empty() {
+    let mut declared = BTreeMap::from_iter(config.cluster.broker_config.iter().cloned());
+    declared.retain(|name, _| !settings["declared-broker-config"][name].is_null());
+    if config.is_external() && !declared.is_empty() {
         ignored.push(
             "--broker-config does not change an external cluster. It only declares the \
              log.retention.ms, log.retention.bytes and log.cleanup.policy that the cluster does \
@@ -324,6 +368,23 @@ mod tests {
         assert_eq!(config["topic-config"]["retention.bytes"], "6");
         assert_eq!(config["broker-config"], json!({}));
         assert!(notes[0].contains("does not change an external cluster"));
+    }
+
+    #[test]
+    fn a_misspelt_broker_setting_is_named_and_not_recorded_as_in_force() {
+        let given = json!({"unclean.leader.election.enabled": "true", "num.io.threads": "4"});
+        let mut config = json!({"broker-config": given});
+        assert!(
+            set_aside_unreported(&mut config, &BTreeMap::new())[0].contains("no broker settings")
+        );
+        assert_eq!(config["broker-config"], given);
+        let reported = pairs("num.io.threads=4 unclean.leader.election.enable=false").collect();
+        let notes = set_aside_unreported(&mut config, &reported);
+        assert_eq!(
+            (notes.len(), &config["broker-config"]),
+            (1, &json!({"num.io.threads": "4"}))
+        );
+        assert!(notes[0].ends_with("did you mean unclean.leader.election.enable?"));
     }
 
     #[test]

@@ -34,6 +34,9 @@ impl RunOptions {
             "durability" if external => {
                 "the brokers of an external cluster are configured by whoever runs them"
             }
+            "broker-config-file" if external || self.is_our_broker() => {
+                "it needs --target kafka or --target FILE"
+            }
             "runtime" if external && chosen => {
                 "--bootstrap, --driver and --compose name an external cluster"
             }

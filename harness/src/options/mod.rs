@@ -4,6 +4,7 @@
 //! that command.
 
 mod ambush;
+mod broker_config_file;
 mod client_args;
 mod compaction;
 mod effective;

@@ -106,6 +106,11 @@ impl RunOptions {
                 !self.get(&flags::BROKER_CONFIG).is_empty(),
                 "settings",
             ),
+            (
+                "--broker-config-file",
+                self.is_given(&flags::BROKER_CONFIG_FILE),
+                "settings",
+            ),
             ("--fast-aging", self.get(&flags::FAST_AGING), "settings"),
             ("--durability", !is_default, "durability"),
             ("--secure", self.get(&flags::SECURE), "secure"),

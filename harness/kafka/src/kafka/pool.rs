@@ -14,7 +14,7 @@ use super::admin::{delete_groups, describe_topic};
 use super::node_ids::NodeIds;
 use super::offsets::list_offsets_in_epoch;
 use super::quota::QuotaWait;
-use super::settings::settings_of;
+use super::settings::{BROKER, TOPIC, settings_of};
 use super::{
     ClusterView, Conn, CoordinatorKey, CreateTopic, DescribeQuorumUnsupported, PartitionOffsets,
     PartitionView, QuorumLeader, RequestError, create_topic, delete_topics, describe_cluster,
@@ -324,7 +324,22 @@ impl Brokers {
     ) -> BTreeMap<String, String> {
         for slot in self.slots.values() {
             if let Ok(mut conn) = self.opened(slot, within).await
-                && let Ok(settings) = settings_of(&mut conn, topic, names, within).await
+                && let Ok(settings) = settings_of(&mut conn, (TOPIC, topic), names, within).await
+                && !settings.is_empty()
+            {
+                return settings;
+            }
+        }
+        BTreeMap::new()
+    }
+
+    /// The settings that have a value, from the first broker that reports any. Kafka lists a name
+    /// that it does not know without one.
+    pub async fn broker_settings(&self, within: Duration) -> BTreeMap<String, String> {
+        for (id, slot) in &self.slots {
+            if let Ok(mut conn) = self.opened(slot, within).await
+                && let Ok(settings) =
+                    settings_of(&mut conn, (BROKER, &id.to_string()), &[], within).await
                 && !settings.is_empty()
             {
                 return settings;

@@ -1,4 +1,4 @@
-//! Alters and describes topic configs.
+//! Alters and describes configs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,8 +13,9 @@ use super::conn::{Conn, RequestError};
 
 const ALTER_VERSION_MAX: i16 = 1;
 const DESCRIBE_VERSION_MAX: i16 = 4;
-/// The resource type.
-const TOPIC: i8 = 2;
+/// The resource types.
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
 
 /// Sets one config of a topic. Fails unless the broker confirms it.
 pub async fn alter_setting(
@@ -48,24 +49,24 @@ pub async fn setting_of(
     name: &str,
     within: Duration,
 ) -> Result<Option<String>, RequestError> {
-    Ok(settings_of(conn, topic, &[name], within)
+    Ok(settings_of(conn, (TOPIC, topic), &[name], within)
         .await?
         .remove(name))
 }
 
-/// The values of those settings of a topic that this broker reports.
+/// The values of those settings of a resource that this broker reports; without names, of all.
 pub(super) async fn settings_of(
     conn: &mut Conn,
-    topic: &str,
+    (kind, name): (i8, &str),
     names: &[&str],
     within: Duration,
 ) -> Result<BTreeMap<String, String>, RequestError> {
     let keys = names.iter().map(|&name| name.to_owned().into());
     let version = conn.version_up_to::<DescribeConfigsRequest>(DESCRIBE_VERSION_MAX)?;
     let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(topic.to_owned().into())
-        .with_configuration_keys(Some(keys.collect()));
+        .with_resource_type(kind)
+        .with_resource_name(name.to_owned().into())
+        .with_configuration_keys((!names.is_empty()).then(|| keys.collect()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let response = conn
         .request("DescribeConfigs", &request, version, within)
@@ -73,7 +74,7 @@ pub(super) async fn settings_of(
     let results = response.results.iter().filter(|one| one.error_code == 0);
     let reported = results
         .flat_map(|result| &result.configs)
-        .filter(|one| names.contains(&&*one.name))
+        .filter(|one| names.is_empty() || names.contains(&&*one.name))
         .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
     Ok(reported.collect())
 }

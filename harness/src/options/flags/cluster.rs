@@ -76,6 +76,10 @@ harness_base::flags! {
             }
         });
 
+    /// Your own server.properties, whose settings every broker of --target gets. The target keeps
+    /// its own ids, addresses, directories and security, and --broker-config overrides the file.
+    BROKER_CONFIG_FILE: Optional<PathBuf> = Flag::path("broker-config-file", "FILE").of_cluster();
+
     /// The topic's replication factor [default: 3, or the number of brokers if that is lower].
     REPLICATION_FACTOR: Optional<i16> = Flag::number("replication-factor", "N", 1, 9)
         .in_hunts(InHunts::CommandLine)
