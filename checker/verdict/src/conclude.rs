@@ -124,6 +124,7 @@ pub fn conclude(
             error
                 .into_iter()
                 .chain(reasons::throttling(history))
+                .chain(vacuity::too_short(&faults))
                 .collect()
         }
         _ => Vec::new(),

@@ -16,6 +16,7 @@
 //! have been idle.
 
 use checker_analysis::Watermarks;
+use checker_base::text::duration;
 use checker_history::application::APPLICATION_FINISHED;
 use checker_history::{History, Op, RunKind};
 use serde_json::Value as Json;
@@ -204,6 +205,25 @@ fn leader_changes(faults: &[Fault]) -> Option<Criterion> {
     })
 }
 
+/// What to change if no fault aimed at a leader has caused an election.
+pub(super) fn too_short(faults: &[Fault]) -> Option<String> {
+    let aimed = faults
+        .iter()
+        .filter(|it| it.demands_leader_change)
+        .map(|it| &it.window);
+    let lasted = aimed
+        .clone()
+        .filter_map(|it| Some(it.healed?.saturating_sub(it.effective?)));
+    let longest = duration(lasted.max().filter(|it| *it > 0)?);
+    aimed.clone().all(|it| it.leader_changes == 0).then(|| {
+        format!(
+            "those faults lasted up to {longest}, which may be below the cluster's timeouts; lower \
+             these (on Kafka, broker.session.timeout.ms), raise `for-ms` in a schedule, or use \
+             `harness hunt`, which measures them"
+        )
+    })
+}
+
 fn criterion(
     name: &str,
     achieved: f64,
@@ -322,6 +342,24 @@ mod tests {
         let criteria = judged("5 ok send x-0=3@2\n6 info send x-0=4", 4);
         assert_eq!(criteria.len(), 6);
         assert!(unmet(&criteria).is_empty(), "{criteria:?}");
+    }
+
+    #[test]
+    fn faults_that_caused_no_election_name_their_length_and_the_remedy() {
+        let remedy = |epoch| {
+            let aimed = r#","role":"leader","partition":0"#;
+            let [asked, effective, verified] =
+                ["asked", "effective", "verified"].map(|it| step(it, aimed));
+            let history = script(&format!(
+                "sample x-0 hw=2 epoch=3 asked=1\n{asked}\n{effective}\n{verified}\n\
+                 sample x-0 hw=9 epoch={epoch} asked=2"
+            ));
+            let mut faults = faults(&history, &Watermarks::collect(&history));
+            (faults[0].window.effective, faults[0].window.healed) = (Some(0), Some(6_000_000_000));
+            too_short(&faults)
+        };
+        assert!(remedy(3).is_some_and(|it| it.contains("up to 6") && it.contains("for-ms")));
+        assert_eq!(remedy(4), None);
     }
 
     #[test]
