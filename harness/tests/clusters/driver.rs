@@ -311,5 +311,5 @@ fn the_list_of_faults_has_the_reasons_that_a_run_gives() {
         assert_exit(&cluster.run(&["--nemesis", name]), 64, why);
     }
     let alone = &mut harness("list nemeses --runtime sim --brokers 1");
-    assert_runs(alone, 0, "partition          not available");
+    assert_runs(alone, 0, " not available: needs at least two brokers");
 }

@@ -147,8 +147,12 @@ async fn check_running(cluster: &dyn Runtime, id: NodeId) -> Result<(), RuntimeE
     let NodeState::Stopped { code } = cluster.state(id).await? else {
         return Ok(());
     };
-    // A container's last lines arrive after its exit.
+    // A container's last lines arrive after its exit, and a process's code once it is reaped.
     sleep(POLL).await;
+    let code = match cluster.state(id).await? {
+        NodeState::Stopped { code: later } => code.or(later),
+        _ => code,
+    };
     let how = match code {
         Some(0) => " with code 0 (it must stay in the foreground)".to_owned(),
         Some(code) => format!(" with code {code}"),
