@@ -178,8 +178,8 @@ fn the_conformance_cases_run_in_simulation_and_repeat_from_their_seed() {
 #[test]
 fn a_simulated_hunt_reports_a_bug_that_only_a_conformance_case_meets() {
     let dir = tempfile::tempdir().expect("a folder");
-    // These plans have neither sequence numbers nor faults.
-    let plans = "--no-idempotence --nemesis none --rate 5";
+    // Without faults, no producer retries.
+    let plans = "--nemesis none";
     let hunt = format!("{HUNT} --runs 11 --fail-fast --seeded-bug dedupe-window-1 {plans}");
     let found = ok(dir.path(), &hunt, 1);
     let cases = found["groups"][0]["cases"].as_array().expect("cases");

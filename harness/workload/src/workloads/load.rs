@@ -47,7 +47,9 @@ harness_base::flags! {
         .default("4")
         .shrunk(Shrink::To("1"))
         .drawn(|draw, rng| match draw.theme {
-            Theme::Requests | Theme::Calm | Theme::Services => draw.set(&PRODUCERS, rng.pick(&[4, 8])),
+            Theme::Requests | Theme::Calm | Theme::Services => {
+                draw.set(&PRODUCERS, rng.pick(&[4, 8]));
+            }
             _ => draw.set(&PRODUCERS, rng.pick(&[1, 2, 4])),
         });
 
