@@ -9,7 +9,7 @@ use harness_base::flag::{Scope, Settings};
 use serde_json::json;
 
 use crate::options::settings::Origin;
-use crate::options::{RunOptions, flags};
+use crate::options::{RunOptions, RuntimeName, flags};
 use crate::runs;
 use crate::search::Accepted;
 
@@ -54,6 +54,12 @@ flags::clap_args!(
     },
     |it| Ok(Self(it))
 );
+
+impl ConformArgs {
+    pub fn is_simulated(&self) -> bool {
+        self.flags.0.get(&flags::RUNTIME) == RuntimeName::Sim
+    }
+}
 
 fn parse_pattern(text: &str) -> Result<String, String> {
     harness_conform::check_pattern(text.trim()).map(|()| text.trim().to_owned())

@@ -149,6 +149,7 @@ fn explain(args: &Explain) -> Result<Exit, (Exit, String)> {
 fn log_filter(command: &Command) -> &'static str {
     match command {
         Command::Run(options) if options.runtime() == RuntimeName::Sim => "off",
+        Command::Conform(args) if args.is_simulated() => "off",
         Command::Hunt { .. } | Command::Shrink(_) | Command::Cause(_) => "off",
         Command::Replay(_) | Command::Matrix { .. } | Command::PowerLoss(_) => "off",
         Command::Doctor { .. } | Command::List { .. } => "off",

@@ -143,6 +143,7 @@ impl Reader<'_, '_> {
             _ => &OPTIONAL,
         };
         let more = self.times.iter().chain(optional).copied();
+        let more = more.filter(|it| written.get(it).is_none());
         let known: Vec<&str> = fields.map(String::as_str).chain(more).collect();
         let of = format!("field of {} fault", with_article(action.kind().name()));
         self.text.unknown(key.span(), &of, key.get_ref(), known)

@@ -57,6 +57,13 @@ impl Failure {
                 return Err((Exit::Usage, why));
             }
         };
+        if let Some(case) = outcome.verdict.cases.iter().find(|it| it.is_failure()) {
+            to_stderr!(
+                "note: a conformance run has no faults to remove; `harness conform --only {}` \
+                 repeats its first failure alone",
+                case.name
+            );
+        }
         let args = replay::again(&ReplayArgs {
             dir: dir.to_owned(),
             runtime: None,
