@@ -13,6 +13,8 @@ pub mod run;
 #[doc(hidden)]
 pub mod runtime;
 pub mod schedule_file;
+#[doc(hidden)]
+pub mod wire;
 
 #[doc(hidden)]
 pub use {
@@ -21,7 +23,7 @@ pub use {
         source as resolve_path,
     },
     harness_cluster::artifacts,
-    harness_kafka::{kafka, metrics, secure, wire},
+    harness_kafka::{kafka, metrics, secure},
     harness_results::ci,
     harness_run::roles,
     harness_workload::{clients, sampler, traffic as workload},
