@@ -45,8 +45,8 @@
 
 #[doc(inline)]
 pub use nemesis_core::{
-    Action, Capability, Chain, Cluster, ClusterError, Execution, Executor, Fault, FaultKind,
-    Impairment, Journal, Layout, NodeId, Observer, Requirement, Roles, Schedule, ScheduleSpec,
-    Shape, Step, Target, agent::AgentRequest, executor::ExecutedFault, http::HttpRequests,
-    schedule::SpecError,
+    Action, Admin, AdminError, Capability, Chain, Cluster, ClusterChange, ClusterError, Execution,
+    Executor, Fault, FaultKind, Impairment, Journal, Layout, NodeId, Observer, Reassignment,
+    Requirement, Roles, Schedule, ScheduleSpec, Shape, Step, Target, agent::AgentRequest,
+    executor::ExecutedFault, http::HttpRequests, schedule::SpecError,
 };

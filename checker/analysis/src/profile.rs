@@ -292,7 +292,7 @@ impl AppliedProfile {
             } else {
                 crashes(history)
             },
-            has_one_replica: history.replication_factor() == Some(1),
+            has_one_replica: history.has_one_replica(),
             compacts: history.compacts() && !history.has_record_keys(),
         })
     }

@@ -373,6 +373,13 @@ impl History {
         self.config.get("replication-factor")?.as_u64()
     }
 
+    /// Whether each partition had one replica throughout. While it moves, it has two.
+    #[must_use]
+    pub fn has_one_replica(&self) -> bool {
+        let moves = |it: &NemesisStep| ["reassign", "add-broker"].contains(&it.fault.as_str());
+        self.replication_factor() == Some(1) && !self.nemesis.iter().any(moves)
+    }
+
     /// Whether records may be gone without being lost: the run deletes them, compacts them without
     /// recording their keys, or does not record its topic configs.
     #[must_use]

@@ -61,6 +61,9 @@ const NAMES: &[(&str, &str)] = &[
     ("http-delay-request", "delayed HTTP request"),
     ("http-slow-body", "slow HTTP transfer"),
     ("http-cut-body", "cut-off HTTP transfer"),
+    ("reassign", "reassignment"),
+    ("upgrade", "broker upgrade"),
+    ("add-broker", "added broker"),
 ];
 
 fn known_name(kind: &str) -> Option<&'static str> {

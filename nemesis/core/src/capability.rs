@@ -45,4 +45,10 @@ pub enum Capability {
     Clocks,
     /// There is a supporting service, whose HTTP requests can pass through a proxy.
     HttpProxy,
+    /// The run may reassign the partitions of its topic.
+    Reassignments,
+    /// There is a second release that a broker can be restarted with.
+    SecondRelease,
+    /// There are commands that add and decommission a broker.
+    MembershipCommands,
 }

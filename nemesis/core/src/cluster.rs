@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::admin::ClusterChange;
 pub use crate::agent::disk::{DiskOrder, DiskReport};
 use crate::agent::{AgentCommand, AgentReply, AgentRequest};
 use crate::clock::{ClockReading, Skew};
@@ -216,6 +217,15 @@ pub trait Cluster: Send + Sync {
             what: "reading the clock".to_owned(),
             node,
             why: "the clocks of this cluster cannot be read".to_owned(),
+        })
+    }
+
+    /// Makes a change with the operator's commands. It has its own timeout.
+    async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
+        Err(ClusterError::Refused {
+            what: format!("`{}`", change.name()),
+            node: self.nodes().first().copied().unwrap_or(NodeId(0)),
+            why: "this cluster has no command for it".to_owned(),
         })
     }
 

@@ -25,6 +25,12 @@ impl<T: Clone> Deck<T> {
         Self { all, left }
     }
 
+    /// Takes the cards that `keep` rejects out for good.
+    pub fn retain(&mut self, keep: impl Fn(&T) -> bool) {
+        self.all.retain(&keep);
+        self.left.retain(keep);
+    }
+
     /// Returns `None` only if the deck has no cards at all.
     pub fn draw(&mut self, rng: &mut ChaCha8Rng) -> Option<T> {
         if self.left.is_empty() {
@@ -63,6 +69,10 @@ pub(crate) struct Draw {
     pub cut_clients: bool,
     /// The coordinators that the workload uses, and the supporting services.
     pub coordinators: Vec<Target>,
+    /// The steps of a rolling upgrade that have been drawn.
+    pub upgrade_steps: u32,
+    /// Whether further steps will go back to the first release.
+    pub downgrades: bool,
     decks: BTreeMap<&'static str, Deck<usize>>,
 }
 
@@ -74,6 +84,8 @@ impl Draw {
             partitions,
             cut_clients: false,
             coordinators: Vec::new(),
+            upgrade_steps: 0,
+            downgrades: false,
             decks: BTreeMap::new(),
         }
     }

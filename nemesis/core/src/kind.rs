@@ -256,10 +256,12 @@ impl FaultKind {
         self.needs(Capability::Application)
     }
 
-    /// Whether it needs control of the brokers, and not only of the programs on the harness's side.
+    /// Whether it needs control of the brokers, and not only their API or the programs on the
+    /// harness's side.
     #[must_use]
     pub fn needs_brokers(self) -> bool {
-        !self.is_of_clients() && !self.is_of_the_wire() && !self.is_of_application()
+        let is_local = self.is_of_clients() || self.is_of_the_wire() || self.is_of_application();
+        !is_local && !self.needs(Capability::Reassignments)
     }
 
     /// Whether it does nothing but make one broker unavailable for a while.

@@ -156,7 +156,7 @@ impl Action {
         let kind = self.kind();
         let is_of_a_brokers_port =
             kind.needs(Capability::ReplicationPort) || kind.needs(Capability::ClientAddresses);
-        let suits_a_service = kind.is_of_one_process()
+        let suits_a_service = kind.is_of_one_process() && kind != FaultKind::Upgrade
             || kind.is_of_disks()
             || kind.is_of_http()
             || self.is_between_brokers()
@@ -232,7 +232,13 @@ mod tests {
         let names = ruled_out(&with_zookeeper(1))
             .into_iter()
             .map(FaultKind::name);
-        let expected = ["delay-watermark", "port-partition", "chase", "new-disk"];
+        let expected = [
+            "delay-watermark",
+            "port-partition",
+            "chase",
+            "new-disk",
+            "reassign",
+        ];
         assert_eq!(Vec::from_iter(names), expected);
     }
 

@@ -5,7 +5,7 @@
 //! * `faults/`: the definition of each fault kind. [`kind`] and [`fault`] are their public API.
 //! * [`schedule`]: faults in time, as a pure function of a seed.
 //! * [`Chain`]: faults that wait for what a client can see.
-//! * [`cluster`], [`roles`] and [`clients`]: the traits that the harness implements.
+//! * [`cluster`], [`roles`], [`admin`] and [`clients`]: the traits that the harness implements.
 //! * [`Capability`] and [`Layout`]: which faults make sense in a cluster.
 //! * [`executor`]: runs a schedule, and verifies each effect and each healing.
 //! * [`journal`]: active faults on disk, so that none outlives a harness that was killed.
@@ -21,6 +21,7 @@
 //!
 //! This crate knows nothing about Kafka's protocol, the checker or Docker.
 
+pub mod admin;
 mod capability;
 mod chain;
 pub mod clients;
@@ -37,6 +38,7 @@ pub mod journal;
 pub mod kind;
 mod layout;
 pub mod node;
+mod reassignment;
 mod replica;
 pub mod roles;
 pub mod schedule;
@@ -44,6 +46,7 @@ mod service;
 pub mod shape;
 pub mod wire;
 
+pub use admin::{Admin, AdminError, ClusterChange};
 pub use capability::Capability;
 pub use chain::{Chain, Timing, Trigger};
 pub use clients::{ApplicationControl, Client, ClientControl, ClientFault, FaultedClient};
@@ -57,6 +60,7 @@ pub use layout::Layout;
 #[doc(inline)]
 pub use nemesis_agent as agent;
 pub use node::{Listener, NodeId, Ports};
+pub use reassignment::Reassignment;
 pub use replica::{PartitionState, Replica};
 pub use roles::{Leadership, ReplicaSet, Roles};
 pub use schedule::{Schedule, ScheduleSpec};

@@ -20,6 +20,14 @@ pub struct PartitionState {
     pub replicas: Vec<NodeId>,
 }
 
+impl PartitionState {
+    /// The first of `brokers` that has no replica.
+    pub(crate) fn spare(&self, brokers: &[NodeId]) -> Option<NodeId> {
+        let mut brokers = brokers.iter().copied();
+        brokers.find(|it| !self.replicas.contains(it))
+    }
+}
+
 /// A replica of a chain's partition, by what has happened to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -35,6 +43,8 @@ pub enum Replica {
     Joiner,
     /// A replica that is not in the ISR.
     OutOfSync,
+    /// The broker to which a reassignment would move a replica.
+    Spare,
 }
 
 impl fmt::Display for Replica {
@@ -45,6 +55,7 @@ impl fmt::Display for Replica {
             Self::OldLeader => "the old leader",
             Self::Joiner => "the replica that joined the ISR",
             Self::OutOfSync => "an out-of-sync replica",
+            Self::Spare => "a broker without a replica",
         })
     }
 }

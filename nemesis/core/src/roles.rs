@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 
+use crate::admin::Admin;
 use crate::node::NodeId;
 use crate::replica::{PartitionState, Replica};
 
@@ -58,6 +59,16 @@ pub trait Roles: Send + Sync {
 
     /// A partition as one broker describes it. Chains call this many times a second.
     async fn partition_state(&self, _partition: u32, _broker: NodeId) -> Option<PartitionState> {
+        None
+    }
+
+    /// A partition as it was seen last.
+    async fn state(&self, partition: u32) -> Option<PartitionState> {
+        self.admin()?.state(partition).await
+    }
+
+    /// The administrative API, unless the topic must be left as it is.
+    fn admin(&self) -> Option<&dyn Admin> {
         None
     }
 

@@ -20,7 +20,10 @@ use serde::{Deserialize, Serialize};
 use crate::capability::Capability;
 use crate::fault::{Fault, FaultKind, Target};
 use crate::layout::Layout;
-use timeline::{LEAD_IN_MS, MIN_HOLD_MS, MIN_HOLD_OUTER_MS, TAIL_MS, Timeline};
+use timeline::{
+    GAP_MS, HOLD_ELECTION_MS, HOLD_OUTER_MS, LEAD_IN_MS, MIN_HOLD_MS, MIN_HOLD_OUTER_MS, TAIL_MS,
+    Timeline,
+};
 
 /// The inputs of a schedule, apart from the seed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +51,9 @@ pub struct ScheduleSpec {
     /// and the cluster's supporting services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub coordinators: Vec<Target>,
+    /// Whether a rolling upgrade is followed by a rolling return to the first release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub downgrade: bool,
 }
 
 impl ScheduleSpec {
@@ -63,6 +69,27 @@ impl ScheduleSpec {
             overlap: false,
             random: false,
             coordinators: Vec::new(),
+            downgrade: false,
+        }
+    }
+
+    /// The number of `upgrade` faults.
+    fn upgrade_steps(&self) -> u32 {
+        let ways = u32::from(self.kinds.contains(&FaultKind::Upgrade));
+        self.nodes * ways * (1 + u32::from(self.downgrade))
+    }
+
+    /// A length of the main phase that leaves room for the whole rolling upgrade, if it has one.
+    #[must_use]
+    pub fn time_for_upgrade_ms(&self) -> u64 {
+        let kinds = KindsByNesting::of(&self.kinds);
+        let per_step = match self.overlap {
+            true => kinds.nested.len() as u64 * (HOLD_OUTER_MS.end() + GAP_MS.end()),
+            false => self.kinds.len() as u64 * (HOLD_ELECTION_MS.end() + GAP_MS.end()),
+        };
+        match u64::from(self.upgrade_steps()) {
+            0 => 0,
+            steps => LEAD_IN_MS.end() + steps * per_step,
         }
     }
 
@@ -117,6 +144,19 @@ pub enum SpecError {
         /// The minimum length that always fits a fault.
         least_ms: u64,
     },
+    /// The main phase ends before the rolling upgrade does.
+    #[error(
+        "--time leaves room for only {drawn} of the {steps} steps of the upgrade; use --time {}",
+        enough_ms.div_ceil(1_000)
+    )]
+    UnfinishedUpgrade {
+        /// The steps that fit.
+        drawn: u32,
+        /// All steps.
+        steps: u32,
+        /// A length that fits them.
+        enough_ms: u64,
+    },
 }
 
 /// A list of faults in order of time.
@@ -149,6 +189,18 @@ impl Schedule {
         } else {
             timeline.in_turn()
         };
+        let is_step = |it: &&Fault| it.action.kind() == FaultKind::Upgrade;
+        let (drawn, steps) = (
+            faults.iter().filter(is_step).count() as u32,
+            spec.upgrade_steps(),
+        );
+        if drawn < steps {
+            return Err(SpecError::UnfinishedUpgrade {
+                drawn,
+                steps,
+                enough_ms: spec.time_for_upgrade_ms().max(spec.main_ms * 5 / 4),
+            });
+        }
         Ok(Self::new(seed, spec.clone(), faults))
     }
 

@@ -318,3 +318,35 @@ fn coordinators_are_targets_only_if_the_workload_uses_them() {
         assert!(text.contains(part), "no `{part}` in\n{text}");
     }
 }
+
+#[test]
+fn an_upgrade_takes_each_broker_once_and_other_faults_meet_both_releases() {
+    for (seed, overlap, downgrade) in (0..60).map(|it| (it, it % 2 == 0, it % 3 == 0)) {
+        let kinds = vec![FaultKind::Partition, FaultKind::Kill, FaultKind::Upgrade];
+        let mut spec = ScheduleSpec::new(kinds, 3, 2, 30_000);
+        (spec.overlap, spec.downgrade) = (overlap, downgrade);
+        let too_short = Schedule::generate(seed, &spec);
+        assert!(matches!(
+            too_short,
+            Err(SpecError::UnfinishedUpgrade { .. })
+        ));
+        spec.main_ms = spec.time_for_upgrade_ms();
+        let faults = Schedule::generate(seed, &spec).unwrap().faults;
+        let steps = || {
+            faults
+                .iter()
+                .filter(|it| it.action.kind() == FaultKind::Upgrade)
+        };
+        let described = Vec::from_iter(steps().map(|it| it.action.describe()));
+        let expected = match downgrade {
+            true => (6, "node 3, back to the first release"),
+            false => (3, "node 3, and finish the upgrade"),
+        };
+        assert_eq!(
+            (described.len(), &*described[described.len() - 1]),
+            expected
+        );
+        let ids = Vec::from_iter(steps().map(|it| it.id));
+        assert!(ids[2] - ids[0] > 2, "{faults:?}");
+    }
+}

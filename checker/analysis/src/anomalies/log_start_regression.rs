@@ -85,7 +85,7 @@ fn find(context: &Context, findings: &mut Findings) {
                     && it.completed < response.invoked
                     && it.sample.log_start == Some(deletion.before)
             });
-            let is_inexcusable = (had_it || history.replication_factor() == Some(1))
+            let is_inexcusable = (had_it || history.has_one_replica())
                 && !crashes.any_of(broker, deletion.op.invoked.seq, response.completed);
             if reported.is_some_and(|(at, worst)| at == start && worst >= is_inexcusable) {
                 continue;

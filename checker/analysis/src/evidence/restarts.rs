@@ -26,6 +26,8 @@ fn leaves_brokers_up(fault: &str) -> bool {
         "slow-disk",
         "error-code",
         "stale-metadata",
+        "reassign",
+        "add-broker",
     ];
     let words = [
         "partition",
@@ -45,7 +47,7 @@ fn is_graceful(step: &NemesisStep) -> bool {
     let exited = |it: &Json| GRACEFUL_EXITS.iter().any(|code| it["exit-code"] == *code);
     let measured = &step.value["measured"];
     let rounds = measured["restarted"].as_array();
-    ["stop", "rolling-restart"].contains(&step.fault.as_str())
+    ["stop", "rolling-restart", "upgrade"].contains(&step.fault.as_str())
         && step.step == FaultStage::Effective
         && !step.failed
         && (measured.is_null()
@@ -55,7 +57,7 @@ fn is_graceful(step: &NemesisStep) -> bool {
 
 /// The brokers that a fault hit, if that is certain. A chase, for one, goes on to the next leaders.
 fn brokers(step: &NemesisStep) -> Option<Vec<i64>> {
-    let precise = ["kill", "stop", "lose-unsynced", "torn-writes"];
+    let precise = ["kill", "stop", "upgrade", "lose-unsynced", "torn-writes"];
     let targets = step.targets.as_array()?;
     let is_known = precise.contains(&step.fault.as_str()) && !targets.is_empty();
     is_known.then(|| targets.iter().map(Json::as_i64).collect())?
@@ -159,7 +161,14 @@ pub(crate) fn crashes(history: &History) -> Vec<(u32, u32)> {
 
 /// The last event of a fault that may have taken away what a process had written.
 pub(crate) fn last_disk_fault(history: &History) -> Option<u32> {
-    let of_processes = ["kill", "kill-followers", "chase", "stop", "rolling-restart"];
+    let of_processes = [
+        "kill",
+        "kill-followers",
+        "chase",
+        "stop",
+        "rolling-restart",
+        "upgrade",
+    ];
     let is_of_disk = |fault: &str| !leaves_brokers_up(fault) && !of_processes.contains(&fault);
     Some(
         history

@@ -119,7 +119,7 @@ impl<'a> Suspect<'a> {
 
     /// Whether it ends a broker's process.
     pub fn is_restart(&self) -> bool {
-        self.is_crash() || self.is(&["stop", "rolling-restart"]) && !self.is_of_service()
+        self.is_crash() || self.is(&["stop", "rolling-restart", "upgrade"]) && !self.is_of_service()
     }
 
     pub fn is_of_service(&self) -> bool {
@@ -179,6 +179,8 @@ impl<'a> Suspect<'a> {
             "kill",
             "pause",
             "stop",
+            "upgrade",
+            "reassign",
             "partition",
             "one-way",
             "port-partition",
@@ -266,6 +268,17 @@ impl<'a> Suspect<'a> {
             ("application-kill", _) => "killed the application".to_owned(),
             ("application-pause", _) => "paused the application".to_owned(),
             ("application-stop", _) => "shut the application down".to_owned(),
+            ("upgrade", _) if self.value["back"] == true => format!("downgraded {whom}"),
+            ("upgrade", _) => format!("upgraded {whom}"),
+            ("add-broker", _) => format!(
+                "added broker {}",
+                in_words(&self.value["measured"]["broker"])
+            ),
+            ("reassign", _) => {
+                let [partition, from, to] =
+                    ["partition", "from", "to"].map(|it| clip(&in_words(&self.value[it]), 60));
+                format!("moved {partition} from brokers {from} to {to}")
+            }
             ("pause", _) => format!("paused {whom}"),
             ("stop", _) => format!("shut {whom} down gracefully"),
             _ => self.requests().unwrap_or_else(|| format!("hit {whom}")),

@@ -10,9 +10,8 @@ const SAMPLED_WITHIN_NS: i64 = 3_000_000_000;
 
 pub(super) fn has_one_replica(history: &History) -> bool {
     let brokers = history.config.get("brokers");
-    history
-        .replication_factor()
-        .map_or(brokers.is_some_and(|it| *it == 1), |it| it == 1)
+    history.has_one_replica()
+        || history.replication_factor().is_none() && brokers.is_some_and(|it| *it == 1)
 }
 
 /// The terms of one partition, in ascending order.
@@ -22,9 +21,10 @@ impl Leaders {
     /// Without replicas there are no elections, even if several brokers respond in turn.
     pub fn is_replicated(&self, history: &History) -> bool {
         let elected = |it: &[Term]| it[0].broker != it[1].broker && it[1].epoch.is_some();
-        history
-            .replication_factor()
-            .map_or_else(|| self.0.windows(2).any(elected), |it| it > 1)
+        history.replication_factor().map_or_else(
+            || self.0.windows(2).any(elected),
+            |_| !history.has_one_replica(),
+        )
     }
 
     pub fn of(sources: &Sources, key: Option<KeyId>) -> Self {

@@ -4,13 +4,19 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::{Context, Failure, Measured, with_timeout};
 use crate::cluster::NodeState;
 use crate::node::{Listener, NodeId};
+use crate::roles::ReplicaSet;
 
 /// A healthy broker responds within this time, even on a busy machine.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a broker must stay in every ISR. Just after its restart, the metadata may still list it
+/// on the strength of its previous process.
+const SETTLE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn state(context: &Context, node: NodeId) -> Result<NodeState, Failure> {
     with_timeout(node, "state", context.cluster.state(node)).await
@@ -53,6 +59,28 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
                 probe.error.as_deref().unwrap_or("no response")
             ),
         )),
+    }
+}
+
+/// Waits until a broker that responds is in the ISR of each of its partitions, or has had ample
+/// time for that. A replica that never catches up is for the checker to judge.
+pub(crate) async fn until_in_sync(context: &Context, node: NodeId) -> Measured {
+    let began = Instant::now();
+    let mut behind_at = began;
+    let has_it = |set: &ReplicaSet| set.in_sync.contains(&node) || !set.replicas.contains(&node);
+    loop {
+        let mut measured = verify_responsive(context, node).await?;
+        let sets = context.roles.replica_sets().await;
+        if !sets.is_some_and(|sets| sets.iter().all(has_it)) {
+            behind_at = Instant::now();
+        }
+        let in_sync = behind_at.elapsed() >= SETTLE;
+        if in_sync || began.elapsed() >= 2 * context.cluster.healing_limit() {
+            measured["in-sync"] = json!(in_sync);
+            measured["catch-up-ms"] = json!((behind_at - began).as_millis() as u64);
+            return Ok(measured);
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

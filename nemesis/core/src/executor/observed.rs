@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::admin::Admin;
 use crate::node::NodeId;
 use crate::replica::{PartitionState, Replica};
 use crate::roles::{Leadership, Roles};
@@ -34,6 +35,7 @@ pub(super) struct Observed {
     last_leader: Option<NodeId>,
     old_leader: Option<NodeId>,
     joiner: Option<NodeId>,
+    brokers: Vec<NodeId>,
     /// Each state with its time, for the history.
     pub states: Vec<Value>,
 }
@@ -62,8 +64,11 @@ impl Observed {
         }
         self.last_leader = state.leader.or(self.last_leader);
         let (leader, epoch, isr) = (state.leader, state.epoch, &state.isr);
-        self.states
-            .push(json!({"ms": at_ms, "leader": leader, "epoch": epoch, "isr": isr}));
+        let mut entry = json!({"ms": at_ms, "leader": leader, "epoch": epoch, "isr": isr});
+        if !is_first && state.replicas != self.state.replicas {
+            entry["replicas"] = json!(state.replicas);
+        }
+        self.states.push(entry);
         self.state = state;
         true
     }
@@ -77,6 +82,7 @@ impl Observed {
             Replica::OutOfSync => followers.find(|node| !self.state.isr.contains(node)),
             Replica::OldLeader => self.old_leader,
             Replica::Joiner => self.joiner,
+            Replica::Spare => self.state.spare(&self.brokers),
         }
     }
 }
@@ -94,6 +100,7 @@ pub(super) async fn observe(
     observed: &watch::Sender<Observed>,
     start: Instant,
 ) {
+    observed.send_modify(|it| it.brokers.clone_from(&brokers));
     let round = POLL_INTERVAL * brokers.len() as u32;
     let poll = |(turn, broker)| async move {
         sleep(POLL_INTERVAL * turn).await;
@@ -128,7 +135,7 @@ pub(super) struct ObservedRoles {
 }
 
 impl ObservedRoles {
-    fn state(&self, partition: u32) -> Option<PartitionState> {
+    fn observed(&self, partition: u32) -> Option<PartitionState> {
         let observed = self.observed.borrow();
         let is_known = partition == self.partition && !observed.states.is_empty();
         is_known.then(|| observed.state.clone())
@@ -142,7 +149,7 @@ impl Roles for ObservedRoles {
     }
 
     async fn leader(&self, partition: u32) -> Option<Leadership> {
-        let Some(state) = self.state(partition) else {
+        let Some(state) = self.observed(partition) else {
             return self.cluster.leader(partition).await;
         };
         let (node, epoch) = (state.leader?, state.epoch);
@@ -150,10 +157,21 @@ impl Roles for ObservedRoles {
     }
 
     async fn in_sync(&self, partition: u32) -> Option<Vec<NodeId>> {
-        match self.state(partition) {
+        match self.observed(partition) {
             Some(state) => Some(state.isr),
             None => self.cluster.in_sync(partition).await,
         }
+    }
+
+    async fn state(&self, partition: u32) -> Option<PartitionState> {
+        match self.observed(partition) {
+            None => self.cluster.state(partition).await,
+            state => state,
+        }
+    }
+
+    fn admin(&self) -> Option<&dyn Admin> {
+        self.cluster.admin()
     }
 
     fn replica(&self, which: Replica) -> Option<NodeId> {

@@ -18,6 +18,7 @@ use crate::agent::intercept::{HIT, Intercept, SEEN};
 use crate::cluster::ClusterError;
 use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::{Listener, NodeId};
+use crate::service::Service;
 use crate::wire::WireStatus;
 
 pub(super) struct InterceptEffect {
@@ -126,7 +127,10 @@ impl InterceptEffect {
 #[async_trait]
 impl Effect for InterceptEffect {
     fn has_spared(&self, node: NodeId) -> bool {
-        self.state().refused.contains_key(&node)
+        let state = self.state();
+        // Such as etcd, whose port speaks HTTP, but whose clients do not.
+        let is_idle = state.counts.get(&node).is_some_and(|(seen, _)| *seen == 0);
+        state.refused.contains_key(&node) || is_idle && node.0 >= Service::FIRST_NODE
     }
 
     fn waits_for_traffic(&self) -> bool {

@@ -25,6 +25,7 @@ use crate::clients::Client;
 use crate::clock::Skew;
 use crate::http::HttpRequests;
 use crate::node::{Listener, NodeId};
+use crate::reassignment::Reassignment;
 use crate::shape::{Shape, Target};
 use crate::wire::WireFault;
 
@@ -227,4 +228,25 @@ register! {
         #[serde(flatten)]
         requests: HttpRequests,
     };
+    /// Reassigns the replicas of a partition.
+    Reassign in reassign = REASSIGN => Reassign {
+        partition: u32,
+        #[serde(default)]
+        change: Reassignment,
+        /// If not empty, the replicas to ask for, instead of a `change`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        replicas: Vec<NodeId>,
+    };
+    /// Shuts a broker down, and restarts it with the second release.
+    Upgrade in upgrade = UPGRADE => Upgrade {
+        target: Target,
+        /// Whether it returns to the first release instead.
+        #[serde(default)]
+        back: bool,
+        /// Whether the cluster is then told to use the second release's formats and protocols.
+        #[serde(default)]
+        finish: bool,
+    };
+    /// Adds a broker, and decommissions it later.
+    AddBroker in add_broker = ADD_BROKER => AddBroker {};
 }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::definition::{Behavior, Definition, InHunts, Runtimes};
 use super::{Action, NewDisk};
 use crate::capability::Capability;
-use crate::effect::process::{start, verify_responsive, verify_stopped};
+use crate::effect::process::{start, until_in_sync, verify_responsive, verify_stopped};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
 use crate::node::NodeId;
@@ -42,9 +42,6 @@ pub(super) const NEW_DISK: Definition = Definition {
     ..Definition::BASE
 };
 
-/// How long the broker must stay in every ISR. Just after its restart, the metadata may still list
-/// it on the strength of its old disk.
-const SETTLE: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[async_trait]
@@ -101,14 +98,6 @@ impl NewDiskEffect {
         }
         Ok(())
     }
-
-    async fn is_in_sync(&self, context: &Context) -> bool {
-        let has_it = |set: &ReplicaSet| {
-            set.in_sync.contains(&self.node) || !set.replicas.contains(&self.node)
-        };
-        let sets = context.roles.replica_sets().await;
-        sets.is_some_and(|sets| sets.iter().all(has_it))
-    }
 }
 
 #[async_trait]
@@ -139,24 +128,9 @@ impl Effect for NewDiskEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        let began = Instant::now();
-        let mut behind_at = began;
-        loop {
-            let mut measured = verify_responsive(context, self.node).await?;
-            if self.destroyed.load(Ordering::Relaxed) == 0 {
-                return Ok(measured);
-            }
-            if !self.is_in_sync(context).await {
-                behind_at = Instant::now();
-            }
-            let in_sync = behind_at.elapsed() >= SETTLE;
-            // A replica that never catches up is for the checker to judge.
-            if in_sync || began.elapsed() >= 2 * context.cluster.healing_limit() {
-                measured["in-sync"] = json!(in_sync);
-                measured["catch-up-ms"] = json!((behind_at - began).as_millis() as u64);
-                return Ok(measured);
-            }
-            sleep(POLL_INTERVAL).await;
+        match self.destroyed.load(Ordering::Relaxed) {
+            0 => verify_responsive(context, self.node).await,
+            _ => until_in_sync(context, self.node).await,
         }
     }
 }

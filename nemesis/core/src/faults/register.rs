@@ -3,6 +3,7 @@
 use crate::clients::Client;
 use crate::clock::Skew;
 use crate::node::{Listener, NodeId};
+use crate::reassignment::Reassignment;
 use crate::shape::{Shape, Target};
 
 /// The parent module describes the syntax.
@@ -99,6 +100,7 @@ pub(super) trait Parameter {
 impl Parameter for bool {}
 impl Parameter for u32 {}
 impl Parameter for Client {}
+impl Parameter for Reassignment {}
 impl Parameter for Skew {}
 impl Parameter for Vec<Listener> {}
 impl Parameter for Vec<NodeId> {}

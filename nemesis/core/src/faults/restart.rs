@@ -107,14 +107,14 @@ impl Behavior for Stop {
     }
 }
 
-struct StopEffect {
+pub(super) struct StopEffect {
     node: NodeId,
     /// Its exit code, once it ended.
     code: Mutex<Option<Option<i32>>>,
 }
 
 impl StopEffect {
-    fn new(node: NodeId) -> Self {
+    pub(super) fn new(node: NodeId) -> Self {
         let code = Mutex::new(None);
         Self { node, code }
     }

@@ -16,11 +16,11 @@ pub(super) const GAP_MS: std::ops::RangeInclusive<u64> = 3_500..=5_000;
 const HOLD_MS: std::ops::RangeInclusive<u64> = 4_000..=7_000;
 /// The duration of a fault that forces an election. The slowest case also takes down the Raft
 /// leader: 1-2 s for the Raft election, then a fresh broker session timeout of 1.5 s.
-const HOLD_ELECTION_MS: std::ops::RangeInclusive<u64> = 5_500..=7_500;
+pub(super) const HOLD_ELECTION_MS: std::ops::RangeInclusive<u64> = 5_500..=7_500;
 /// A shorter fault proves little, so none starts when less time is left.
 pub(super) const MIN_HOLD_MS: u64 = 2_500;
 /// The duration of an outer fault.
-const HOLD_OUTER_MS: std::ops::RangeInclusive<u64> = 9_000..=12_000;
+pub(super) const HOLD_OUTER_MS: std::ops::RangeInclusive<u64> = 9_000..=12_000;
 /// A shorter outer fault has no room for a nested one.
 pub(super) const MIN_HOLD_OUTER_MS: u64 = 7_000;
 /// The time from an outer fault's start to its first nested fault, and from the last to its end.
@@ -49,7 +49,16 @@ impl<'a> Timeline<'a> {
         let mut draw = Draw::new(seed, spec.nodes, spec.partitions);
         draw.cut_clients = spec.clients;
         draw.coordinators.clone_from(&spec.coordinators);
+        draw.downgrades = spec.downgrade;
         Self { draw, spec }
+    }
+
+    /// A rolling upgrade leaves the deck after its last step.
+    fn next_kind(&mut self, kinds: &mut Deck<FaultKind>) -> Option<FaultKind> {
+        if self.draw.upgrade_steps >= self.spec.upgrade_steps() {
+            kinds.retain(|kind| *kind != FaultKind::Upgrade);
+        }
+        kinds.draw(&mut self.draw.rng)
     }
 
     /// Generates faults one after another.
@@ -60,7 +69,7 @@ impl<'a> Timeline<'a> {
         let mut kinds = Deck::new(kinds);
         let mut faults = Vec::new();
         let mut at_ms = self.draw.rng.random_range(LEAD_IN_MS);
-        while let Some(kind) = kinds.draw(&mut self.draw.rng) {
+        while let Some(kind) = self.next_kind(&mut kinds) {
             let action = self.action(kind);
             let length = if action.requires().is_some() {
                 HOLD_ELECTION_MS
@@ -203,10 +212,14 @@ impl<'a> Timeline<'a> {
             if inner_ms + hold_ms > end_ms {
                 break;
             }
-            let Some(kind) = inside.draw(&mut self.draw.rng) else {
+            let Some(kind) = self.next_kind(inside) else {
                 break;
             };
             let action = self.action(kind);
+            if kind == FaultKind::Upgrade {
+                // The next step waits until this broker is back in sync, after the outer fault.
+                return push(faults, inner_ms, hold_ms, action);
+            }
             let action = self.retarget(action, outer_target);
             push(faults, inner_ms, hold_ms, action);
             inner_ms += hold_ms + self.draw.rng.random_range(GAP_NESTED_MS);
