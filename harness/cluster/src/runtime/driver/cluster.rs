@@ -11,8 +11,8 @@ use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::wire::{WireOrder, WireStatus};
 use nemesis_core::{
-    Cluster, ClusterError, DiskOrder, DiskReport, Firewall, Listener, NodeId, NodeState, Ports,
-    Service,
+    Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Firewall, Listener, NodeId,
+    NodeState, Ports, Service,
 };
 use tokio::time::{Instant, sleep};
 
@@ -191,6 +191,19 @@ impl Cluster for Driven {
 
     async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
         self.act(node, ProcessCommand::Resume).await
+    }
+
+    async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
+        let broker = match change {
+            ClusterChange::Upgrade(node) | ClusterChange::Downgrade(node) => {
+                Some(self.broker(node)?)
+            }
+            _ => None,
+        };
+        let (entry, logs) = (broker.map(|it| &it.entry), self.dir.join("brokers"));
+        let node = broker.unwrap_or(&self.brokers[0]).node;
+        let done = self.driver.change(change, entry, &logs).await;
+        done.map_err(|why| refused(format!("`{}`", change.name()), node, why))
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {

@@ -8,7 +8,7 @@ use harness_security::secrets;
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
-use nemesis_core::{FaultKind, Firewall, NodeId};
+use nemesis_core::{ClusterChange, FaultKind, Firewall, NodeId};
 use serde_json::{Value as Json, json};
 
 use super::exec::{Agents, Exec};
@@ -114,6 +114,22 @@ impl Driver for FileDriver {
         };
         let log = dir.join(format!("{}.commands.log", node.id));
         self.shell.act(command, &variables(node), &log).await
+    }
+
+    async fn change(
+        &self,
+        change: ClusterChange,
+        node: Option<&NodeEntry>,
+        dir: &Path,
+    ) -> Result<(), String> {
+        // Only `finish-upgrade` is optional, and a fault that lacks another one is refused.
+        let Some(command) = self.file.change(change) else {
+            return Ok(());
+        };
+        let name = node.map_or("cluster".to_owned(), |it| it.id.to_string());
+        let log = dir.join(format!("{name}.commands.log"));
+        let variables = node.map(variables).unwrap_or_default();
+        self.shell.act(command, &variables, &log).await
     }
 
     async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String> {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nemesis_core::cluster::ProcessCommand;
-use nemesis_core::{Capability, FaultKind};
+use nemesis_core::{Capability, ClusterChange, FaultKind};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -39,6 +39,11 @@ struct Commands {
     logs: Option<Spanned<String>>,
     role_of: Option<Spanned<String>>,
     addresses: Option<Spanned<String>>,
+    upgrade: Option<Spanned<String>>,
+    downgrade: Option<Spanned<String>>,
+    finish_upgrade: Option<Spanned<String>>,
+    add_broker: Option<Spanned<String>>,
+    decommission_broker: Option<Spanned<String>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -185,6 +190,17 @@ impl DriverFile {
         text_of(&self.commands.addresses)
     }
 
+    pub(super) fn change(&self, change: ClusterChange) -> Option<&str> {
+        text_of(match change {
+            ClusterChange::Upgrade(_) => &self.commands.upgrade,
+            ClusterChange::Downgrade(_) => &self.commands.downgrade,
+            ClusterChange::FinishUpgrade => &self.commands.finish_upgrade,
+            ClusterChange::AddBroker => &self.commands.add_broker,
+            ClusterChange::DecommissionBroker => &self.commands.decommission_broker,
+            _ => return None,
+        })
+    }
+
     pub(super) fn links(&self) -> Option<LinkCommands> {
         Some(LinkCommands {
             cut: text_of(&self.commands.cut)?.to_owned(),
@@ -214,6 +230,13 @@ impl DriverFile {
                 None => "has no command `exec`, which runs the agent on a node",
             };
             return Some(why.to_owned());
+        }
+        if kind.needs(Capability::MembershipCommands) {
+            let why = "has no commands `add-broker` and `decommission-broker`";
+            return self.commands.add_broker.is_none().then(|| why.to_owned());
+        }
+        if kind.needs(Capability::SecondRelease) && self.commands.upgrade.is_none() {
+            return Some("has no commands `upgrade` and `downgrade`".to_owned());
         }
         let needed = kind.commands();
         let lacks = needed
@@ -271,6 +294,11 @@ fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result
         ("logs", &of.logs),
         ("role-of", &of.role_of),
         ("addresses", &of.addresses),
+        ("upgrade", &of.upgrade),
+        ("downgrade", &of.downgrade),
+        ("finish-upgrade", &of.finish_upgrade),
+        ("add-broker", &of.add_broker),
+        ("decommission-broker", &of.decommission_broker),
     ];
     for (name, command) in all {
         if let Some(command) = command
@@ -285,6 +313,13 @@ fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result
         ("stop", &of.stop, "start", of.start.is_some()),
         ("pause", &of.pause, "resume", of.resume.is_some()),
         ("cut", &of.cut, "heal", of.heal.is_some()),
+        ("upgrade", &of.upgrade, "downgrade", of.downgrade.is_some()),
+        (
+            "add-broker",
+            &of.add_broker,
+            "decommission-broker",
+            of.decommission_broker.is_some(),
+        ),
     ] {
         if let Some(command) = command
             && !undone

@@ -11,8 +11,8 @@ use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
 use nemesis_core::{
-    Cluster, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, NodeId, NodeState, Ports,
-    Service,
+    Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, NodeId,
+    NodeState, Ports, Service,
 };
 
 use super::file::NodeEntry;
@@ -121,6 +121,20 @@ pub trait Driver: Send + Sync {
     /// Performs an operation on a broker. Any output goes to a file in `dir`.
     async fn act(&self, node: &NodeEntry, action: ProcessCommand, dir: &Path)
     -> Result<(), String>;
+
+    /// Makes a change to the cluster, or to the stopped broker `node`; `dir` as in [`Driver::act`].
+    async fn change(
+        &self,
+        change: ClusterChange,
+        _node: Option<&NodeEntry>,
+        _dir: &Path,
+    ) -> Result<(), String> {
+        Err(format!(
+            "{} has no command `{}`",
+            self.name(),
+            change.name()
+        ))
+    }
 
     /// A broker's whole log; `None` if the driver has no access to it.
     async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String>;
