@@ -13,14 +13,15 @@ use nemesis_core::ClusterError;
 use super::layout::{Dirs, Layout};
 use super::plan::Node;
 use super::{data, refused};
-use crate::target_file::Launch;
+use crate::target_file::{Launch, Task};
 
 /// Creates a node's directories and configuration files. Returns its command, and those of `init`
-/// and `ready`.
+/// and `task`.
 pub fn prepare(
     layout: &Layout,
     nodes: &[Node],
     node: &Node,
+    task: Task,
 ) -> Result<(Command, [Option<Command>; 2]), ClusterError> {
     let id = node.id;
     let failed = |error: io::Error| refused("writing the configuration", id, error);
@@ -45,7 +46,7 @@ pub fn prepare(
     for (path, text) in &launch.files {
         let parent = Path::new(path).parent().unwrap_or(&config);
         private.create(parent).map_err(failed)?;
-        // The process may be reading it while `ready` is prepared.
+        // The process may be reading it while a task is prepared.
         if fs::read_to_string(path).ok().as_ref() != Some(text) {
             fs::write(path, text).map_err(failed)?;
         }
@@ -55,7 +56,7 @@ pub fn prepare(
     let main = main.ok_or_else(|| refused("starting", id, "its `command` is empty"))?;
     Ok((
         main,
-        [&launch.init, &launch.ready].map(|it| command(&launch, it, &file.dir)),
+        [Some(&launch.init), launch.tasks.get(&task)].map(|it| command(&launch, it?, &file.dir)),
     ))
 }
 
@@ -80,7 +81,7 @@ pub fn missing(launch: &Launch, dir: &Path) -> Vec<String> {
     let programs = [
         launch.entrypoint.first().or(launch.command.first()),
         launch.init.first(),
-        launch.ready.first(),
+        launch.tasks.get(&Task::Ready).and_then(|it| it.first()),
     ];
     let checked = programs
         .into_iter()

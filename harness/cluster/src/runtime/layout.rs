@@ -27,10 +27,12 @@ struct Member {
 pub struct Layout {
     pub spec: ClusterSpec,
     pub target: Option<TargetCluster>,
-    /// The brokers, and then the services.
+    /// The brokers, the one that a fault may add, and then the services.
     members: Vec<Member>,
     /// The nodes whose `init` has run on their current data directories.
     initialized: Mutex<BTreeSet<NodeId>>,
+    /// The brokers that run the second release.
+    upgraded: Mutex<BTreeSet<NodeId>>,
     /// When each node was last killed or stopped.
     ended: Mutex<BTreeMap<NodeId, Instant>>,
 }
@@ -66,7 +68,8 @@ impl Layout {
             return Err(RuntimeError::failed(what, why));
         }
         let ids = file.map_or(1, |file| file.first_id)..;
-        let brokers = ids.zip((1..=spec.nodes).map(|index| (None, index)));
+        let added = u32::from(target.as_ref().is_some_and(|it| it.adds_broker));
+        let brokers = ids.zip((1..=spec.nodes + added).map(|index| (None, index)));
         let member = |(id, (service, index))| Member {
             id: NodeId(id),
             service,
@@ -77,6 +80,7 @@ impl Layout {
             members: brokers.chain(services).map(member).collect(),
             target,
             initialized: Mutex::default(),
+            upgraded: Mutex::default(),
             ended: Mutex::default(),
         })
     }
@@ -132,6 +136,22 @@ impl Layout {
 
     pub fn brokers(&self) -> Vec<NodeId> {
         self.ids().take(self.spec.nodes as usize).collect()
+    }
+
+    /// The broker that is not part of the cluster until a fault adds it.
+    pub fn added(&self) -> Option<NodeId> {
+        let next = self.ids().nth(self.spec.nodes as usize);
+        next.filter(|it| self.is_broker(*it))
+    }
+
+    pub fn is_upgraded(&self, id: NodeId) -> bool {
+        lock(&self.upgraded).contains(&id)
+    }
+
+    pub fn set_upgraded(&self, id: NodeId, is_upgraded: bool) {
+        let mut upgraded = lock(&self.upgraded);
+        upgraded.remove(&id);
+        upgraded.extend(is_upgraded.then_some(id));
     }
 
     pub fn is_broker(&self, id: NodeId) -> bool {
@@ -206,7 +226,8 @@ impl Layout {
             ))
         };
         let mut instances = BTreeMap::<String, Vec<Instance>>::new();
-        for (name, instance) in nodes.iter().filter_map(instance) {
+        let members = nodes.iter().filter(|it| Some(it.id) != self.added());
+        for (name, instance) in members.filter_map(instance) {
             instances.entry(name).or_default().push(instance);
         }
         let setting = |line: &String| {
@@ -225,6 +246,7 @@ impl Layout {
             data: dirs.data,
             config: dirs.config,
             in_container: dirs.in_container,
+            is_upgraded: self.is_upgraded(node.id),
             image: self.spec.image.as_deref(),
             settings: &settings,
         });

@@ -9,6 +9,7 @@
 //! A run calls [`heal`], [`select`], [`crate::artifacts::find`], [`enter`], [`up`] and finally
 //! [`Runtime::down`].
 
+mod changes;
 mod commands;
 mod data;
 #[macro_use]

@@ -13,19 +13,21 @@ use std::{fs, io};
 use async_trait::async_trait;
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
-    Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports, Service,
-    WireOrder, WireStatus,
+    Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
+    Ports, Service, WireOrder, WireStatus,
 };
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::time::timeout;
 
+use super::changes::{self, Host};
 use super::layout::Layout;
 use super::plan::{self, Disks, Node};
 use super::proxies::ClientProxies;
 use super::{Healed, Runtime, RuntimeError, RuntimeKind, data, lock, refused};
 use super::{commands, startup};
 use crate::artifacts::Executable;
+use crate::target_file::Task;
 use harness_base::process::{Process, Spawner};
 use harness_base::signals::{freeze, send, state_of};
 
@@ -146,7 +148,7 @@ impl<N: Network> ProcessCluster<N> {
     async fn target_command(&self, node: &Node) -> Result<Command, ClusterError> {
         let (id, layout) = (node.id, &self.layout);
         layout.restart_delay(id).await;
-        let (command, [init, _]) = commands::prepare(layout, &self.nodes, node)?;
+        let (command, [init, _]) = commands::prepare(layout, &self.nodes, node, Task::Ready)?;
         if !layout.needs_init(id) {
             return Ok(command);
         }
@@ -348,6 +350,10 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         self.disks.report(self.node(node)?.id).await
     }
 
+    async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
+        changes::change(self, change).await
+    }
+
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
         let never_started = NodeState::Stopped { code: None };
         Ok(self.broker(node)?.map_or(never_started, |it| state_of(&it)))
@@ -381,20 +387,8 @@ impl<N: Network> Runtime for ProcessCluster<N> {
     }
 
     async fn is_ready(&self, id: NodeId) -> Result<bool, ClusterError> {
-        let node = self.node(id)?;
-        let (_, [_, Some(ready)]) = commands::prepare(&self.layout, &self.nodes, node)? else {
-            return Ok(true);
-        };
-        let process = self
-            .spawn(id, ready, self.network.prepare(node, &mut Vec::new()))
-            .await?;
-        if timeout(startup::READY_ATTEMPT, process.wait())
-            .await
-            .is_err()
-        {
-            signal_group(&process, Signal::SIGKILL);
-        }
-        Ok(process.ended().flatten() == Some(0))
+        let code = self.run_task(id, Task::Ready, startup::READY_ATTEMPT);
+        Ok(code.await? == Some(0))
     }
 
     fn restarts(&self) -> bool {
@@ -430,5 +424,31 @@ impl<N: Network> Runtime for ProcessCluster<N> {
         self.network.close().await?;
         self.disks.unmount().await?;
         data::remove(&self.layout.spec.dir, &mut Healed::default())
+    }
+}
+
+#[async_trait]
+impl<N: Network> Host for ProcessCluster<N> {
+    fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    async fn run_task(
+        &self,
+        id: NodeId,
+        task: Task,
+        limit: Duration,
+    ) -> Result<Option<i64>, ClusterError> {
+        let node = self.node(id)?;
+        let (_, [_, Some(command)]) = commands::prepare(&self.layout, &self.nodes, node, task)?
+        else {
+            return Ok(Some(0));
+        };
+        let namespace = self.network.prepare(node, &mut Vec::new());
+        let process = self.spawn(id, command, namespace).await?;
+        if timeout(limit, process.wait()).await.is_err() {
+            signal_group(&process, Signal::SIGKILL);
+        }
+        Ok(process.ended().flatten().map(i64::from))
     }
 }

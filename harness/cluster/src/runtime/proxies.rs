@@ -68,7 +68,7 @@ impl ClientProxies {
             addresses.extend(
                 nodes
                     .iter()
-                    .filter(|it| layout.is_broker(it.id))
+                    .filter(|it| layout.brokers().contains(&it.id))
                     .map(|it| it.client),
             );
         }

@@ -99,7 +99,11 @@ async fn until_an_exit(cluster: &dyn Runtime) -> Result<Infallible, RuntimeError
     }
 }
 
-async fn until_listening(cluster: &dyn Runtime, id: NodeId, port: u16) -> Result<(), RuntimeError> {
+pub(super) async fn until_listening(
+    cluster: &dyn Runtime,
+    id: NodeId,
+    port: u16,
+) -> Result<(), RuntimeError> {
     let (began, limit) = (Instant::now(), cluster.healing_limit());
     let log = cluster.log_file(id)?;
     let (mut logged, mut quiet_since, mut warned) = (0, began, false);

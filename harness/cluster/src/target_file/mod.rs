@@ -15,6 +15,6 @@ mod template;
 mod tests;
 
 pub use model::TargetFile;
-pub(crate) use model::{CONTAINER_CONFIG, Process};
+pub(crate) use model::{CONTAINER_CONFIG, Process, Task};
 pub use render::TargetCluster;
 pub(crate) use render::{Instance, Launch, Site};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use harness_base::source::{SourceError, Text};
 use nemesis_core::cluster::ProcessCommand;
-use nemesis_core::{FaultKind, Ports};
+use nemesis_core::{Capability, FaultKind, Ports};
 
 use super::template::Template;
 use crate::target::DurabilityName;
@@ -36,6 +36,29 @@ pub struct TargetFile {
     pub(crate) restart_delay: Duration,
     pub(super) timers: Vec<(String, RangeInclusive<u64>)>,
     pub(super) aging: Vec<(String, String)>,
+    /// The broker of the second release, if `[upgrade]` changes anything.
+    pub(super) upgraded: Option<Process>,
+    pub(super) tasks: BTreeMap<Task, Vec<Template>>,
+}
+
+/// A command that runs beside a process, and ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Task {
+    Ready,
+    FinishUpgrade,
+    Add,
+    Decommission,
+}
+
+impl Task {
+    pub fn key(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::FinishUpgrade => "finish",
+            Self::Add => "add",
+            Self::Decommission => "decommission",
+        }
+    }
 }
 
 /// How to run the broker, or one supporting service.
@@ -153,6 +176,12 @@ impl TargetFile {
         services.any(|it| it.name == service && (it.is_durable || it.is_proxy))
     }
 
+    /// Whether `[upgrade]` describes a second release.
+    #[must_use]
+    pub fn has_second_release(&self) -> bool {
+        self.upgraded.is_some()
+    }
+
     /// Whether any template reads this variable.
     #[must_use]
     pub fn uses(&self, variable: &str) -> bool {
@@ -170,6 +199,11 @@ impl TargetFile {
             return Some(format!(
                 "{file} says that a restart loses the broker's data (`keeps-data = false`)"
             ));
+        }
+        if kind.needs(Capability::MembershipCommands)
+            && !self.tasks.contains_key(&Task::Decommission)
+        {
+            return Some(format!("{file} has no `decommission` under [membership]"));
         }
         let has_data = self.processes().any(|process| !process.data.is_empty());
         (needs_disk && !has_data).then(|| format!("{file} has no data directory (`data = []`)"))

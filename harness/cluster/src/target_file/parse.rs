@@ -11,7 +11,7 @@ use nemesis_core::Ports;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::model::{Process, TargetFile};
+use super::model::{Process, TargetFile, Task};
 use super::template::Template;
 use crate::target::DurabilityName;
 
@@ -31,7 +31,7 @@ const PROCESS_KEYS: [&str; 9] = [
     "data",
     "user",
 ];
-const CLUSTER_KEYS: [&str; 12] = [
+const CLUSTER_KEYS: [&str; 14] = [
     "name",
     "ports",
     "brokers",
@@ -44,10 +44,13 @@ const CLUSTER_KEYS: [&str; 12] = [
     "service",
     "timers",
     "aging",
+    "upgrade",
+    "membership",
 ];
 const SERVICE_KEYS: [&str; 5] = ["name", "count", "port", "proxy", "durable"];
 /// Files from before these keys may have a variable or a file of such a name.
-const NEWER_KEYS: [&str; 3] = ["aging", "ready", "standbys"];
+const NEWER_KEYS: [&str; 5] = ["aging", "ready", "standbys", "upgrade", "membership"];
+const UPGRADE_KEYS: [&str; 6] = ["image", "entrypoint", "command", "env", "files", "finish"];
 const ROLES: [&str; 4] = ["client", "replication", "controller", "admin"];
 
 const PORTS: RangeInclusive<u32> = 1..=65_535;
@@ -91,10 +94,27 @@ impl TargetFile {
         })?;
         let name = top.get("name", |value| top.string(value))?;
         let brokers = top.number("brokers", 1..=9)?;
+        let broker = top.process("broker")?;
+        let upgrade = top.section("upgrade", &UPGRADE_KEYS)?;
+        let membership = top.section("membership", &["add", "decommission"])?;
+        let mut tasks = BTreeMap::new();
+        for (table, task) in [
+            (&upgrade, Task::FinishUpgrade),
+            (&membership, Task::Add),
+            (&membership, Task::Decommission),
+        ] {
+            let words = table.as_ref().map(|it| it.words(task.key())).transpose()?;
+            tasks.extend(words.filter(|it| !it.is_empty()).map(|it| (task, it)));
+        }
         Ok(Self {
+            upgraded: upgrade
+                .map(|it| it.upgraded(&broker))
+                .transpose()?
+                .flatten(),
+            tasks,
             dir: path.parent().unwrap_or(Path::new("/")).to_owned(),
             name: name.unwrap_or(&stem).to_owned(),
-            broker: top.process("broker")?,
+            broker,
             services: top.services()?,
             ports: top.ports()?,
             first_id: top.number("first-id", 0..=8000)?.unwrap_or(1),
@@ -274,6 +294,48 @@ impl<'a> Table<'a> {
         entries.into_iter().flatten().map(entry).collect()
     }
 
+    fn env(&self) -> Parsed<BTreeMap<String, Template>> {
+        self.texts("env", |name| {
+            let is_valid = !name.is_empty() && !name.contains(['=', '\0']);
+            (!is_valid).then_some("the name of a variable cannot be empty or contain `=`")
+        })
+    }
+
+    fn files(&self) -> Parsed<BTreeMap<String, Template>> {
+        self.texts("files", |name| {
+            let why = "a file has a name such as \"broker.conf\", or an absolute path in the \
+                       container, without `..`";
+            (!is_plain_path(name)).then_some(why)
+        })
+    }
+
+    fn section(&self, key: &str, known: &[&str]) -> Parsed<Option<Self>> {
+        self.get(key, |value| {
+            let entries = self.table(value, &format!("[{key}]"))?;
+            Self::new(self.file, entries, value.span(), &[known])
+        })
+    }
+
+    /// The broker with what this table replaces or adds, if that is anything.
+    fn upgraded(&self, broker: &Process) -> Parsed<Option<Process>> {
+        let mut process = broker.clone();
+        let image = self.get("image", |value| self.template(value))?;
+        process.image = image.or(process.image);
+        for (key, words) in [
+            ("entrypoint", &mut process.entrypoint),
+            ("command", &mut process.command),
+        ] {
+            if self.entries.contains_key(key) {
+                *words = self.words(key)?;
+            }
+        }
+        process.env.extend(self.env()?);
+        process.files.extend(self.files()?);
+        let mut keys = self.entries.keys();
+        let has_changes = keys.any(|it| it.get_ref() != Task::FinishUpgrade.key());
+        Ok(has_changes.then_some(process))
+    }
+
     fn data(&self) -> Parsed<Vec<String>> {
         let Some(value) = self.entries.get("data") else {
             return Ok(vec![DEFAULT_DATA.to_owned()]);
@@ -315,15 +377,8 @@ impl<'a> Table<'a> {
             ready: self.words("ready")?,
             is_proxy: self.get("proxy", |it| self.switch(it))?.unwrap_or(false),
             is_durable: self.get("durable", |it| self.switch(it))?.unwrap_or(false),
-            env: self.texts("env", |name| {
-                let is_valid = !name.is_empty() && !name.contains(['=', '\0']);
-                (!is_valid).then_some("the name of a variable cannot be empty or contain `=`")
-            })?,
-            files: self.texts("files", |name| {
-                let why = "a file has a name such as \"broker.conf\", or an absolute path in the \
-                           container, without `..`";
-                (!is_plain_path(name)).then_some(why)
-            })?,
+            env: self.env()?,
+            files: self.files()?,
             data: self.data()?,
             user: self.get("user", |it| self.string(it))?.map(str::to_owned),
         };

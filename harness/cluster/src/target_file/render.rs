@@ -12,7 +12,7 @@ use minijinja::Value;
 use serde::Serialize;
 use serde_json::json;
 
-use super::model::{CONTAINER_CONFIG, Process, TargetFile};
+use super::model::{CONTAINER_CONFIG, Process, TargetFile, Task};
 use super::template::{NEXT_ARGUMENT, Template};
 use crate::target::{DurabilityName, Setting};
 
@@ -27,6 +27,12 @@ pub struct TargetCluster {
     pub min_insync_replicas: u32,
     /// The template variable `secure`: the key files and the user of `--secure`.
     pub secure: Option<BTreeMap<String, String>>,
+    /// `--upgrade-image`.
+    pub upgrade_image: Option<String>,
+    /// Whether the run upgrades its brokers.
+    pub upgrades: bool,
+    /// Whether the run adds a broker, which needs an address from the start.
+    pub adds_broker: bool,
 }
 
 /// A broker, or an instance of a service, as templates see it.
@@ -50,6 +56,8 @@ pub struct Site<'a> {
     pub data: &'a [String],
     pub config: &'a str,
     pub in_container: bool,
+    /// Whether it runs the second release.
+    pub is_upgraded: bool,
     /// `--image` and `--broker-config`.
     pub image: Option<&'a str>,
     pub settings: &'a [Setting],
@@ -63,8 +71,8 @@ pub struct Launch {
     pub command: Vec<String>,
     /// A whole command line, which runs before a start on empty data directories.
     pub init: Vec<String>,
-    /// One that succeeds once the process can be used.
-    pub ready: Vec<String>,
+    /// Whole command lines too.
+    pub tasks: BTreeMap<Task, Vec<String>>,
     pub env: BTreeMap<String, String>,
     /// The texts of configuration files, by absolute path.
     pub files: BTreeMap<String, String>,
@@ -78,6 +86,9 @@ impl TargetCluster {
             durability: file.durability.unwrap_or(DurabilityName::Replicated),
             min_insync_replicas: 1,
             secure: None,
+            upgrade_image: None,
+            upgrades: false,
+            adds_broker: false,
             file: Arc::new(file),
         }
     }
@@ -118,7 +129,19 @@ impl TargetCluster {
             .map(instances)
             .collect::<BTreeMap<_, Vec<_>>>();
         for process in file.processes() {
-            for &instance in &instances[&process.name] {
+            let is_broker = process.name == file.broker.name;
+            let added = (is_broker && self.adds_broker).then_some(Instance {
+                id: file.first_id + brokers,
+                index: brokers + 1,
+                ip,
+            });
+            let all = instances[&process.name].iter().copied().chain(added);
+            let releases = [false, true]
+                .into_iter()
+                .filter(|it| !it || is_broker && self.upgrades);
+            for (instance, is_upgraded) in
+                all.flat_map(|it| releases.clone().map(move |release| (it, release)))
+            {
                 launches.push(self.render(&Site {
                     process,
                     instance,
@@ -127,6 +150,7 @@ impl TargetCluster {
                     data: &process.data,
                     config: CONTAINER_CONFIG,
                     in_container,
+                    is_upgraded,
                     image,
                     settings,
                 })?);
@@ -136,7 +160,9 @@ impl TargetCluster {
     }
 
     pub(crate) fn render(&self, site: &Site<'_>) -> Result<Launch, SourceError> {
-        let (file, process, variables) = (&self.file, site.process, self.variables(site));
+        let (file, variables) = (&self.file, self.variables(site));
+        let upgraded = file.upgraded.as_ref().filter(|_| site.is_upgraded);
+        let process = upgraded.unwrap_or(site.process);
         let render = |template: &Template, is_script| {
             let text = template.render(&file.source(), &variables, is_script)?;
             let why = "`arguments` is only for `command`, `entrypoint` and `init`; use `commas` \
@@ -155,7 +181,15 @@ impl TargetCluster {
         launch.command = line.split_off(entrypoint);
         launch.entrypoint = line;
         self.extend(&mut launch.init, &process.init, site, &variables)?;
-        self.extend(&mut launch.ready, &process.ready, site, &variables)?;
+        let of_brokers = file
+            .tasks
+            .iter()
+            .filter(|_| process.name == file.broker.name);
+        for (task, words) in of_brokers.chain([(&Task::Ready, &process.ready)]) {
+            let line = launch.tasks.entry(*task).or_default();
+            self.extend(line, words, site, &variables)?;
+        }
+        launch.tasks.retain(|_, line| !line.is_empty());
         for (name, template) in &process.env {
             launch.env.insert(name.clone(), text(template)?);
         }
@@ -181,8 +215,11 @@ impl TargetCluster {
             return Ok(launch);
         }
         // A service without an image of its own runs in the broker's.
-        let own = process.image.as_ref().filter(|_| *name != file.broker.name);
+        let of_file = file.broker.image.as_ref().map(|it| &it.at);
+        let own = process.image.as_ref().filter(|it| Some(&it.at) != of_file);
+        let second = self.upgrade_image.as_ref().filter(|_| site.is_upgraded);
         launch.image = match (own, site.image) {
+            _ if second.is_some() => second.cloned(),
             (None, Some(image)) => Some(image.to_owned()),
             _ => own.or(file.broker.image.as_ref()).map(text).transpose()?,
         };
@@ -247,6 +284,7 @@ impl TargetCluster {
         let mut all = json!({
             "id": id,
             "index": index,
+            "added": site.process.name == file.broker.name && index as usize > brokers.len(),
             "ip": ip,
             "advertised": site.advertised,
             "advertised_host": site.advertised.ip(),

@@ -13,8 +13,9 @@ use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior, Value};
 pub const NEXT_ARGUMENT: char = '\0';
 
 /// The variables that every template can read.
-pub const VARIABLES: [&str; 21] = [
+pub const VARIABLES: [&str; 22] = [
     "id",
+    "added",
     "index",
     "ip",
     "advertised",

@@ -39,6 +39,7 @@ fn second(cluster: &TargetCluster, settings: &[Setting]) -> Result<Launch, Strin
         data: &["/my data".to_owned()],
         config: CONTAINER_CONFIG,
         in_container: cluster.file.has_image(),
+        is_upgraded: false,
         image: None,
         settings,
     };
@@ -86,6 +87,47 @@ fn every_shipped_target_file_renders() {
             .check(3, cluster.file.has_image(), None, &[])
             .unwrap();
     }
+}
+
+#[test]
+fn the_second_release_replaces_only_what_it_names() {
+    let file = "image = 'a:1'\ncommand = ['b']\nenv = { A = 1, B = 1 }\n[upgrade]\nenv.B = 2\n";
+    let second = |more: &str, first: Option<&str>, flag: Option<&str>| {
+        let mut cluster = parse(&format!("{PORTS}{file}{more}")).unwrap();
+        (cluster.upgrades, cluster.upgrade_image) = (true, flag.map(str::to_owned));
+        let [old, new] = &cluster.rehearse(1, true, first, &[]).unwrap()[..] else {
+            panic!("two releases");
+        };
+        assert_eq!(
+            (&*old.env["B"], &*new.env["B"], &*new.env["A"]),
+            ("1", "2", "1")
+        );
+        assert_eq!(new.command, ["b"]);
+        [old, new].map(|it| it.image.clone().unwrap())
+    };
+    assert_eq!(second("", Some("a:0"), None), ["a:0", "a:0"]);
+    assert_eq!(second("image = 'a:2'", Some("a:0"), None), ["a:0", "a:2"]);
+    assert_eq!(second("image = 'a:2'", None, Some("a:3")), ["a:1", "a:3"]);
+    let why = parse(&format!("{PORTS}{file}comand = ['c']")).unwrap_err();
+    assert!(
+        why.starts_with("my.toml:7:1") && why.contains("`command`"),
+        "{why}"
+    );
+}
+
+#[test]
+fn the_broker_that_is_added_to_apache_kafka_is_no_voter() {
+    let mut cluster = TargetCluster::new(TargetFile::kafka().unwrap());
+    cluster.adds_broker = true;
+    let launches = cluster.rehearse(3, true, None, &[]).unwrap();
+    let file = |at: usize| &launches[at].files["/etc/harness/server.properties"];
+    assert!(file(2).contains("process.roles=broker,controller\n"));
+    assert!(file(3).contains("process.roles=broker\nnode.id=4\n"));
+    assert!(!file(3).contains("4@") && !file(3).contains("CONTROLLER://"));
+    assert_eq!(
+        launches[3].tasks[&Task::Decommission][3..],
+        ["decommission", "4"]
+    );
 }
 
 #[test]

@@ -348,6 +348,11 @@ impl Driver for ComposeDriver {
             _ if kind.fidelity(Platform::External).is_none() => {
                 "it needs a cluster that the harness starts (--target FILE)".to_owned()
             }
+            _ if kind.needs(Capability::SecondRelease)
+                || kind.needs(Capability::MembershipCommands) =>
+            {
+                return Some("it needs the commands of a --driver or a --target FILE".to_owned());
+            }
             _ if !kind.needs_agent() && !kind.needs_data() => return None,
             (Err(why), _) => why.clone(),
             _ if !self.doubts.is_empty() => "a broker's container may be a proxy".to_owned(),

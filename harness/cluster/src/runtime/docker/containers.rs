@@ -250,7 +250,7 @@ impl Containers {
         Ok(None)
     }
 
-    async fn remove(&self, id: NodeId, name: &str) -> Result<(), ClusterError> {
+    pub(super) async fn remove(&self, id: NodeId, name: &str) -> Result<(), ClusterError> {
         let removed = heal::remove_container(&self.docker, name).await;
         removed.map_err(engine::on(id, "removing a container"))
     }

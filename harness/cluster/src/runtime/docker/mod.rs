@@ -40,8 +40,8 @@ use bollard::models::ContainerStateStatusEnum;
 use futures_util::future::join_all;
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
-    ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
-    Platform, Ports, Service, Skew, WireOrder, WireStatus,
+    ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId,
+    NodeState, Platform, Ports, Service, Skew, WireOrder, WireStatus,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
@@ -55,7 +55,7 @@ use super::layout::Layout;
 use super::plan::{self, API_VERSIONS, Disks, KILL_TIMEOUT, Node};
 use super::proxies::ClientProxies;
 use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namespaces};
-use super::{disks, lock, refused, startup};
+use super::{changes, disks, lock, refused, startup};
 use crate::artifacts::{Artifacts, Executable};
 
 pub use compose::ComposeDriver;
@@ -210,7 +210,7 @@ impl Containers {
             .await?;
         if layout.spec.clocks {
             let location = data::make(&layout.spec.dir)?;
-            let clocks = Clocks::new(&location, layout.brokers().into_iter());
+            let clocks = Clocks::new(&location, layout.ids().filter(|it| layout.is_broker(*it)));
             self.clocks = Some(clocks.map_err(RuntimeError::at("setting up clocks"))?);
         }
         // None is cancelled, or the engine could create its container after the cleanup.
@@ -409,6 +409,10 @@ impl Cluster for Containers {
         let ids = self.nodes().into_iter().map(|node| node.0 as i32);
         let connector = self.layout.spec.connector.as_deref();
         clocks::read_secured(self.direct_address(node)?, connector, ids.collect(), node).await
+    }
+
+    async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
+        changes::change(self, change).await
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
@@ -13,7 +14,10 @@ use nemesis_core::{Cluster, ClusterError, NodeId, NodeState};
 
 use super::containers::DATA;
 use super::{Containers, engine, heal};
+use crate::runtime::changes::Host;
+use crate::runtime::layout::Layout;
 use crate::runtime::{Healed, Runtime, RuntimeError, RuntimeKind, data, refused, startup};
+use crate::target_file::Task;
 
 #[async_trait]
 impl Runtime for Containers {
@@ -111,12 +115,8 @@ impl Runtime for Containers {
     }
 
     async fn is_ready(&self, node: NodeId) -> Result<bool, ClusterError> {
-        let ready = self.launch(node)?.ready;
-        Ok(ready.is_empty()
-            || self
-                .run_beside(node, ("ready", ready), startup::READY_ATTEMPT)
-                .await?
-                == Some(0))
+        let code = self.run_task(node, Task::Ready, startup::READY_ATTEMPT);
+        Ok(code.await? == Some(0))
     }
 
     fn keep(&self) -> Result<(), RuntimeError> {
@@ -135,6 +135,31 @@ impl Runtime for Containers {
         heal::remove_run(&self.docker, &self.layout.spec.run_id).await?;
         self.disks.unmount().await?;
         data::remove(&self.layout.spec.dir, &mut Healed::default())
+    }
+}
+
+#[async_trait]
+impl Host for Containers {
+    fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    async fn run_task(
+        &self,
+        node: NodeId,
+        task: Task,
+        limit: Duration,
+    ) -> Result<Option<i64>, ClusterError> {
+        match self.launch(node)?.tasks.remove(&task) {
+            Some(line) => self.run_beside(node, (task.key(), line), limit).await,
+            None => Ok(Some(0)),
+        }
+    }
+
+    /// Its volumes and its sidecar stay.
+    async fn recreate(&self, node: NodeId) -> Result<(), ClusterError> {
+        self.remove(node, &self.broker(node)).await?;
+        self.create(node).await
     }
 }
 

@@ -27,7 +27,8 @@ impl Containers {
         let each = each.map(|node| self.start_sidecar(node));
         let mut nodes = try_join_all(each).await?;
         if self.access == Access::Relayed {
-            let brokers = self.layout.spec.nodes as usize;
+            let is_broker = |it: &&Node| self.layout.is_broker(it.id);
+            let brokers = nodes.iter().filter(is_broker).count();
             self.start_relay(&mut nodes[..brokers]).await?;
         }
         Ok(nodes)

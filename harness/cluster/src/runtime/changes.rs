@@ -1,0 +1,74 @@
+//! Upgrades, and the broker that is added and decommissioned, on a target file's cluster.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use nemesis_core::{ClusterChange, ClusterError, NodeId};
+
+use super::layout::Layout;
+use super::{Runtime, data, refused, startup};
+use crate::target_file::Task;
+
+/// What containers and processes do differently.
+#[async_trait]
+pub(super) trait Host: Runtime {
+    fn layout(&self) -> &Layout;
+
+    /// Runs a command of the target file in a node's network, with its files and environment.
+    /// Returns its exit code, which is 0 if there is no such command, or `None` after `limit`.
+    async fn run_task(
+        &self,
+        node: NodeId,
+        task: Task,
+        limit: Duration,
+    ) -> Result<Option<i64>, ClusterError>;
+
+    /// Makes a stopped node's next start follow its current description.
+    async fn recreate(&self, _node: NodeId) -> Result<(), ClusterError> {
+        Ok(())
+    }
+}
+
+/// See [`nemesis_core::Cluster::change`].
+pub(super) async fn change(host: &impl Host, change: ClusterChange) -> Result<(), ClusterError> {
+    let (layout, first) = (host.layout(), host.nodes()[0]);
+    let lacking = || refused(change.name(), first, "this run has no target file with it");
+    match change {
+        _ if layout.target.is_none() => Err(lacking()),
+        ClusterChange::Upgrade(node) | ClusterChange::Downgrade(node) => {
+            layout.set_upgraded(node, change == ClusterChange::Upgrade(node));
+            host.recreate(node).await
+        }
+        ClusterChange::FinishUpgrade => run(host, first, Task::FinishUpgrade).await,
+        ClusterChange::AddBroker => {
+            let node = layout.added().ok_or_else(lacking)?;
+            // It joins with the release of the others.
+            layout.set_upgraded(node, layout.is_upgraded(first));
+            host.recreate(node).await?;
+            host.start(node).await?;
+            let listening = startup::until_listening(host, node, layout.ports().client).await;
+            listening.map_err(|error| refused(change.name(), node, error))?;
+            run(host, node, Task::Add).await
+        }
+        ClusterChange::DecommissionBroker => {
+            let node = layout.added().ok_or_else(lacking)?;
+            run(host, node, Task::Decommission).await?;
+            // The cluster has said that it no longer needs this broker.
+            host.kill(node).await?;
+            host.replace_disk(node).await.map(drop)
+        }
+        _ => Err(lacking()),
+    }
+}
+
+async fn run(host: &impl Host, node: NodeId, task: Task) -> Result<(), ClusterError> {
+    let (layout, limit) = (host.layout(), host.layout().start_timeout());
+    let how = match host.run_task(node, task, limit).await? {
+        Some(0) => return Ok(()),
+        Some(code) => format!("it exited with code {code}"),
+        None => format!("it ran for more than {} s", limit.as_secs()),
+    };
+    let log = data::report_log(&layout.log_file(node));
+    let what = format!("the target file's `{}`", task.key());
+    Err(refused(what, node, format!("{how}; {log}")))
+}
