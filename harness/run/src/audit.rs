@@ -22,8 +22,15 @@ use harness_base::threads::on_thread;
 use harness_cluster::runtime::Runtime;
 use harness_kafka::wire::odd;
 
-/// The names of a run's topics, by topic id.
-pub type Topics = BTreeMap<Uuid, String>;
+/// A run's topics, by topic id.
+pub type Topics = BTreeMap<Uuid, Topic>;
+
+#[derive(Clone)]
+pub struct Topic {
+    pub name: String,
+    /// The brokers that are assigned each partition.
+    pub replicas: BTreeMap<i32, Vec<i32>>,
+}
 
 /// Returns the value of one `audit` operation: this replica's records for each key.
 pub async fn read_disk(
@@ -94,9 +101,14 @@ pub fn encode(
             high_watermark,
         } => {
             close(&mut text, current.take());
-            let Some(name) = topics.get(&tp.topic.0) else {
+            let Some(Topic { name, replicas }) = topics.get(&tp.topic.0) else {
                 return;
             };
+            // What a removed replica has left behind is no copy.
+            let assigned = replicas.get(&tp.partition);
+            if assigned.is_some_and(|it| !it.contains(&broker.cast_signed())) {
+                return;
+            }
             let comma = if text.len() > 1 { "," } else { "" };
             // Writing to a string cannot fail.
             let _ = write!(
@@ -162,16 +174,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_audit_says_nothing_of_what_could_not_be_read() {
+    fn an_audit_says_nothing_of_what_could_not_be_read_or_was_moved_away() {
         let topic = Uuid::from_u128(7);
-        let topics = Topics::from([(topic, "orders".to_owned())]);
+        let orders = Topic {
+            name: "orders".to_owned(),
+            replicas: BTreeMap::from([(0, vec![1, 2]), (3, vec![1, 3])]),
+        };
+        let topics = Topics::from([(topic, orders)]);
         let audit = encode(2, &topics, 1, |found| {
             let record = |offset| Found::Record {
                 offset: Offset(offset),
                 epoch: LeaderEpoch(0),
                 value: None,
             };
-            for partition in 0..3 {
+            for partition in 0..4 {
                 found(Found::Partition {
                     tp: TopicPartition {
                         topic: TopicId(topic),
@@ -196,6 +212,7 @@ mod tests {
         let mut log = json!({"broker": 2, "log-start": 0, "log-end": 3, "high-watermark": 3});
         log["records"] = json!(records);
         assert_eq!(audit["orders-1"], log);
+        assert!(audit["orders-3"].is_null());
         (log["records"], log["log-end"]) = (json!([[0, 0, null], [1, null, null]]), json!(1));
         assert_eq!([&audit["orders-0"], &audit["orders-2"]], [&log; 2]);
     }

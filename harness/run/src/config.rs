@@ -37,6 +37,14 @@ harness_base::flags! {
 }
 
 harness_base::flags! {
+    Faults;
+
+    /// The image to which --nemesis upgrade changes each broker, instead of the one under [upgrade]
+    /// in the target file.
+    UPGRADE_IMAGE: Optional<String> = Flag::parsed("upgrade-image", "NAME");
+}
+
+harness_base::flags! {
     Workload;
 
     /// Instead of a workload, run these conformance cases, or all. `harness conform` sets it.
@@ -244,6 +252,10 @@ impl Config {
         let mut target = TargetCluster::new(file);
         target.durability = self.cluster.durability;
         target.min_insync_replicas = self.topic.min_insync_replicas.unsigned_abs();
+        target.upgrade_image = self.workload.flags.get(&UPGRADE_IMAGE);
+        let is_named = |kind: FaultKind| self.nemesis.split(',').any(|it| it == kind.name());
+        target.upgrades = is_named(FaultKind::Upgrade);
+        target.adds_broker = is_named(FaultKind::AddBroker);
         Ok(Some(target))
     }
 

@@ -85,6 +85,20 @@ pub fn describe(config: &Config) -> String {
             steps.push("KILL ALL BROKERS at once, and start them again".to_owned());
         }
     }
+    for kind in config.nemesis.split(',').filter_map(|it| it.parse().ok()) {
+        steps.extend(match kind {
+            FaultKind::Reassign => Some(format!(
+                "move the replicas of {first}, and of no other topic"
+            )),
+            FaultKind::Upgrade => {
+                Some("UPGRADE EVERY BROKER with the driver's commands".to_owned())
+            }
+            FaultKind::AddBroker => {
+                Some("ADD AND DECOMMISSION A BROKER with the driver's commands".to_owned())
+            }
+            _ => None,
+        });
+    }
     steps.extend(crate::replicas::Method::of(config).footprint(config));
     let own = existing.map_or("topics and groups", |_| "groups");
     steps.push(match config.keep {

@@ -12,6 +12,7 @@
 #[macro_use]
 extern crate harness_base;
 
+mod admin;
 mod audit;
 mod backend;
 mod config;
@@ -42,7 +43,7 @@ use nemesis_core::Schedule;
 
 pub use config::{
     AcceptedCases, Branch, CONFORM, ClientConfig, ClusterConfig, Config, IGNORE_ACKED_OFFSETS,
-    MAX_VERSIONS, MIN_ISR, NO_RESTART, TopicConfig,
+    MAX_VERSIONS, MIN_ISR, NO_RESTART, TopicConfig, UPGRADE_IMAGE,
 };
 pub use driver::OpenDriver;
 pub use event::{Event, Observer};

@@ -41,6 +41,8 @@ pub struct Limit {
     pub time: Duration,
     /// Whether this is the run's whole recovery limit, not shortened by an interrupt.
     pub is_full: bool,
+    /// Whether faults may have left a reassignment, which must finish too.
+    pub covers_reassignments: bool,
 }
 
 /// Waits for brokers that were just started. Meanwhile it fetches the group's offsets, if there is
@@ -94,7 +96,11 @@ pub async fn wait(
             )
         };
         unknown_since = unknown.into_iter().map(since).collect();
-        missing = match what_is_missing(clients, testbed, &views) {
+        let mut lacking = what_is_missing(clients, testbed, &views);
+        if limit.covers_reassignments && testbed.silent(&views).is_empty() {
+            lacking = reassignment(clients, testbed, &views).await.or(lacking);
+        }
+        missing = match lacking {
             Some(missing) => missing,
             None if probe(clients, plan).await => {
                 whole = true;
@@ -172,6 +178,22 @@ fn what_is_missing(
         }
     }
     None
+}
+
+/// Describes a reassignment that the controller still lists.
+async fn reassignment(
+    clients: &Clients,
+    testbed: &Testbed,
+    views: &BTreeMap<i32, ClusterView>,
+) -> Option<String> {
+    let listed = (testbed.direct).reassignments(&clients.topic, clients.partitions, WITHIN * 2);
+    let partition = listed.await.ok()?.pop_first()?;
+    let view = newest(views).remove(&partition)?;
+    let (isr, replicas) = (view.isr, view.replicas);
+    Some(format!(
+        "the reassignment of partition {partition} has not finished: replicas {replicas:?}, ISR \
+         {isr:?}"
+    ))
 }
 
 /// Probes several times with a short timeout, because one long probe could not be interrupted.

@@ -48,6 +48,7 @@ pub struct Features {
     pub create_topics: bool,
     pub alter_topics: bool,
     pub delete_records: bool,
+    pub reassignments: bool,
 }
 
 /// Runs on real clusters, in this process. Dropping it takes the cluster down.
@@ -118,6 +119,8 @@ impl ReusedCluster {
                 create_topics: conn.version_of::<api::CreateTopicsRequest>(any).is_ok(),
                 alter_topics: (conn.version_of::<api::IncrementalAlterConfigsRequest>(any)).is_ok(),
                 delete_records: conn.version_of::<api::DeleteRecordsRequest>(any).is_ok(),
+                reassignments: (conn.version_of::<api::AlterPartitionReassignmentsRequest>(any))
+                    .is_ok(),
             })
         });
         features.or_else(|error: anyhow::Error| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis_core::{Leadership, NodeId, PartitionState, ReplicaSet, Roles};
+use nemesis_core::{Admin, Leadership, NodeId, PartitionState, ReplicaSet, Roles};
 
 use harness_cluster::runtime::driver::Driven;
 use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest};
@@ -28,6 +28,7 @@ pub struct MetadataRoles {
     others: BTreeSet<Arc<str>>,
     /// What chains watch: the clients, and the brokers over connections that nobody else waits for.
     watched: Option<(Clients, Brokers)>,
+    admin: Option<Box<dyn Admin>>,
 }
 
 impl MetadataRoles {
@@ -41,6 +42,7 @@ impl MetadataRoles {
             driven: None,
             others: BTreeSet::new(),
             watched: None,
+            admin: None,
         }
     }
 
@@ -68,6 +70,11 @@ impl MetadataRoles {
     #[must_use]
     pub fn driven(self, driven: Option<Arc<Driven>>) -> Self {
         Self { driven, ..self }
+    }
+
+    /// Lets faults change the topic.
+    pub(crate) fn administered_by(self, admin: Option<Box<dyn Admin>>) -> Self {
+        Self { admin, ..self }
     }
 
     /// Includes these topics in the replica sets.
@@ -102,7 +109,16 @@ impl MetadataRoles {
     }
 }
 
-fn node(id: i32) -> Option<NodeId> {
+pub(crate) fn state_of(view: PartitionView) -> PartitionState {
+    let mut state = PartitionState::default();
+    (state.leader, state.epoch) = (view.leader.and_then(node), view.epoch);
+    state.replicas = view.replicas.into_iter().filter_map(node).collect();
+    state.isr = view.isr.into_iter().filter_map(node).collect();
+    state.isr.sort_unstable();
+    state
+}
+
+pub(crate) fn node(id: i32) -> Option<NodeId> {
     u32::try_from(id).ok().map(NodeId)
 }
 
@@ -130,13 +146,11 @@ impl Roles for MetadataRoles {
         let (_, brokers) = self.watched.as_ref()?;
         let view = brokers.view(broker.0.cast_signed(), Some(&self.topic), WITHIN);
         let number = self.existing(partition).cast_signed();
-        let view = view.await.ok()?.partitions.remove(&number)?;
-        let mut state = PartitionState::default();
-        (state.leader, state.epoch) = (view.leader.and_then(node), view.epoch);
-        state.replicas = view.replicas.into_iter().filter_map(node).collect();
-        state.isr = view.isr.into_iter().filter_map(node).collect();
-        state.isr.sort_unstable();
-        Some(state)
+        Some(state_of(view.await.ok()?.partitions.remove(&number)?))
+    }
+
+    fn admin(&self) -> Option<&dyn Admin> {
+        self.admin.as_deref()
     }
 
     fn acknowledged(&self, partition: u32) -> i64 {

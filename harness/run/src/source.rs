@@ -103,7 +103,11 @@ impl ManagedRuntime {
     /// executes this program again, so call it while there is only one thread.
     pub fn select(config: &Config, faults: &[FaultKind]) -> anyhow::Result<Self> {
         let cluster = &config.cluster;
-        let target = config.target()?;
+        let mut target = config.target()?;
+        if let Some(target) = &mut target {
+            // A hunt starts one cluster for all the kinds that it may draw.
+            target.adds_broker |= faults.contains(&FaultKind::AddBroker);
+        }
         let choice = match (&target, cluster.runtime.kind()) {
             (Some(target), _) => {
                 let image = cluster.image.as_deref();

@@ -34,6 +34,7 @@ impl RunOptions {
             .get(&flags::BROKER_BINARY)
             .as_deref()
             .is_some_and(lacks_groups);
+        sized.leave_time_for_upgrade();
         sized
     }
 

@@ -104,7 +104,7 @@ impl RunOptions {
             "size" if self.protocols().has_verifiable_clients() => {
                 "verifiable clients have payloads of a few bytes"
             }
-            _ => return None,
+            _ => return self.why_no_upgrade(flag),
         })
     }
 

@@ -5,6 +5,7 @@
 
 mod ambush;
 mod broker_config_file;
+mod changes;
 mod client_args;
 mod compaction;
 mod effective;

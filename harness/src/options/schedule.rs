@@ -14,6 +14,7 @@ pub fn schedule_spec(args: &RunOptions) -> ScheduleSpec {
     let mut spec = ScheduleSpec::new(kinds, args.get(&flags::BROKERS), partitions, main_ms);
     spec.clients = args.get(&flags::CUT_CLIENTS);
     spec.overlap = args.get(&flags::OVERLAP);
+    spec.downgrade = args.get(&flags::DOWNGRADE);
     spec.random = choice == Choice::Random;
     spec.coordinators = [args.coordinators(), args.layout().service_targets()].concat();
     spec

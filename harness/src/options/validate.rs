@@ -171,7 +171,7 @@ impl RunOptions {
         if let (Some(kind), false) = (wanted.0.iter().find(needs_driver), self.is_driven()) {
             return Err(format!(
                 "--nemesis {kind} needs control of the brokers (--driver FILE, --compose FILE, \
-                 --target FILE); --bootstrap offers only request faults and client faults"
+                 --target FILE); --bootstrap offers only request faults, client faults and reassign"
             ));
         }
         if self.get(&flags::SEEDED_BUG).is_some() {
@@ -204,6 +204,7 @@ impl RunOptions {
         check_image(self.target(), self.get(&flags::IMAGE).is_some())?;
         self.validate_target_file()?;
         self.validate_broker_binary()?;
+        self.validate_changes()?;
         self.validate_faults()?;
         self.validate_disks(self.platform(), &self.nemesis())?;
         if self.runtime() != RuntimeName::Sim {

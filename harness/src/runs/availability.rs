@@ -96,6 +96,7 @@ pub(crate) fn why_not(
 ) -> Option<String> {
     let mut args = args.clone();
     args.set_nemesis(vec![kind], Choice::Named);
+    args.leave_time_for_upgrade();
     let why = args
         .validate()
         .err()

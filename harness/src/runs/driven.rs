@@ -30,8 +30,9 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
         args.set(&flags::COMPOSE_PROJECT, name);
     }
     let Some(open) = args.resolve(0).open_driver(lock)? else {
-        // A request fault may be aimed at any broker, so the schedule needs their number.
-        if !args.is_given(&flags::BROKERS) && kinds(args).iter().any(|kind| kind.is_of_the_wire()) {
+        // These faults may name any broker, so the schedule needs their number.
+        let names_brokers = |it: &FaultKind| it.is_of_the_wire() || *it == FaultKind::Reassign;
+        if !args.is_given(&flags::BROKERS) && kinds(args).iter().any(names_brokers) {
             let brokers = args
                 .resolve(0)
                 .count_brokers()
@@ -48,6 +49,7 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
         return Err((Exit::Usage, why));
     }
     args.derive(&flags::BROKERS, brokers);
+    args.leave_time_for_upgrade();
     args.driver_services = Some(driver.services());
     // Only now can a schedule file be checked against the cluster's brokers and services.
     let checked = args.read_schedule();

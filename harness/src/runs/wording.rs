@@ -75,6 +75,11 @@ pub fn fault_line(step: &Step) -> Option<String> {
 
 fn effect(step: &Step) -> String {
     let action = &step.fault.action;
+    if action.kind() == FaultKind::AddBroker {
+        let measured = &step.value["measured"];
+        let (broker, replicas) = (&measured["broker"], &measured["replicas"]);
+        return format!("added broker {broker}, which got {replicas} replicas of this run");
+    }
     let Some(nodes) =
         targets(step).or_else(|| action.kind().is_of_application().then(|| action.describe()))
     else {
@@ -100,6 +105,12 @@ fn effect(step: &Step) -> String {
         }
         (_, FaultKind::Pause | FaultKind::ApplicationPause) => format!("paused {who}"),
         (_, FaultKind::ApplicationStop) => format!("shut down {who}"),
+        (Action::Upgrade { back: true, .. }, _) => format!("shut down {who} to downgrade it"),
+        (Action::Upgrade { .. }, _) => format!("shut down {who} to upgrade it"),
+        (Action::Reassign { partition, .. }, _) => {
+            let (from, to) = (&step.value["from"], &step.value["to"]);
+            format!("reassigned partition {partition} from {from} to {to}")
+        }
         (_, FaultKind::Stop) => format!("shut down {who} gracefully"),
         _ => format!("took effect on {who}"),
     }

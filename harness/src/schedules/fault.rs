@@ -140,6 +140,7 @@ impl Reader<'_, '_> {
         let optional: &[&str] = match action.kind() {
             kind if kind.is_of_the_wire() => &OPTIONAL_FOR_WIRE,
             kind if kind.is_of_http() => &OPTIONAL_FOR_HTTP,
+            FaultKind::Reassign => &["replicas"],
             _ => &OPTIONAL,
         };
         let more = self.times.iter().chain(optional).copied();
@@ -226,7 +227,7 @@ impl Reader<'_, '_> {
     }
 
     fn target(&self) -> Range<usize> {
-        let fields = ["target", "side", "order", "nodes", "kind"];
+        let fields = ["target", "side", "order", "nodes", "replicas", "kind"];
         let value = fields.iter().find_map(|field| self.table.get(*field));
         value.map_or(self.whole.clone(), Spanned::span)
     }

@@ -232,6 +232,41 @@ fn start(cluster: &Cluster, node: u32) -> String {
 }
 
 #[test]
+fn an_upgrade_and_its_way_back_go_through_the_commands() {
+    let cluster = Cluster::new("");
+    let path = cluster.path("driver.toml");
+    let upgrade = [
+        "--nemesis",
+        "upgrade",
+        "--downgrade",
+        "--no-restart",
+        "--dry-run",
+    ];
+    assert_exit(&cluster.run(&upgrade), 64, "has no commands `upgrade`");
+    let commands = "[commands]
+        upgrade = 'echo up $NODE_ID >>steps'
+        downgrade = 'echo down $NODE_ID >>steps'
+        finish-upgrade = 'echo finish >>steps'
+        add-broker = 'echo add >>steps'
+        decommission-broker = 'echo decommission >>steps'";
+    let text = std::fs::read_to_string(&path).expect("a file");
+    std::fs::write(&path, text.replace("[commands]", commands)).expect("written");
+    let mut schedule = "[run]\ntime = 2\n".to_owned();
+    for (at_ms, way) in [(100, "finish"), (900, "back")] {
+        schedule += &format!(
+            "[[fault]]\nat-ms = {at_ms}\nfor-ms = 500\nkind = 'upgrade'\n{way} = true
+             target = {{ role = 'node', node = 2 }}\n"
+        );
+    }
+    let file = cluster.path("upgrade.toml");
+    std::fs::write(&file, schedule).expect("written");
+    let output = cluster.run(&["--no-restart", "--schedule", &file.to_string_lossy()]);
+    assert_exit(&output, 0, "shut down broker 2 to downgrade it");
+    let steps = std::fs::read_to_string(cluster.path("steps")).expect("a file");
+    assert_eq!(steps, "up 2\nfinish\ndown 2\n");
+}
+
+#[test]
 fn a_command_that_does_nothing_is_found_out() {
     let cluster = Cluster::new("");
     let path = cluster.path("driver.toml");

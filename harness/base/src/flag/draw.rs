@@ -49,6 +49,8 @@ pub enum Theme {
     Calm,
     /// Faults of supporting services, such as an object store.
     Services,
+    /// Chains around the move of a replica.
+    Reassignment,
 }
 
 /// A numeric broker setting, and the values to draw from.

@@ -25,12 +25,12 @@ const DELETE_VERSION_MAX: i16 = 2;
 const REASSIGN_VERSION_MAX: i16 = 0;
 const ELECT_VERSION_MAX: i16 = 2;
 
-fn name(topic: &str) -> TopicName {
+pub(super) fn name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
 }
 
 /// The broker's timeout, which leaves time for its response.
-fn timeout_ms(within: Duration) -> i32 {
+pub(super) fn timeout_ms(within: Duration) -> i32 {
     i32::try_from(within.as_millis() * 3 / 4).unwrap_or(i32::MAX)
 }
 
@@ -96,13 +96,25 @@ impl Conn {
         replicas: &BTreeMap<i32, Vec<i32>>,
         within: Duration,
     ) -> Result<(), RequestError> {
+        let replicas = replicas.iter().map(|(it, to)| (*it, Some(to.clone())));
+        let replicas = BTreeMap::from_iter(replicas);
+        self.alter_reassignments(topic, &replicas, within).await
+    }
+
+    pub(super) async fn alter_reassignments(
+        &mut self,
+        topic: &str,
+        replicas: &BTreeMap<i32, Option<Vec<i32>>>,
+        within: Duration,
+    ) -> Result<(), RequestError> {
         let what = "AlterPartitionReassignments";
         let version =
             self.version_up_to::<AlterPartitionReassignmentsRequest>(REASSIGN_VERSION_MAX)?;
         let partitions = replicas.iter().map(|(partition, replicas)| {
+            let ids = |ids: &Vec<i32>| ids.iter().copied().map(BrokerId).collect();
             ReassignablePartition::default()
                 .with_partition_index(*partition)
-                .with_replicas(Some(replicas.iter().copied().map(BrokerId).collect()))
+                .with_replicas(replicas.as_ref().map(ids))
         });
         let topic = ReassignableTopic::default()
             .with_name(name(topic))

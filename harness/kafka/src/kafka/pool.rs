@@ -458,7 +458,7 @@ impl Brokers {
         self.slots.get(&id).ok_or_else(|| self.unknown(id))
     }
 
-    fn unknown(&self, id: i32) -> RequestError {
+    pub(super) fn unknown(&self, id: i32) -> RequestError {
         RequestError::Unreachable {
             address: format!("of broker {id}"),
             why: format!("known brokers are {:?}", self.ids()),

@@ -60,6 +60,11 @@ impl FailoverWatch {
     pub fn step(&mut self, step: &Step) {
         let fault = &step.fault;
         match step.kind {
+            // A reassignment that has not finished may leave no replica to spare.
+            StepKind::Verified if step.value["measured"]["finished"] == false => {
+                self.limit = None;
+                self.unfinished.remove(&fault.id);
+            }
             StepKind::Asked => {
                 self.active.insert(fault.id);
                 self.unfinished.insert(fault.id);

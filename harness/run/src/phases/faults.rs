@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::Run;
 use super::failover::FailoverWatch;
+use crate::admin::TopicAdmin;
 use crate::event::{Event, Observer};
 use crate::roles::MetadataRoles;
 use crate::sharing::Secondary;
@@ -33,7 +34,9 @@ impl nemesis_core::Observer for StepRecorder {
         let name = step.fault.action.kind().name();
         let event = |it| history::Event::new(Process::Nemesis, Kind::Info, name, Value::Json(it));
         self.0.record(event(step.value.clone()));
-        for secondary in &self.3 {
+        // A reassignment does not touch their topics.
+        let is_shared = step.fault.action.kind() != FaultKind::Reassign;
+        for secondary in self.3.iter().filter(|_| is_shared) {
             // The fault was aimed at a role in another topic.
             let mut value = step.value.clone();
             (value["role"], value["requires"]) = (json!("node"), json!("nothing"));
@@ -41,6 +44,15 @@ impl nemesis_core::Observer for StepRecorder {
         }
         self.1(Event::Fault(step));
         lock(&self.2).step(step);
+    }
+}
+
+fn is_of_upgrade(error: &NemesisError) -> bool {
+    match error {
+        NemesisError::Cluster { fault, .. }
+        | NemesisError::NoEffect { fault, .. }
+        | NemesisError::NotHealed { fault, .. } => fault == FaultKind::Upgrade.name(),
+        NemesisError::Journal { .. } => false,
     }
 }
 
@@ -111,7 +123,11 @@ impl Run<'_> {
         let of_others = secondaries.iter().flat_map(|it| it.topics.clone());
         let roles = roles.with_topics(of_others.chain(self.topics_in_use()).collect());
         let roles = roles.of(clients, testbed.client_access.access.connector.clone());
-        let failover = FailoverWatch::new(self.config, session.config_event.recorded());
+        let settings = session.config_event.recorded();
+        let admin = TopicAdmin::new(testbed.direct.clone(), clients.clone(), settings);
+        let is_own = self.config.workload.existing_topic().is_none();
+        let roles = roles.administered_by(is_own.then(|| Box::new(admin) as _));
+        let failover = FailoverWatch::new(self.config, settings);
         let failover = Arc::new(Mutex::new(failover));
         let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
         let steps = StepRecorder(recorder, observer, failover.clone(), secondaries);
@@ -173,6 +189,9 @@ impl Run<'_> {
         };
         if let Some(error) = error {
             self.attribute(&error, &faults).await;
+            if is_of_upgrade(&error) {
+                self.roll_back(&faults).await;
+            }
         }
         self.emit(Event::FaultsEnded(&faults));
         self.summary.executed = Some(faults);

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use checker_history::observation::BROKER_UNAVAILABLE;
 use futures_util::future::join_all;
+use harness_kafka::kafka::newest;
 use harness_workload::clients::Library;
 use harness_workload::traffic::drain::{Waits, drain_sampled};
 use harness_workload::workloads::{Context, Stage};
+use nemesis_core::FaultKind;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -17,6 +19,7 @@ use crate::audit::{self, Topics};
 use crate::config::NO_RESTART;
 use crate::event::Event;
 use crate::recovery;
+use crate::shutdown::Shutdown;
 use crate::testbed::NotReady;
 
 /// A consumer that receives nothing new for this long gives up.
@@ -54,6 +57,11 @@ impl Run<'_> {
         !self.is_interrupted() && !self.unavailable && !self.nothing_to_read
     }
 
+    fn has_reassignments(&self) -> bool {
+        let mut faults = self.session.schedule.faults.iter();
+        faults.any(|it| it.action.kind() == FaultKind::Reassign)
+    }
+
     /// Waits until a topic has leaders and full ISRs and accepts writes. Returns whether it does.
     pub(super) async fn recover(&mut self, topic: usize) -> bool {
         // The recovery limit has passed already.
@@ -71,8 +79,12 @@ impl Run<'_> {
             // A new librdkafka producer waits half a second before it requests its producer id.
             clients.settings.library = Library::Own;
         }
+        let limit = recovery::Limit {
+            time,
+            is_full,
+            covers_reassignments: topic == 0 && self.has_reassignments(),
+        };
         let (probes, shutdown) = (&mut self.probes[topic], &self.session.shutdown);
-        let limit = recovery::Limit { time, is_full };
         let found = recovery::wait(&clients, self.testbed, probes, limit, shutdown).await;
         let is_gone = i32::try_from(found.unknown.len()) == Ok(clients.partitions);
         self.nothing_to_read |= is_gone && self.topics.len() == 1;
@@ -114,14 +126,18 @@ impl Run<'_> {
                 named,
                 acknowledged,
             };
-            let drained = drain_sampled(
-                &clients,
-                &ranges,
-                workload.spec.consumers,
-                waits,
-                Some(&sampler),
-            )
-            .await;
+            let consumers = workload.spec.consumers;
+            let read = drain_sampled(&clients, &ranges, consumers, waits, Some(&sampler));
+            let abandon = async {
+                self.session.shutdown.reached(Shutdown::Abort).await;
+                clients.abandon();
+                std::future::pending().await
+            };
+            let drained = tokio::select! {
+                biased;
+                drained = read => drained,
+                never = abandon => never,
+            };
             // A tail that is still missing from the high watermarks now is lost, not late.
             sampler.ranges(OFFSETS_WITHIN).await;
             (records, bytes) = (records + drained.records, bytes + drained.bytes);
@@ -184,7 +200,14 @@ impl Run<'_> {
         for clients in &self.topics {
             let views = brokers.views(Some(&clients.topic), METADATA_WITHIN).await;
             let id = views.values().find_map(|view| view.topic_id);
-            topics.extend(id.map(|id| (id, clients.topic.to_string())));
+            let replicas = newest(&views)
+                .into_iter()
+                .map(|(it, view)| (it, view.replicas));
+            let topic = audit::Topic {
+                name: clients.topic.to_string(),
+                replicas: replicas.collect(),
+            };
+            topics.extend(id.map(|id| (id, topic)));
         }
         Some(topics)
     }

@@ -12,6 +12,7 @@ mod final_reads;
 mod main_phase;
 mod protocols;
 mod replicas;
+mod upgrade;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -3,20 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use harness_kafka::kafka::RequestError;
+use harness_kafka::kafka::{RequestError, is_permanent};
 use tokio::time::{Instant, sleep};
 
 use super::{AGAIN, Comparison, MOVED_WITHIN, Partitions, WITHIN};
-
-/// Errors that a retry would get again.
-const PERMANENT: [&str; 6] = [
-    "UNSUPPORTED_VERSION",
-    "CLUSTER_AUTHORIZATION_FAILED",
-    "TOPIC_AUTHORIZATION_FAILED",
-    "POLICY_VIOLATION",
-    "INVALID_REQUEST",
-    "INVALID_REPLICA_ASSIGNMENT",
-];
 
 /// By partition, the broker that is to lead it.
 type Targets = BTreeMap<i32, i32>;
@@ -31,7 +21,7 @@ impl Comparison<'_> {
             .iter()
             .map(|(p, view)| (*p, view.replicas.clone()));
         if let Err(error) = self.request(&current.collect(), &[]).await
-            && PERMANENT.contains(&error.code())
+            && is_permanent(&error)
         {
             return Err(explain(&error));
         }
@@ -70,7 +60,7 @@ impl Comparison<'_> {
                     return Ok(partitions);
                 }
                 match self.request(&reordered, &preferred).await {
-                    Err(error) if PERMANENT.contains(&error.code()) => return Err(explain(&error)),
+                    Err(error) if is_permanent(&error) => return Err(explain(&error)),
                     result => last_error = result.err().or(last_error),
                 }
             }
@@ -82,38 +72,21 @@ impl Comparison<'_> {
         ))
     }
 
-    /// Tries each broker, because with ZooKeeper only the controller accepts these requests.
     async fn request(
         &self,
         reordered: &BTreeMap<i32, Vec<i32>>,
         preferred: &[i32],
     ) -> Result<(), RequestError> {
         let (brokers, topic) = (&self.sampler.brokers, &self.clients.topic);
-        let ids = |nodes: &[i32]| nodes.iter().map(|it| brokers.kafka_id(*it)).collect();
-        let reordered = &BTreeMap::from_iter(
-            reordered
-                .iter()
-                .map(|(partition, it)| (*partition, ids(it))),
-        );
-        let mut result = Ok(());
-        for (_, address) in brokers.addresses() {
-            let attempt = async {
-                let mut conn = brokers.open(address, WITHIN).await?;
-                if !reordered.is_empty() {
-                    conn.reassign(topic, reordered, WITHIN).await?;
-                }
-                if !preferred.is_empty() {
-                    conn.elect_preferred(topic, preferred, WITHIN).await?;
-                }
-                Ok(())
-            };
-            result = attempt.await;
-            let code = result.as_ref().err().map(RequestError::code);
-            if code.is_none_or(|code| PERMANENT.contains(&code)) || self.is_over() {
-                break;
-            }
+        if !reordered.is_empty() {
+            let replicas = reordered.iter().map(|(it, to)| (*it, Some(to.clone())));
+            let replicas = BTreeMap::from_iter(replicas);
+            brokers.reassign(topic, &replicas, WITHIN).await?;
         }
-        result
+        if !preferred.is_empty() {
+            brokers.elect_preferred(topic, preferred, WITHIN).await?;
+        }
+        Ok(())
     }
 }
 

@@ -47,7 +47,9 @@ harness_base::flags! {
         .brief("Number of brokers")
         .in_hunts(InHunts::Anywhere)
         .drawn_per_cluster(|draw, rng| {
-            if draw.is_simulated && rng.percent(16) {
+            if draw.is_simulated && draw.theme == Theme::Reassignment {
+                draw.set(&BROKERS, rng.pick(&[3, 4, 4, 5]));
+            } else if draw.is_simulated && rng.percent(16) {
                 draw.set(&BROKERS, rng.pick(&[1, 2, 2, 4, 5]));
             }
         });
@@ -87,12 +89,16 @@ harness_base::flags! {
         .drawn(|draw, rng| {
             let unusual = u32::from(draw.theme != Theme::Outage);
             let syncs = draw.is_simulated && !draw.plan.is_given(&DURABILITY);
+            let brokers = draw.plan.is_given(&BROKERS).then(|| draw.plan.get(&BROKERS));
+            let brokers = brokers.unwrap_or(draw.given.get(&BROKERS));
+            // A replica can move only to a broker that has none.
+            let spare = if draw.theme == Theme::Reassignment && brokers <= 3 { 20 } else { 1 };
             let (replicas, min_isr) = rng.weighted(&[
                 (66, (3, 2)),
                 (12, (3, 1)),
                 (4 * unusual, (3, 3)),
-                (4 * unusual, (2, 1)),
-                (4 * unusual, (2, 2)),
+                (4 * unusual * spare, (2, 1)),
+                (4 * unusual * spare, (2, 2)),
                 // A single replica promises little unless it syncs.
                 (if syncs { 22 } else { 3 } * unusual, (1, 1)),
             ]);

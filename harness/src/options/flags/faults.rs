@@ -50,6 +50,9 @@ harness_base::flags! {
         list.split(',').map(str::trim).map(parse_requests).collect()
     });
 
+    /// After --nemesis upgrade has reached every broker, take each back to the first release.
+    DOWNGRADE: Flag<bool> = Flag::switch("downgrade");
+
     /// Seconds that the cluster has to recover after the last fault.
     RECOVERY_LIMIT: Flag<Duration> = Flag::seconds("recovery-limit")
         .default("30")

@@ -10,6 +10,7 @@ use harness_base::flag::{AnyFlag, Definition, Flag, Registry, Scope};
 
 pub use harness_run::{
     COMPARE_REPLICAS, CONFORM, FAILOVER_LIMIT, IGNORE_ACKED_OFFSETS, MAX_VERSIONS, NO_RESTART,
+    UPGRADE_IMAGE,
 };
 pub use harness_workload::workloads::*;
 pub use {cluster::*, faults::*, results::*};
@@ -17,7 +18,7 @@ pub use {cluster::*, faults::*, results::*};
 /// A hunt draws them in this order, and the help lists them in it under their headings.
 #[rustfmt::skip]
 pub static ALL: Registry = &[
-    &NEMESIS, &OVERLAP, &SCHEDULE, &DRY_RUN, &CUT_CLIENTS, &REQUESTS,
+    &NEMESIS, &OVERLAP, &SCHEDULE, &DRY_RUN, &CUT_CLIENTS, &REQUESTS, &UPGRADE_IMAGE, &DOWNGRADE,
     &WORKLOAD, &TIME,
     &TARGET, &RUNTIME, &IMAGE, &DURABILITY, &BROKERS, &BROKER_CONFIG, &BROKER_CONFIG_FILE,
     &FAST_AGING, &COMPACTION,

@@ -6,7 +6,7 @@
 //! * [`transactions`]: transactional producers; `processors`: consume-transform-produce.
 //! * [`topics`]: side topics that are created, altered and deleted.
 //! * [`shared`]: an existing topic, in which clients ignore foreign records.
-//! * [`drain`]: full reads by fresh consumers.
+//! * [`drain`]: full reads by fresh consumers; [`reread`]: reads of one partition.
 //! * [`probe`]: one message to each partition, to see that the cluster accepts writes again.
 //!
 //! Every operation of every client is recorded, including probes and drains: an unrecorded message
@@ -24,6 +24,7 @@ pub mod probe;
 pub(crate) mod processors;
 pub mod producers;
 pub(crate) mod random_reads;
+pub mod reread;
 pub mod shared;
 mod shared_topic;
 mod state;

@@ -11,12 +11,11 @@ use anyhow::ensure;
 use async_trait::async_trait;
 use harness_base::flag::{Flag, InHunts, Need};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 use super::{Activity, Context, DELETE_RECORDS, Stage, WorkloadSpec};
 use crate::clients::{OffsetReset, run_concurrently};
 use crate::traffic::Clients;
-use crate::traffic::consumers::{POLL, assign, poll};
+use crate::traffic::reread::{count, read};
 
 harness_base::flags! {
     Workload;
@@ -43,8 +42,6 @@ const TOPIC_SETTINGS: [(&str, &str); 4] = [
 const PAUSE: Duration = Duration::from_millis(300);
 /// The pause grows with the log, so that these reads stay a small part of the history.
 const PAUSE_PER_RECORD: Duration = Duration::from_micros(200);
-/// A read that gets nothing for this long is given up.
-const SILENCE: Duration = Duration::from_secs(2);
 
 impl WorkloadSpec {
     /// Whether the run's topics are compacted.
@@ -107,44 +104,5 @@ async fn reread_until_stopped(clients: &Clients) {
 
 /// Whether compaction has left no record at these offsets, as when they held only tombstones.
 pub(super) async fn has_removed(context: &Context, partition: i32, offsets: Range<i64>) -> bool {
-    context.spec.compacts() && count(context, partition, offsets).await == (0, true)
-}
-
-/// [`read`] with a new consumer of the run's library.
-pub(super) async fn count(context: &Context, partition: i32, offsets: Range<i64>) -> (u32, bool) {
-    let mut clients = context.clients.group();
-    clients.settings.manners.reset = OffsetReset::Error;
-    let library = clients.settings.library;
-    let work = async move { read(&clients, partition, offsets).await };
-    run_concurrently(library, "reread", work).await
-}
-
-/// Returns the number of records at these offsets, and whether the read got past them.
-async fn read(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u32, bool) {
-    let (process, from) = (
-        clients.new_process(),
-        offsets
-            .start
-            .max(clients.first_kept(partition))
-            .max(clients.start_of(partition)),
-    );
-    let Some(mut reader) = assign(clients, process, &[(partition, from)]) else {
-        return (0, false);
-    };
-    reader.report_ends();
-    let (mut records, mut last_progress) = (0, Instant::now());
-    while !clients.stopping() && last_progress.elapsed() < SILENCE {
-        let received = poll(clients, process, &mut reader, POLL).await;
-        let within = received.records.iter().filter(|it| it.offset < offsets.end);
-        records += within.count() as u32;
-        let last = received.records.last().map(|it| it.offset + 1);
-        let is_refused = received.problems.iter().any(|it| it.ends);
-        if is_refused || !received.ends.is_empty() || last >= Some(offsets.end) {
-            return (records, !is_refused);
-        }
-        if last.is_some() {
-            last_progress = Instant::now();
-        }
-    }
-    (records, false)
+    context.spec.compacts() && count(&context.clients, partition, offsets).await == (0, true)
 }

@@ -13,7 +13,7 @@ use rand_chacha::ChaCha8Rng;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::{Activity, Context, GROUP_CHURN, Stage, VERIFIABLE_CONSUMER, compaction};
+use super::{Activity, Context, GROUP_CHURN, Stage, VERIFIABLE_CONSUMER};
 use crate::traffic::{Clients, committed};
 
 const AGAIN: Duration = Duration::from_millis(100);
@@ -128,7 +128,11 @@ async fn catch_up(context: &Context) -> Option<String> {
             *end = at;
         } else if moved_at.elapsed() >= limit {
             // Those records may be lost or removed, which is for the checker to judge.
-            if compaction::count(context, partition, at..*end).await.0 > 0 {
+            if crate::traffic::reread::count(&context.clients, partition, at..*end)
+                .await
+                .0
+                > 0
+            {
                 let who = match is_verifiable {
                     true => "the verifiable consumers".to_owned(),
                     false => format!("the members of group {}", clients.group_name()),

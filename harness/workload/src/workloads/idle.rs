@@ -7,19 +7,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use checker_history::observation::NOTE;
-use harness_base::flag::{Flag, InHunts, Need};
+use harness_base::flag::{Flag, InHunts, Need, Theme};
 use harness_base::history::Kind;
 use harness_kafka::kafka::{Membership, TransactionCoordinator};
 use harness_kafka::secure::claim::Names;
 use tokio::time::Instant;
 
 use super::retention::has_retention;
-use super::{
-    Activity, COMPACTION, Context, DELETE_RECORDS, Stage, TRANSACTIONS, WorkloadSpec, compaction,
-};
+use super::{Activity, COMPACTION, Context, DELETE_RECORDS, Stage, TRANSACTIONS, WorkloadSpec};
 use crate::clients::{DeliveryOutcome, Outgoing, Producer};
 use crate::traffic::plan::Plan;
-use crate::traffic::{Clients, committed, producers};
+use crate::traffic::{Clients, committed, producers, reread};
 
 harness_base::flags! {
     Cluster;
@@ -44,7 +42,12 @@ harness_base::flags! {
         .needs(&[Need::OwnTopic, Need::OwnClient, Need::Groups])
         .drawn(|draw, rng| {
             let ages = [&FAST_AGING, &COMPACTION, &TRANSACTIONS].iter().any(|it| draw.is_on(it));
-            let share = if ages { 35 } else { 10 };
+            let share = match draw.theme {
+                // The producer's retry reaches a replica that has never seen it write.
+                Theme::Reassignment => 100,
+                _ if ages => 35,
+                _ => 10,
+            };
             draw.switch(&IDLE_CLIENTS, rng.percent(share));
         })
         .in_stream(15);
@@ -179,8 +182,7 @@ impl IdleClients {
                     message.value
                 );
                 clients.recorder.observe(NOTE, note);
-                compaction::count(context, message.partition, offset..offset.saturating_add(1))
-                    .await;
+                reread::count(clients, message.partition, offset..offset.saturating_add(1)).await;
             }
         }
     }

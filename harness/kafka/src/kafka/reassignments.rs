@@ -1,0 +1,114 @@
+//! Reassignments and elections (KIP-455), through whichever broker accepts them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
+
+use super::partitions::{name, timeout_ms};
+use super::{Brokers, Conn, RequestError};
+
+/// Errors that a retry would get again, from any broker.
+const PERMANENT: [&str; 8] = [
+    "UNSUPPORTED_VERSION",
+    "CLUSTER_AUTHORIZATION_FAILED",
+    "TOPIC_AUTHORIZATION_FAILED",
+    "POLICY_VIOLATION",
+    "INVALID_REQUEST",
+    "INVALID_REPLICA_ASSIGNMENT",
+    "INVALID_REPLICATION_FACTOR",
+    "NO_REASSIGNMENT_IN_PROGRESS",
+];
+
+/// Whether the cluster has refused a reassignment or an election for good.
+#[must_use]
+pub fn is_permanent(error: &RequestError) -> bool {
+    PERMANENT.contains(&error.code())
+}
+
+impl Conn {
+    async fn reassignments(
+        &mut self,
+        topic: &str,
+        partitions: i32,
+        within: Duration,
+    ) -> Result<BTreeSet<i32>, RequestError> {
+        let what = "ListPartitionReassignments";
+        let version = self.version_up_to::<ListPartitionReassignmentsRequest>(0)?;
+        let topic = ListPartitionReassignmentsTopics::default()
+            .with_name(name(topic))
+            .with_partition_indexes((0..partitions).collect());
+        let request = ListPartitionReassignmentsRequest::default()
+            .with_topics(Some(vec![topic]))
+            .with_timeout_ms(timeout_ms(within));
+        let response = self.request(what, &request, version, within).await?;
+        if response.error_code != 0 {
+            return Err(self.refused(what, response.error_code, response.error_message));
+        }
+        let listed = response.topics.iter().flat_map(|it| &it.partitions);
+        Ok(listed.map(|it| it.partition_index).collect())
+    }
+}
+
+impl Brokers {
+    /// Sets the replicas of partitions; `None` cancels a reassignment. The first replica is the
+    /// preferred leader. Success means that the request was accepted.
+    pub async fn reassign(
+        &self,
+        topic: &str,
+        replicas: &BTreeMap<i32, Option<Vec<i32>>>,
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let ids = |nodes: &Vec<i32>| nodes.iter().map(|it| self.kafka_id(*it)).collect();
+        let replicas = replicas.iter().map(|(it, to)| (*it, to.as_ref().map(ids)));
+        let replicas = &BTreeMap::from_iter(replicas);
+        let request =
+            |mut conn: Conn| async move { conn.alter_reassignments(topic, replicas, within).await };
+        self.on_any(within, request).await
+    }
+
+    /// Those of a topic's first `partitions` that are being reassigned.
+    pub async fn reassignments(
+        &self,
+        topic: &str,
+        partitions: i32,
+        within: Duration,
+    ) -> Result<BTreeSet<i32>, RequestError> {
+        let request =
+            |mut conn: Conn| async move { conn.reassignments(topic, partitions, within).await };
+        self.on_any(within, request).await
+    }
+
+    /// See [`Conn::elect_preferred`].
+    pub async fn elect_preferred(
+        &self,
+        topic: &str,
+        partitions: &[i32],
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let request =
+            |mut conn: Conn| async move { conn.elect_preferred(topic, partitions, within).await };
+        self.on_any(within, request).await
+    }
+
+    /// Tries each broker, because with ZooKeeper only the controller accepts these requests.
+    async fn on_any<T, F: Future<Output = Result<T, RequestError>>>(
+        &self,
+        within: Duration,
+        request: impl Fn(Conn) -> F,
+    ) -> Result<T, RequestError> {
+        let mut result = Err(self.unknown(-1));
+        let addresses = Vec::from_iter(self.addresses().map(|it| it.1));
+        for address in addresses {
+            result = match self.open(address, within).await {
+                Ok(conn) => request(conn).await,
+                Err(error) => Err(error),
+            };
+            if result.as_ref().err().is_none_or(is_permanent) {
+                break;
+            }
+        }
+        result
+    }
+}

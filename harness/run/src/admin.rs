@@ -1,0 +1,104 @@
+//! Administers the run's own topic for the nemesis, over the Kafka protocol.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use harness_kafka::kafka::{Brokers, RequestError, is_permanent, newest};
+use harness_workload::traffic::{Clients, reread};
+use nemesis_core::{Admin, AdminError, NodeId, PartitionState};
+use serde_json::Value as Json;
+
+use crate::roles::{node, state_of};
+
+const METADATA_WITHIN: Duration = Duration::from_secs(1);
+const WITHIN: Duration = Duration::from_secs(2);
+
+pub(crate) struct TopicAdmin {
+    brokers: Arc<Brokers>,
+    clients: Clients,
+    replication_factor: usize,
+    min_in_sync: usize,
+}
+
+impl TopicAdmin {
+    /// `settings` are those that the cluster reports.
+    pub fn new(brokers: Arc<Brokers>, clients: Clients, settings: &Json) -> Self {
+        let number = |name: &str| settings[name].as_u64().map(|it| it as usize);
+        let replication_factor = number("replication-factor").unwrap_or(1);
+        Self {
+            brokers,
+            clients,
+            replication_factor,
+            // Below an unknown minimum, writes would be refused through no fault of the brokers.
+            min_in_sync: number("min-isr").unwrap_or(replication_factor),
+        }
+    }
+}
+
+fn classified(error: RequestError) -> AdminError {
+    match is_permanent(&error) {
+        true => AdminError::Refused(error.to_string()),
+        false => AdminError::Indeterminate(error.to_string()),
+    }
+}
+
+#[async_trait]
+impl Admin for TopicAdmin {
+    fn replication_factor(&self) -> usize {
+        self.replication_factor
+    }
+
+    fn min_in_sync(&self) -> usize {
+        self.min_in_sync
+    }
+
+    async fn brokers(&self) -> Vec<NodeId> {
+        let views = self.brokers.views(None, METADATA_WITHIN).await;
+        let listed = views.values().flat_map(|it| &it.brokers);
+        Vec::from_iter(BTreeSet::from_iter(listed.filter_map(|it| node(it.id))))
+    }
+
+    async fn state(&self, partition: u32) -> Option<PartitionState> {
+        let topic = Some(&*self.clients.topic);
+        let views = self.brokers.views(topic, METADATA_WITHIN).await;
+        Some(state_of(newest(&views).remove(&partition.cast_signed())?))
+    }
+
+    async fn is_reassigning(&self, partition: u32) -> Option<bool> {
+        let (topic, partitions) = (&self.clients.topic, self.clients.partitions);
+        match self.brokers.reassignments(topic, partitions, WITHIN).await {
+            Ok(listed) => Some(listed.contains(&partition.cast_signed())),
+            // Then Metadata alone must show the end.
+            Err(error) => is_permanent(&error).then_some(false),
+        }
+    }
+
+    async fn reassign(
+        &self,
+        partition: u32,
+        replicas: Option<&[NodeId]>,
+    ) -> Result<(), AdminError> {
+        let ids = replicas.map(|all| all.iter().map(|it| it.0.cast_signed()).collect());
+        let replicas = BTreeMap::from([(partition.cast_signed(), ids)]);
+        let result = self
+            .brokers
+            .reassign(&self.clients.topic, &replicas, WITHIN);
+        result.await.map_err(classified)
+    }
+
+    async fn elect_preferred(&self, partition: u32) -> Result<(), AdminError> {
+        let (topic, partitions) = (&self.clients.topic, [partition.cast_signed()]);
+        let result = self.brokers.elect_preferred(topic, &partitions, WITHIN);
+        result.await.map_err(classified)
+    }
+
+    async fn read(&self, partition: u32) -> u32 {
+        let acknowledged = self.clients.acknowledged_to();
+        let end = acknowledged.get(partition as usize).copied().unwrap_or(0);
+        reread::count(&self.clients, partition.cast_signed(), 0..end)
+            .await
+            .0
+    }
+}
