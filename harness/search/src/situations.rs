@@ -141,10 +141,52 @@ const OF_SERVICES: [(&str, Test); 8] = [
     }),
 ];
 
+const OF_REASSIGNMENTS: [(&str, Test); 4] = [
+    ("a new replica was elected and read", |run| {
+        run.reassignments().any(|it| {
+            let (elected, before) = (
+                &it.measured["verified"]["elected"],
+                &it.measured["about"]["from"],
+            );
+            !elected.is_null() && before.as_array().is_some_and(|all| !all.contains(elected))
+        })
+    }),
+    ("a replica was removed and added again", |run| {
+        run.reassignments().any(|it| {
+            let about = &it.measured["about"];
+            let has = |list: &str| {
+                about[list]
+                    .as_array()
+                    .is_some_and(|all| all.contains(&about["finally"][0]))
+            };
+            has("from") && !has("to")
+        })
+    }),
+    ("a reassignment was cancelled", |run| {
+        run.reassignments().any(|it| {
+            let (about, after) = (&it.measured["about"], &it.measured["verified"]["replicas"]);
+            let is_undone = after
+                .as_array()
+                .is_some_and(|all| !all.contains(&about["to"][0]));
+            about["finally"].is_null() && is_undone
+        })
+    }),
+    ("a broker failed during a reassignment", |run| {
+        run.reassignments().any(|it| {
+            let during = start(it)..=it.healed_ms.unwrap_or(0);
+            let mut failures = run.of_kind(FaultKind::stops_brokers);
+            failures.any(|failure| during.contains(&start(failure)))
+                || run.brokers_down_at(start(it)) > 0
+        })
+    }),
+];
+
 /// The names of all situations of a cluster.
-pub fn all(has_services: bool) -> impl Iterator<Item = &'static str> {
+pub fn all(has_services: bool, has_reassignments: bool) -> impl Iterator<Item = &'static str> {
     let of_services = OF_SERVICES.iter().filter(move |_| has_services);
-    SITUATIONS.iter().chain(of_services).map(|(name, _)| *name)
+    let of_moves = OF_REASSIGNMENTS.iter().filter(move |_| has_reassignments);
+    let all = SITUATIONS.iter().chain(of_moves).chain(of_services);
+    all.map(|(name, _)| *name)
 }
 
 /// The situations that these faults reached. "Right after" means within `failover_ms`.
@@ -165,6 +207,7 @@ pub fn reached(
     };
     let reached = SITUATIONS
         .iter()
+        .chain(&OF_REASSIGNMENTS)
         .chain(&OF_SERVICES)
         .filter(|(_, test)| test(&run));
     reached.map(|(name, _)| *name).collect()
@@ -200,6 +243,10 @@ impl Run<'_> {
     fn of_kind(&self, wanted: fn(FaultKind) -> bool) -> impl Iterator<Item = &ExecutedFault> {
         let faults = self.faults.iter().copied();
         faults.filter(move |it| wanted(it.fault.action.kind()))
+    }
+
+    fn reassignments(&self) -> impl Iterator<Item = &ExecutedFault> {
+        self.of_kind(|kind| kind == FaultKind::Reassign)
     }
 
     /// The brokers that such faults affect at a time.

@@ -22,6 +22,7 @@ use harness_results::index;
 use harness_results::stored::ACCEPTED;
 use harness_search::draw::{Capabilities, draw_trial};
 use harness_search::{Trial, situations};
+use nemesis_core::FaultKind;
 
 use super::accepted::Accepted;
 use super::args::{HuntArgs, shown_time};
@@ -103,7 +104,7 @@ pub(crate) fn hunt(
     );
     let mut hunt = Hunt {
         args,
-        summary: Summary::new(first, &accepted, !capabilities.services.is_empty()),
+        summary: Summary::new(first, &accepted, &capabilities),
         truths: job
             .odd()
             .iter()
@@ -143,6 +144,11 @@ fn open(job: &RunOptions, mut shared: Settings) -> Result<(Executor, Capabilitie
         Some(NemesisList(kinds, Choice::Named)) => Some(kinds.clone()),
         _ => None,
     };
+    if named.iter().flatten().any(|it| *it == FaultKind::Upgrade) {
+        let why = "a hunt cannot draw `upgrade`, because its plans share a cluster; use --seeds N \
+                   to repeat an upgrade under other faults";
+        return Err((Exit::Usage, why.to_owned()));
+    }
     shared.retain(|it| !it.is(&flags::NEMESIS));
     // Drawing it would cost a real cluster a restart, and no log would age without it.
     if job.runtime() != RuntimeName::Sim && !job.aging_settings().is_empty() {
@@ -316,6 +322,12 @@ impl Hunt<'_> {
         if let Some(why) = refusals::of_http(&primary).filter(|_| !self.has_seen_http) {
             self.capabilities.kinds.retain(|kind| !kind.is_of_http());
             self.leave_out((flags::NEMESIS.name, "http-*".to_owned()), &why);
+        }
+        if let Some(why) = refusals::of_reassignments(&primary) {
+            self.capabilities
+                .kinds
+                .retain(|kind| *kind != FaultKind::Reassign);
+            self.leave_out((flags::NEMESIS.name, FaultKind::Reassign.to_string()), why);
         }
         for (number, ran) in [primary].into_iter().chain(secondaries).enumerate() {
             self.summary.clients.count(&ran);

@@ -80,6 +80,10 @@ pub fn capabilities(
     let (subject, mut cluster) = (&mut executor.subject, Capabilities::default());
     let args = &subject.args;
     cluster.kinds = kinds;
+    let can_reassign = features.is_none_or(|it| it.reassignments);
+    cluster
+        .kinds
+        .retain(|kind| can_reassign || *kind != FaultKind::Reassign);
     cluster.is_simulated = subject.is_simulated();
     cluster.seeds_per_cluster = if cluster.is_simulated {
         1

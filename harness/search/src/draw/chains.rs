@@ -4,6 +4,8 @@
 //! provokes one, may keep a broker from hearing of it, hits a broker that takes part in it, and
 //! forces an election, which exposes whatever has gone wrong. Other chains are wholly random.
 
+mod moves;
+
 use harness_base::flag::Speed;
 use harness_base::rng::Rng;
 use nemesis_core::Trigger::{
@@ -115,7 +117,9 @@ impl<'a> Chains<'a> {
         if let Some(drawn) = action.target_mut() {
             drawn.clone_from(target);
         }
-        if let Action::KillFollowers { partition } = &mut action {
+        if let Action::KillFollowers { partition } | Action::Reassign { partition, .. } =
+            &mut action
+        {
             *partition = self.partition;
         }
         let is_promised = self.facts.survives(self.drawn.iter().chain([&action]));

@@ -16,6 +16,9 @@ use crate::{Facts, Plan, Service, Trial};
 
 /// A few draws of settings are enough to find some that fit the user's own flags.
 const ATTEMPTS: u32 = 50;
+/// The share of plans that move replicas, and the stream that decides which.
+const REASSIGNMENT_PERCENT: u32 = 15;
+const REASSIGNMENT_STREAM: u32 = 18;
 
 /// What a cluster and the user's flags leave to the search.
 #[derive(Clone, Default)]
@@ -112,7 +115,14 @@ pub fn draw_trial(
         let of_brokers = themes.iter().map(|it| it.0).sum::<u32>() - rare;
         themes.push((of_brokers, Theme::Services));
     }
-    let theme = of_run.get(0).weighted(&themes);
+    let mut theme = of_run.get(0).weighted(&themes);
+    if cluster.kinds.contains(&FaultKind::Reassign) {
+        // The fewer kinds the user has named, the more often each is wanted.
+        let share = REASSIGNMENT_PERCENT.max(100 / cluster.kinds.len() as u32);
+        if of_run.get(REASSIGNMENT_STREAM).percent(share) {
+            theme = Theme::Reassignment;
+        }
+    }
     let empty = Draw {
         theme,
         is_simulated: cluster.is_simulated,

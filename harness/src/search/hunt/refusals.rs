@@ -64,3 +64,16 @@ pub(super) fn of_http(ran: &Ran) -> Option<String> {
         })
         .cloned()
 }
+
+/// Why a run has shown that this cluster accepts no reassignment.
+pub(super) fn of_reassignments(ran: &Ran) -> Option<&str> {
+    let codes = [
+        "AUTHORIZATION_FAILED",
+        "POLICY_VIOLATION",
+        "does not support API",
+    ];
+    let executed = ran.outcome.summary.executed.iter().flatten();
+    let moves = executed.filter(|it| it.fault.action.kind() == nemesis_core::FaultKind::Reassign);
+    let mut reasons = moves.filter_map(|it| it.skipped.as_deref());
+    reasons.find(|why| codes.iter().any(|code| why.contains(code)))
+}

@@ -11,6 +11,7 @@ use checker_verdict::Conclusion;
 use harness_base::flag::Speed;
 use harness_base::invocation::called;
 use harness_base::program::quoted;
+use harness_search::draw::Capabilities;
 use harness_search::situations;
 use serde::Serialize;
 
@@ -53,11 +54,12 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn new(seed: u64, accepted: &Accepted, has_services: bool) -> Self {
+    pub(super) fn new(seed: u64, accepted: &Accepted, cluster: &Capabilities) -> Self {
+        let has_reassignments = cluster.kinds.contains(&nemesis_core::FaultKind::Reassign);
         Self {
             seed,
             accepted: accepted.reasons().map(|it| (it.to_owned(), 0)).collect(),
-            situations: situations::all(has_services)
+            situations: situations::all(!cluster.services.is_empty(), has_reassignments)
                 .map(|name| (name, 0))
                 .collect(),
             ..Self::default()
@@ -110,7 +112,8 @@ impl fmt::Display for Summary {
         writeln!(f, "Situations, and the runs that reached them:")?;
         write_counts(
             f,
-            situations::all(true).filter_map(|name| Some((name, *self.situations.get(name)?))),
+            situations::all(true, true)
+                .filter_map(|name| Some((name, *self.situations.get(name)?))),
         )?;
         write!(f, "{}", self.clients)?;
         if let Some(sentence) = &self.conformance {

@@ -1,0 +1,97 @@
+//! Draws chains around a reassignment. A small log moves at once, so most of them first keep a
+//! replica from catching up.
+
+use nemesis_core::Reassignment::{
+    AddReplica, AwayAndBack, Cancel, MoveFollower, MoveLeader, RemoveReplica,
+};
+use nemesis_core::Trigger::{IsrExpanded, IsrShrunk, NextFault, PreviousFault, PreviousHealed};
+use nemesis_core::{Action, FaultKind, Reassignment, Replica, Target};
+use rand::Rng as _;
+
+use super::{Chains, Draw};
+use crate::Step;
+
+impl<'a> Chains<'a> {
+    pub fn around_reassignment(&mut self) -> Vec<Step> {
+        let has_spare = u32::from(self.facts.brokers > self.facts.replicas);
+        let has_followers = u32::from(self.facts.replicas > 1);
+        let draws: [(u32, Draw<'a>); 5] = [
+            (10, Self::plain_move),
+            (40 * has_spare, Self::held_move),
+            (25 * has_followers, Self::move_of_absent_replica),
+            (20, Self::move_and_failure),
+            (10, Self::move_and_any),
+        ];
+        let steps = self.rng.weighted(&draws)(self);
+        self.with_slow_disks(steps)
+    }
+
+    /// One of these changes, or of all if none is named.
+    fn reassignment(&mut self, changes: &[Reassignment]) -> Option<Step> {
+        let mut action = self.aimed(FaultKind::Reassign, &self.leader())?;
+        if let (Action::Reassign { change, .. }, false) = (&mut action, changes.is_empty()) {
+            *change = self.rng.pick(changes);
+        }
+        let (for_ms, wait_ms) = (self.long_delay_ms(), self.short_delay_ms());
+        Some(Step::new(action, for_ms).when(PreviousFault, wait_ms))
+    }
+
+    fn plain_move(&mut self) -> Vec<Step> {
+        Vec::from_iter(self.reassignment(&[]))
+    }
+
+    /// The new replica is cut off or down, and the leader may fail meanwhile.
+    fn held_move(&mut self) -> Vec<Step> {
+        let step = self.reassignment(&[MoveLeader, MoveFollower, AddReplica, Cancel, AwayAndBack]);
+        let which = Replica::Spare;
+        let hold = self.remove(&Target::Replica { which });
+        let mut steps = Vec::from_iter(self.throughout(hold).into_iter().chain(step));
+        if self.rng.percent(70) {
+            let wait_ms = self.long_delay_ms();
+            steps.extend(self.election(PreviousFault, wait_ms));
+        }
+        steps
+    }
+
+    /// A follower is away while it is removed, and perhaps added again. Then the leader fails, and
+    /// the follower's old log must not count.
+    fn move_of_absent_replica(&mut self) -> Vec<Step> {
+        let step = self.reassignment(&[MoveFollower, RemoveReplica, AwayAndBack]);
+        let which = Replica::LastFollower;
+        let away = self.remove(&Target::Replica { which });
+        let (when, wait_ms) = (
+            self.rng.pick(&[PreviousFault, IsrShrunk]),
+            self.short_delay_ms(),
+        );
+        let mut steps = Vec::from_iter(self.throughout(away));
+        steps.extend(step.map(|it| it.when(when, wait_ms)));
+        let wait_ms = self.long_delay_ms();
+        steps.extend(self.election(PreviousHealed, wait_ms));
+        steps
+    }
+
+    /// A broker fails just as the new replica catches up.
+    fn move_and_failure(&mut self) -> Vec<Step> {
+        let mut steps = Vec::from_iter(self.reassignment(&[]).map(|it| it.until(NextFault)));
+        let target = match self.rng.0.random_range(0..10) {
+            0..5 => self.leader(),
+            5..7 => Target::Controller,
+            _ => self.follower(),
+        };
+        let (stop, for_ms) = (self.stop(&target), self.long_delay_ms());
+        let (when, wait_ms) = (
+            self.rng.pick(&[PreviousFault, IsrExpanded]),
+            self.short_delay_ms(),
+        );
+        steps.extend(stop.map(|it| Step::new(it, for_ms).when(when, wait_ms / 4)));
+        steps
+    }
+
+    fn move_and_any(&mut self) -> Vec<Step> {
+        let step = self.reassignment(&[]);
+        let mut steps = self.random();
+        let at = self.rng.0.random_range(0..=steps.len());
+        steps.splice(at..at, step);
+        steps
+    }
+}
