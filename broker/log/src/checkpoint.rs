@@ -8,7 +8,7 @@
 //! newest checkpoint if the oldest files are gone. It is written after the checkpoint's frame is
 //! synced, so it also proves that the WAL was durable up to there.
 //!
-//! Layout, integers little-endian: version (u32, 2 or 3), as-of LSN (u64); number of deleted topics
+//! Layout, integers little-endian: version (u32, 2 to 4), as-of LSN (u64); number of deleted topics
 //! (u32) and their ids (16 bytes each); number of partitions (u32), and for each: topic id,
 //! partition (i32), log start offset, log end offset, high watermark (i64 each), producer state at
 //! the log start (u32 length and bytes), offset of the later producer snapshot (i64, -1 if none)
@@ -18,12 +18,14 @@
 //!
 //! Version 3 encodes the extents as `index_page` does, and adds the cleaner checkpoint. It is
 //! written only once the log may be compacted, so that an earlier release can open it until then.
+//! Version 4 adds each partition's assignment epoch (i32) after its number. It is written only once
+//! a reassignment has changed one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use broker_base::types::{LeaderEpoch, Lsn, Offset, TopicId, TopicPartition};
+use broker_base::types::{LeaderEpoch, Lsn, Offset, PartitionEpoch, TopicId, TopicPartition};
 use broker_storage::{Storage, read_small};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -36,7 +38,7 @@ use crate::index_page;
 use crate::partition_state::PartitionState;
 use crate::wal_state::WalState;
 
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 /// Encoded size of an extent.
 const EXTENT_BYTES: usize = 44;
 /// Name of the pointer file.
@@ -76,7 +78,12 @@ pub(super) fn encode(wal_state: &WalState, as_of: Lsn, enabled: bool) -> BytesMu
         let mut extents = state.index.iter_from(0);
         *state.cleaner == CleanerCheckpoint::default() && extents.all(|it| it.depth() == 0)
     };
-    let version = VERSION - u32::from(!enabled && wal_state.partitions.values().all(is_plain));
+    let states = || wal_state.partitions.values();
+    let version = if states().any(|state| state.assignment != PartitionEpoch(0)) {
+        VERSION
+    } else {
+        3 - u32::from(!enabled && states().all(is_plain))
+    };
     out.put_u32_le(version);
     out.put_u64_le(as_of.get());
     out.put_u32_le(count(wal_state.deleted.len()));
@@ -97,6 +104,9 @@ fn count(number: usize) -> u32 {
 fn put_partition(out: &mut BytesMut, tp: TopicPartition, state: &PartitionState, version: u32) {
     out.put_slice(tp.topic.0.as_bytes());
     out.put_i32_le(tp.partition);
+    if version >= 4 {
+        out.put_i32_le(state.assignment.get());
+    }
     for offset in [state.log_start, state.end, state.high_watermark] {
         out.put_i64_le(offset.get());
     }
@@ -201,6 +211,10 @@ fn partition(
         topic: topic(from)?,
         partition: u32_of(from)?.cast_signed(),
     };
+    let assignment = match version {
+        ..4 => PartitionEpoch(0),
+        _ => PartitionEpoch(u32_of(from)?.cast_signed()),
+    };
     let (log_start, end, high_watermark) = (offset(from)?, offset(from)?, offset(from)?);
     let producers = bytes_of(from)?;
     let later = match version {
@@ -243,6 +257,7 @@ fn partition(
         ));
     }
     let state = PartitionState {
+        assignment,
         log_start,
         end,
         index,

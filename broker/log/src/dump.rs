@@ -36,6 +36,7 @@ use thiserror::Error;
 
 use crate::config::LOG_DIR;
 use crate::error::OpenError;
+use crate::partition_state::REMOVED;
 use crate::recovered::RecoveredLog;
 use crate::snapshot::LogSnapshot;
 use crate::store::read_marker;
@@ -112,6 +113,7 @@ fn recover(
     let files = Arc::new(WalFiles::new(storage.clone(), dir, &recovered.wal.bases));
     files.set_kept(recovered.kept.clone());
     let states = std::mem::take(&mut recovered.wal_state.partitions).into_iter();
+    let states = states.filter(|(_, state)| state.assignment != REMOVED);
     let snapshots = states.map(|(tp, state)| {
         let high_watermark = state.high_watermark;
         let files = files.clone();

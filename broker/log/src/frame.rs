@@ -17,7 +17,7 @@
 //! The header has its own CRC so that recovery can find the frames after a bad one by their headers
 //! alone, and read their durable LSNs.
 
-use broker_base::types::{Lsn, Offset, TopicId, TopicPartition};
+use broker_base::types::{Lsn, Offset, PartitionEpoch, TopicId, TopicPartition};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cleaner_checkpoint::CleanerCheckpoint;
@@ -52,6 +52,13 @@ pub(super) enum Record<'a> {
     },
     /// Truncates the partition fully and starts it at `at`.
     Restart { tp: TopicPartition, at: Offset },
+    /// A restart that also sets the assignment epoch and the producer state at `at`.
+    Reset {
+        tp: TopicPartition,
+        at: Offset,
+        assignment: PartitionEpoch,
+        producers: &'a [u8],
+    },
     /// Advances the log start offset to `to`.
     LogStart {
         tp: TopicPartition,
@@ -119,6 +126,7 @@ const PRODUCERS: u8 = 9;
 const REPLACED: u8 = 10;
 const SPLICE: u8 = 11;
 const CLEANER_CHECKPOINT: u8 = 12;
+const RESET: u8 = 13;
 
 /// Bytes of a payload before its producer state: the partition and an offset.
 const PRODUCERS_PREFIX: usize = 28;
@@ -209,6 +217,16 @@ impl Payload {
         Self::new(RESTART, bytes)
     }
 
+    pub fn reset(
+        tp: TopicPartition,
+        at: Offset,
+        assignment: PartitionEpoch,
+        producers: &[u8],
+    ) -> Self {
+        let rest = [&assignment.get().to_le_bytes()[..], producers].concat();
+        Self::producer_state(RESET, tp, at, &rest)
+    }
+
     pub fn log_start(tp: TopicPartition, to: Offset, producers: &[u8]) -> Self {
         Self::producer_state(LOG_START, tp, to, producers)
     }
@@ -255,7 +273,7 @@ impl Payload {
 
     /// Whether it removes records from the end of a log.
     pub const fn truncates(&self) -> bool {
-        matches!(self.kind, TRUNCATE | RESTART | REPLACED)
+        matches!(self.kind, TRUNCATE | RESTART | RESET | REPLACED)
     }
 
     /// Size of this payload's frame.
@@ -392,6 +410,12 @@ pub(super) fn decode_record(kind: u8, payload: &[u8]) -> Result<Record<'_>, Stri
             let (tp, at) = (tp_at(payload, 0), Offset(i64_at(payload, 20)));
             Record::Restart { tp, at }
         }
+        RESET if len >= PRODUCERS_PREFIX + 4 => Record::Reset {
+            tp: tp_at(payload, 0),
+            at: Offset(i64_at(payload, 20)),
+            assignment: PartitionEpoch(u32_at(payload, PRODUCERS_PREFIX).cast_signed()),
+            producers: &payload[PRODUCERS_PREFIX + 4..],
+        },
         LOG_START if len >= PRODUCERS_PREFIX => Record::LogStart {
             tp: tp_at(payload, 0),
             to: Offset(i64_at(payload, 20)),
@@ -526,6 +550,18 @@ mod tests {
             batches: b"anew",
         };
         assert_round_trips((Payload::replaced(tp(), b"anew"), batches));
+    }
+
+    #[test]
+    fn a_reset_round_trips() {
+        let (at, assignment) = (Offset(2), PartitionEpoch(-1));
+        let reset = Record::Reset {
+            tp: tp(),
+            at,
+            assignment,
+            producers: b"who",
+        };
+        assert_round_trips((Payload::reset(tp(), at, assignment, b"who"), reset));
     }
 
     fn assert_round_trips((payload, record): (Payload, Record<'_>)) {

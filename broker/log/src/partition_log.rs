@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::log_facts::LogFacts;
 use broker_base::seeded_bug::SeededBug;
-use broker_base::types::{EpochEnd, LeaderEpoch, Lsn, Offset, TopicPartition};
+use broker_base::types::{EpochEnd, LeaderEpoch, Lsn, Offset, PartitionEpoch, TopicPartition};
 use broker_records::batch;
 use broker_records::batch::{BatchError, ProducedBatch};
 use bytes::{Bytes, BytesMut};
@@ -22,7 +22,7 @@ use crate::error::AppendError;
 use crate::extent::{Cached, Extent};
 use crate::frame::{BATCHES_MAX, Kept, Payload, batches_at};
 use crate::parked::{Parked, Pending};
-use crate::partition_state::{Discontinuity, PartitionState};
+use crate::partition_state::{Discontinuity, PartitionState, REMOVED};
 use crate::receipt::{Owner, Receipt};
 use crate::relocation::Published;
 use crate::shared::StoreInner;
@@ -406,9 +406,47 @@ impl PartitionLog {
     /// # Errors
     /// The WAL is closed.
     pub fn restart_at(&mut self, at: Offset) -> Result<(), AppendError> {
+        let payload = Payload::restart(self.tp, at);
+        self.restart(payload, at, self.state.assignment, Bytes::new())
+    }
+
+    /// [`Self::restart_at`], which atomically stores the producer state of the batches below `at`.
+    /// Earlier releases cannot open the result.
+    ///
+    /// # Errors
+    /// The WAL is closed.
+    pub fn restart_with(&mut self, at: Offset, producers: Bytes) -> Result<(), AppendError> {
+        let payload = Payload::reset(self.tp, at, self.state.assignment, &producers);
+        self.restart(payload, at, self.state.assignment, producers)
+    }
+
+    /// The partition epoch at which this broker became a replica; `None` after its removal.
+    #[must_use]
+    pub fn assignment_epoch(&self) -> Option<PartitionEpoch> {
+        Some(self.state.assignment).filter(|epoch| *epoch != REMOVED)
+    }
+
+    /// Discards the whole log and sets its assignment epoch, atomically. Earlier releases cannot
+    /// open the result.
+    ///
+    /// # Errors
+    /// The WAL is closed. A full disk does not prevent it.
+    pub fn reassign(&mut self, epoch: Option<PartitionEpoch>) -> Result<(), AppendError> {
+        let assignment = epoch.unwrap_or(REMOVED);
+        let payload = Payload::reset(self.tp, Offset::ZERO, assignment, &[]);
+        self.restart(payload, Offset::ZERO, assignment, Bytes::new())
+    }
+
+    fn restart(
+        &mut self,
+        payload: Payload,
+        at: Offset,
+        assignment: PartitionEpoch,
+        producers: Bytes,
+    ) -> Result<(), AppendError> {
         let end = self.rewrite(|log| {
-            let enqueued = log.enqueue(Payload::restart(log.tp, at));
-            enqueued.inspect(|_| log.state.restart(at))
+            let enqueued = log.enqueue(payload);
+            enqueued.inspect(|_| log.state.reset(at, assignment, producers))
         })?;
         self.revision += 1;
         self.damaged.clear();

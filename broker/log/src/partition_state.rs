@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use broker_base::types::{LeaderEpoch, Lsn, Offset};
+use broker_base::types::{LeaderEpoch, Lsn, Offset, PartitionEpoch};
 use broker_records::batch;
 use bytes::Bytes;
 
@@ -16,9 +16,15 @@ use crate::extent::{Cached, Extent, Index};
 use crate::frame::Kept;
 use crate::index_page;
 
+/// The assignment epoch of a removed replica. Its empty log stays known, so that the deletion of
+/// its topic erases the bytes that it left in the WAL.
+pub(super) const REMOVED: PartitionEpoch = PartitionEpoch(-1);
+
 /// One partition's log, without the record bytes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionState {
+    /// The partition epoch at which this broker became a replica, or [`REMOVED`].
+    pub assignment: PartitionEpoch,
     pub log_start: Offset,
     pub end: Offset,
     pub index: Index,
@@ -216,6 +222,12 @@ impl PartitionState {
         self.cleaner = Arc::default();
         (self.producers, self.producers_later) = (Bytes::new(), None);
         (self.log_start, self.end, self.high_watermark) = (at, at, at);
+    }
+
+    /// Restarts the log for `assignment`, with the producer state as of `at`.
+    pub fn reset(&mut self, at: Offset, assignment: PartitionEpoch, producers: Bytes) {
+        self.restart(at);
+        (self.assignment, self.producers) = (assignment, producers);
     }
 
     /// Advances the log start offset to `to`, capped at the log end offset; never lowers it.

@@ -228,10 +228,16 @@ impl LogStore {
         }
     }
 
-    /// Every partition that has a log here, in order.
+    /// Every partition that has a log here, in order. That of a removed replica is empty.
     #[must_use]
     pub fn partitions(&self) -> Vec<TopicPartition> {
         self.inner.partitions().slots.keys().copied().collect()
+    }
+
+    /// Whether `tp` is among [`Self::partitions`].
+    #[must_use]
+    pub fn contains(&self, tp: TopicPartition) -> bool {
+        self.inner.partitions().slots.contains_key(&tp)
     }
 
     /// Removes every partition of a deleted topic. Their open logs reject further appends.

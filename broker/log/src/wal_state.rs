@@ -114,6 +114,15 @@ impl WalState {
             Record::Restart { tp, at } if !deleted.contains(&tp.topic) => {
                 partitions.entry(tp).or_default().restart(at);
             }
+            Record::Reset {
+                tp,
+                at,
+                assignment,
+                producers,
+            } if !deleted.contains(&tp.topic) => {
+                let state = partitions.entry(tp).or_default();
+                state.reset(at, assignment, Bytes::copy_from_slice(producers));
+            }
             Record::LogStart { tp, to, producers } if !deleted.contains(&tp.topic) => {
                 let producers = Bytes::copy_from_slice(producers);
                 let state = partitions.entry(tp).or_default();
@@ -145,6 +154,7 @@ impl WalState {
             Record::Append { .. }
             | Record::Truncate { .. }
             | Record::Restart { .. }
+            | Record::Reset { .. }
             | Record::LogStart { .. }
             | Record::Replaced { .. }
             | Record::Checkpoint(_) => {}

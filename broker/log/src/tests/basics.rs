@@ -178,6 +178,7 @@ fn a_log_can_begin_inside_a_batch() {
     );
     log.append_as_follower(&bytes).unwrap();
     let mut model = ModelLog {
+        assignment: 0,
         log_start: 4,
         end: 10,
         batches: vec![(0, 10, 3, bytes.clone())],

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_base::types::{BrokerEpoch, Durability, LeaderEpoch, Offset, TopicId, TopicPartition};
+use broker_base::types::{
+    BrokerEpoch, Durability, LeaderEpoch, Offset, PartitionEpoch, TopicId, TopicPartition,
+};
 use broker_storage::Storage;
 use broker_storage::memory::{Crash, MemoryStorage};
 use bytes::Bytes;
@@ -41,6 +43,8 @@ enum Change {
     Truncate(prop::sample::Index),
     LogStart(prop::sample::Index),
     Restart(i64),
+    /// To this assignment epoch, or away.
+    Reassign(Option<i32>),
     DeleteTopic,
     GiveBack,
 }
@@ -68,6 +72,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => place().prop_map(Change::Truncate),
         2 => place().prop_map(Change::LogStart),
         2 => (0..20i64).prop_map(Change::Restart),
+        2 => prop::option::of(1..9i32).prop_map(Change::Reassign),
         1 => Just(Change::DeleteTopic),
         2 => Just(Change::GiveBack),
     ];
@@ -174,6 +179,13 @@ impl Run {
                 log.restart_at(Offset(end + skip))?;
                 self.did(tp, |model| model.restart_at(end + skip));
             }
+            Change::Reassign(epoch) => {
+                log.reassign(epoch.map(PartitionEpoch))?;
+                self.did(tp, |model| {
+                    model.restart_at(0);
+                    model.assignment = epoch.unwrap_or(-1);
+                });
+            }
             Change::DeleteTopic => self.delete(tp.topic)?,
             Change::GiveBack => drop(self.logs.remove(&tp)),
         }
@@ -214,15 +226,16 @@ fn fetched(count: usize, first: i32, serial: u64, (size, next): Shape) -> Vec<(i
         .collect()
 }
 
-/// One partition's log start offset, log end offset and bytes.
-type Held = (i64, i64, Vec<u8>);
+/// One partition's log start offset, log end offset, bytes and assignment epoch.
+type Held = (i64, i64, Vec<u8>, i32);
 
 fn held_by(store: &LogStore, page: usize) -> BTreeMap<TopicPartition, Option<Held>> {
     let look = |tp| {
         let log = store.partition(tp, Arc::new(|| {})).ok()?;
         let (start, end) = (log.log_start().get(), log.written_end().get());
         assert_eq!(log.held_end().get(), end, "what was recovered is held");
-        Some((start, end, read_all(&log.snapshot(), page)))
+        let assignment = log.assignment_epoch().map_or(-1, PartitionEpoch::get);
+        Some((start, end, read_all(&log.snapshot(), page), assignment))
     };
     partitions().map(|tp| (tp, look(tp))).collect()
 }
@@ -233,7 +246,7 @@ fn expected(world: &World) -> BTreeMap<TopicPartition, Option<Held>> {
             return None;
         }
         let log = world.logs.get(&tp).cloned().unwrap_or_default();
-        Some((log.log_start, log.end, log.bytes()))
+        Some((log.log_start, log.end, log.bytes(), log.assignment))
     };
     partitions().map(|tp| (tp, look(tp))).collect()
 }

@@ -7,6 +7,7 @@ mod crashes;
 mod damage;
 mod full_disk;
 mod readers;
+mod reassignment;
 mod records;
 mod seeded;
 pub(super) mod support;

@@ -38,6 +38,8 @@ pub fn stored(bytes: &Bytes, base: i64, epoch: i32) -> Bytes {
 /// The expected content of one partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ModelLog {
+    /// The assignment epoch; -1 after a removal.
+    pub assignment: i32,
     pub log_start: i64,
     pub end: i64,
     /// (base, next, epoch, bytes), in order. The first may start below the log start offset.
@@ -74,6 +76,7 @@ impl ModelLog {
             log_start: at,
             end: at,
             batches: Vec::new(),
+            assignment: self.assignment,
         };
     }
 
