@@ -23,6 +23,8 @@ fn partition(leader: Option<i32>) -> Arc<PartitionImage> {
     let ids = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect();
     Arc::new(PartitionImage {
         replicas: ids(&[1, 2, 3]),
+        reassignment: None,
+        added_at: Default::default(),
         isr: ids(&[1, 2]),
         elr: Vec::new(),
         last_known_elr: Vec::new(),

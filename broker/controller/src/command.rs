@@ -180,6 +180,15 @@ pub enum Command {
         /// The registrations that reported their support, one for each voter.
         voters: Vec<(BrokerId, BrokerEpoch)>,
     },
+    /// Starts, replaces or cancels a reassignment (KIP-455). Requires metadata format 7.
+    Reassign {
+        /// The partition.
+        partition: TopicPartition,
+        /// The partition epoch that the proposer saw, for compare-and-swap.
+        partition_epoch: PartitionEpoch,
+        /// The new replicas, preferred leader first; `None` cancels.
+        target: Option<Vec<BrokerId>>,
+    },
 }
 
 fn supported_version<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u8, D::Error> {
@@ -338,7 +347,7 @@ pub enum Rejected {
     /// The compare-and-swap failed; the proposer must read the settings again.
     #[error("the settings were altered by somebody else meanwhile")]
     ConfigsChanged,
-    /// UNSUPPORTED_VERSION (35). Returned by the proposer; the command never reaches the log.
+    /// UNSUPPORTED_VERSION (35). The proposer returns it before the command reaches the log.
     #[error("not every broker of the cluster has run this version yet: finish the upgrade first")]
     NotUpgraded,
 }
@@ -381,6 +390,7 @@ impl Command {
             | Self::RequireVersion { .. }
             | Self::AlterPartitions(_)
             | Self::ElectPreferred(_)
+            | Self::Reassign { .. }
             | Self::ReorderReplicas { .. } => true,
         }
     }

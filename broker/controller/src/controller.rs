@@ -1,7 +1,7 @@
 //! The controller's decisions for one partition: leader election, ISR and ELR. Pure.
 //!
-//! Every ISR change goes through [`change`], which takes the new ISR, computes the ELR (KIP-966)
-//! and the leader, and bumps the epochs. After every change:
+//! Every ISR change here goes through [`change`], which takes the new ISR, computes the ELR
+//! (KIP-966) and the leader, and bumps the epochs. After every change:
 //! * no fenced, stopping or unknown broker is in the ISR, and ISR and ELR are disjoint;
 //! * there is a leader if and only if the ISR is not empty, and the leader is in it;
 //! * I14: the partition epoch is incremented; the leader epoch is incremented if and only if the
@@ -12,7 +12,7 @@
 //!   other replicas.
 //!
 //! Only an operator can trigger an unclean election ([`elect_unclean`]). The design follows Kafka's
-//! `PartitionChangeBuilder`. Replicas are never reassigned between brokers.
+//! `PartitionChangeBuilder`. Only `reassignment` changes the set of replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -57,6 +57,8 @@ pub fn create(replicas: Vec<BrokerId>) -> PartitionImage {
         leader,
         leader_epoch: LeaderEpoch(0),
         partition_epoch: PartitionEpoch(0),
+        reassignment: None,
+        added_at: BTreeMap::new(),
         replicas,
     }
 }
@@ -122,7 +124,7 @@ pub fn reorder(
     {
         let held: Vec<i32> = old.replicas.iter().map(|id| id.get()).collect();
         return Err(Rejected::InvalidAssignment(format!(
-            "replicas stay on the brokers where they were made: give {held:?} in any order"
+            "a new order must have the same replicas: {held:?}"
         )));
     }
     if seen != old.partition_epoch {
@@ -302,14 +304,13 @@ pub fn elect_unclean(
         return refuse(format!("broker {leader} is fenced or stopping"));
     }
     Ok(PartitionImage {
-        replicas: old.replicas.clone(),
         isr: vec![leader],
         elr: Vec::new(),
         last_known_elr: Vec::new(),
         last_known_leader: Some(leader),
         leader: Some(leader),
         leader_epoch: LeaderEpoch(old.leader_epoch.0 + 1),
-        partition_epoch: next_partition_epoch(old),
+        ..supersede(old)
     })
 }
 
@@ -322,7 +323,7 @@ pub fn supersede(old: &PartitionImage) -> PartitionImage {
     }
 }
 
-/// Performs every ISR change. `isr` is the new ISR, and `lost` a replica whose log may lack
+/// Performs every ISR change among the same replicas. `isr` is the new ISR, and `lost` a replica whose log may lack
 /// acknowledged records.
 #[must_use]
 fn change(
@@ -349,14 +350,13 @@ fn change(
     };
     let elected = leader != old.leader;
     let new = PartitionImage {
-        replicas: old.replicas.clone(),
         last_known_elr: last_known_elr(old, &isr, lost, rules),
         isr,
         elr,
         last_known_leader: leader.or(old.last_known_leader),
         leader,
         leader_epoch: LeaderEpoch(old.leader_epoch.0 + i32::from(elected)),
-        partition_epoch: next_partition_epoch(old),
+        ..supersede(old)
     };
     assert_legal(old, &new, lost, rules);
     new
@@ -421,7 +421,7 @@ fn elect(
     })
 }
 
-fn in_order_of(replicas: &[BrokerId], keep: impl Fn(BrokerId) -> bool) -> Vec<BrokerId> {
+pub(crate) fn in_order_of(replicas: &[BrokerId], keep: impl Fn(BrokerId) -> bool) -> Vec<BrokerId> {
     replicas.iter().copied().filter(|id| keep(*id)).collect()
 }
 

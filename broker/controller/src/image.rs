@@ -59,8 +59,16 @@ pub enum Resource {
 /// One partition as the controller committed it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PartitionImage {
-    /// Assigned replicas, preferred leader first.
+    /// Assigned replicas, preferred leader first. During a reassignment, those that will be removed
+    /// follow its target.
     pub replicas: Vec<BrokerId>,
+    /// The reassignment in progress. Metadata format 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reassignment: Option<Reassignment>,
+    /// The partition epoch at which a reassignment added each replica. Those that the partition
+    /// was created with are absent. Metadata format 7.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub added_at: BTreeMap<BrokerId, PartitionEpoch>,
     /// Committed in-sync replicas.
     pub isr: Vec<BrokerId>,
     /// Eligible leader replicas (KIP-966): left the ISR cleanly while it was at its minimum.
@@ -79,7 +87,50 @@ pub struct PartitionImage {
     pub partition_epoch: PartitionEpoch,
 }
 
+/// A move of a partition's replicas (KIP-455).
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Reassignment {
+    /// The replicas before it, which a cancellation restores.
+    pub original: Vec<BrokerId>,
+    /// The replicas after it.
+    pub target: Vec<BrokerId>,
+}
+
 impl PartitionImage {
+    /// The number of replicas, without those that a reassignment has added so far.
+    #[must_use]
+    pub fn replication_factor(&self) -> usize {
+        let moving = self.reassignment.as_ref();
+        moving.map_or(&self.replicas, |it| &it.original).len()
+    }
+
+    /// The replicas that the reassignment in progress adds.
+    #[must_use]
+    pub fn adding_replicas(&self) -> Vec<BrokerId> {
+        self.replicas_outside(|it| &it.original)
+    }
+
+    /// The replicas that the reassignment in progress will remove. One that a replaced reassignment
+    /// added is both adding and removing.
+    #[must_use]
+    pub fn removing_replicas(&self) -> Vec<BrokerId> {
+        self.replicas_outside(|it| &it.target)
+    }
+
+    fn replicas_outside(&self, side: fn(&Reassignment) -> &Vec<BrokerId>) -> Vec<BrokerId> {
+        let side = self.reassignment.as_ref().map_or(&self.replicas, side);
+        let outside = self.replicas.iter().filter(|id| !side.contains(id));
+        outside.copied().collect()
+    }
+
+    /// The partition epoch since which broker `id` has been a replica; `None` if it is none.
+    #[must_use]
+    pub fn assignment_epoch(&self, id: BrokerId) -> Option<PartitionEpoch> {
+        let since = || self.added_at.get(&id).copied().unwrap_or(PartitionEpoch(0));
+        self.replicas.contains(&id).then(since)
+    }
+
     /// The replica that compares the logs, if the partition awaits an unclean recovery.
     #[must_use]
     pub fn recovered_by(&self) -> Option<BrokerId> {
@@ -132,15 +183,19 @@ impl TopicImage {
             .zip(&self.partitions)
     }
 
-    /// `min.insync.replicas`, capped at the number of replicas of `partition`. With a smaller ISR,
+    /// `min.insync.replicas`, capped at the replication factor of `partition`. With a smaller ISR,
     /// the high watermark is frozen and acks=all is rejected.
     #[must_use]
     pub fn min_isr(&self, partition: &PartitionImage) -> usize {
+        self.min_isr_among(partition.replication_factor())
+    }
+
+    pub(crate) fn min_isr_among(&self, replicas: usize) -> usize {
         self.configs
             .get(MIN_INSYNC_REPLICAS)
             .and_then(|value| value.parse::<usize>().ok())
             .unwrap_or(self.default_min_isr)
-            .min(partition.replicas.len())
+            .min(replicas)
             .max(1)
     }
 }
@@ -154,7 +209,7 @@ impl BrokerImage {
 }
 
 /// The highest metadata version that this broker supports.
-pub const METADATA_VERSION: u8 = 6;
+pub const METADATA_VERSION: u8 = 7;
 
 /// The cluster metadata as committed up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -245,6 +300,12 @@ impl MetadataImage {
     #[must_use]
     pub fn keeps_wal_files(&self) -> bool {
         self.metadata_version >= Some(6)
+    }
+
+    /// Whether every broker knows of reassignments, and of the WAL record that resets a log.
+    #[must_use]
+    pub fn moves_replicas(&self) -> bool {
+        self.metadata_version >= Some(7)
     }
 
     /// What a partition without a leader waits for, and how an operator can end that.

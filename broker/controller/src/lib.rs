@@ -7,5 +7,6 @@ pub mod command;
 pub mod controller;
 pub mod image;
 pub mod placement;
+mod reassignment;
 pub mod state;
 pub mod users;

@@ -10,7 +10,7 @@
 //! * `CreatePartitions`: gives the total count;
 //! * `SetProfiles`, `ElectPreferred`: tied to broker epochs and leader epochs, respectively;
 //! * `EnableTransactions`, `FinalizeVersion`, `RequireVersion`: only the first has an effect;
-//! * `SetConfigs`, `SetUser`, `ReorderReplicas`: compare-and-swap;
+//! * `SetConfigs`, `SetUser`, `ReorderReplicas`, `Reassign`: compare-and-swap;
 //! * `AlterPartition`, `AlterPartitions`: compare-and-swap on the partition epoch, which is also
 //!   bumped by the one rejection that lets the leader roll back;
 //! * `ElectUnclean`: applies only without a leader;
@@ -20,13 +20,15 @@ use std::sync::Arc;
 
 use broker_base::invariants::{Invariant, uphold_that};
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch, ProducerId, TopicPartition};
+use broker_base::types::{
+    BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, ProducerId, TopicPartition,
+};
 
 use crate::codec::{CodecError, Format};
 use crate::command::{AlterPartition, Applied, Command, LogClaim, Rejected};
-use crate::controller;
 use crate::controller::Rules;
-use crate::image::{BrokerImage, METADATA_VERSION, MetadataImage, PartitionImage};
+use crate::image::{BrokerImage, METADATA_VERSION, MetadataImage, PartitionImage, TopicImage};
+use crate::{controller, reassignment};
 
 mod configs;
 mod features;
@@ -201,6 +203,11 @@ impl MetadataState {
             } => self.alter(partition, |old, _| {
                 controller::reorder(old, partition_epoch, &replicas)
             }),
+            Command::Reassign {
+                partition,
+                partition_epoch,
+                target,
+            } => self.reassign(partition, partition_epoch, target.as_deref()),
             Command::AlterPartition(proposal) => self.alter_partition(&proposal),
             Command::AlterPartitions(proposals) => {
                 let decisions = proposals.iter().map(|one| self.alter_partition(one));
@@ -384,6 +391,31 @@ impl MetadataState {
         })
     }
 
+    fn reassign(
+        &mut self,
+        at: TopicPartition,
+        seen: PartitionEpoch,
+        target: Option<&[BrokerId]>,
+    ) -> Result<Applied, Rejected> {
+        if !self.image.moves_replicas() {
+            return Err(Rejected::NotUpgraded);
+        }
+        let old = self.image.partition(at).ok_or(Rejected::UnknownPartition)?;
+        if seen != old.partition_epoch {
+            let current = old.partition_epoch;
+            return Err(Rejected::InvalidUpdateVersion { current });
+        }
+        let new = match target {
+            Some(target) => {
+                self.check_replicas(target)?;
+                reassignment::start(old, target)
+            }
+            None => reassignment::cancel(old, &self.image.topics[&at.topic], self.bugs)?,
+        };
+        self.put(at, new);
+        Ok(Applied::Done)
+    }
+
     fn elect_unclean(&mut self, at: TopicPartition, leader: BrokerId) -> Result<Applied, Rejected> {
         let old = self.image.partition(at).ok_or(Rejected::UnknownPartition)?;
         let active = self.image.is_active(leader);
@@ -423,7 +455,7 @@ impl MetadataState {
         let image = Arc::make_mut(&mut self.image);
         let topic = image.topics.get_mut(&at.topic).expect("it was found");
         let number = usize::try_from(at.partition).expect("it was found");
-        Arc::make_mut(topic).partitions[number] = Arc::new(new);
+        replace_partition(Arc::make_mut(topic), number, new, self.bugs);
     }
 
     fn allocate_producer_ids(&mut self, count: i32) -> Result<Applied, Rejected> {
@@ -469,11 +501,18 @@ impl MetadataState {
                     bugs: self.bugs,
                 };
                 if let Some(new) = decide(old, rules) {
-                    Arc::make_mut(topic).partitions[number] = Arc::new(new);
+                    replace_partition(Arc::make_mut(topic), number, new, self.bugs);
                 }
             }
         }
     }
+}
+
+/// Stores every change of a partition, and completes its reassignment if the change allows that. A
+/// leader whose proposal did so learns of the new leader epoch from the image.
+fn replace_partition(topic: &mut TopicImage, number: usize, new: PartitionImage, bugs: BugSet) {
+    let new = reassignment::complete(&new, topic, bugs).unwrap_or(new);
+    topic.partitions[number] = Arc::new(new);
 }
 
 #[cfg(test)]

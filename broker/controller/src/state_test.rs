@@ -628,3 +628,6 @@ mod isr;
 
 #[path = "state_admin_test.rs"]
 mod admin;
+
+#[path = "state_reassignment_test.rs"]
+mod reassignment;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_controller::command::{Applied, Command, Rejected};
-use broker_controller::image::MIN_INSYNC_REPLICAS;
+use broker_controller::image::{MIN_INSYNC_REPLICAS, MetadataImage};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
@@ -63,7 +63,10 @@ impl Core {
     /// [`ProposeError`].
     pub async fn propose(&self, mut command: Command) -> Result<Applied, ProposeError> {
         if command.needs_upgrade() {
-            self.upgraded().await?;
+            self.upgraded(MetadataImage::all_upgraded).await?;
+        }
+        if matches!(command, Command::Reassign { .. }) {
+            self.upgraded(MetadataImage::moves_replicas).await?;
         }
         if matches!(command, Command::SetUser { .. }) {
             self.all_read_users().await?;
@@ -91,9 +94,9 @@ impl Core {
     }
 
     /// Waits briefly for all brokers to be upgraded, since the last may have just registered.
-    async fn upgraded(&self) -> Result<(), Rejected> {
+    async fn upgraded(&self, is_upgraded: fn(&MetadataImage) -> bool) -> Result<(), Rejected> {
         let mut images = self.images.watch();
-        let upgraded = images.wait_for(|image| image.all_upgraded());
+        let upgraded = images.wait_for(|image| is_upgraded(image));
         match tokio::time::timeout(self.lease(), upgraded).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Rejected::NotUpgraded),

@@ -680,5 +680,45 @@ macro_rules! with_seeded_bugs {
             shown: ["replica/src/actor/compaction_test.rs": "SeededBug::RemovalIgnoresReplicas"],
             flags: &["--compaction"],
         }
+        /// M76: a reassignment takes its new replicas to be in sync, and completes at once.
+        76 MoveCompletesEarly "move-completes-early" {
+            rule: "A reassignment completes only when its new replicas are in the ISR.",
+            decided: "controller/src/reassignment.rs", breaks: ["I7", "I15"], needs: Any,
+            anomalies: ["lost-write", "vanished"], nemeses: ["reassign"],
+            shown: ["model/tests/model/main.rs": "SeededBug::MoveCompletesEarly",
+                    "model/tests/walk/main.rs": "SeededBug::MoveCompletesEarly, Durability"],
+        }
+        /// M77: a removed replica stays eligible, although it discards its log.
+        77 RemovedReplicaStaysEligible "removed-replica-stays-eligible" {
+            rule: "A removed replica leaves the ELR.",
+            decided: "controller/src/reassignment.rs", breaks: ["I7", "I16"], needs: Any,
+            anomalies: ["lost-write", "vanished"], nemeses: ["reassign", "kill"],
+            shown: ["model/tests/model/main.rs": "SeededBug::RemovedReplicaStaysEligible",
+                    "model/tests/walk/main.rs": "SeededBug::RemovedReplicaStaysEligible"],
+        }
+        /// M78: a replica that returns continues its old log, whose tombstones may have expired.
+        78 ReusedLog "reused-log" {
+            rule: "A replica that was removed and returns starts from an empty log.",
+            decided: "replication/src/assignment.rs", breaks: ["I28"], needs: Any,
+            anomalies: ["resurrected-key", "replica-divergence"], nemeses: ["reassign"],
+            shown: ["tests/cluster/reassignment.rs": "SeededBug::ReusedLog"],
+            flags: &["--compaction"],
+        }
+        /// M79: a reassignment ends as long as one in-sync replica remains, as in Apache Kafka.
+        79 MoveIgnoresMinIsr "move-ignores-min-isr" {
+            rule: "Replicas are removed only if min.insync.replicas complete ones remain.",
+            decided: "controller/src/reassignment.rs", breaks: ["I6", "I7"], needs: Replicated,
+            anomalies: ["lost-write", "vanished"], nemeses: ["reassign", "lose-unsynced"],
+            shown: ["controller/src/state_reassignment_test.rs": "SeededBug::MoveIgnoresMinIsr",
+                    "model/tests/walk/main.rs": "SeededBug::MoveIgnoresMinIsr, Durability"],
+        }
+        /// M80: a new replica knows no producer of the deleted batches, as in Apache Kafka.
+        80 NewReplicaForgetsProducers "new-replica-forgets-producers" {
+            rule: "A replica that begins at the log start offset gets the producer state there.",
+            decided: "replica/src/actor/following.rs", breaks: ["I20"], needs: Any,
+            anomalies: ["duplicate"], nemeses: ["reassign"],
+            shown: ["tests/cluster/reassignment.rs": "SeededBug::NewReplicaForgetsProducers"],
+            why_hidden: Some("A batch must be deleted before its producer retries it."),
+        }
     } };
 }

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker_base::seeded_bug::BugSet;
 use broker_base::types::{BrokerEpoch, BrokerId};
 
-use super::MetadataState;
+use super::{MetadataState, replace_partition};
 use crate::command::{Applied, Rejected};
 use crate::controller;
-use crate::image::{Configs, MIN_INSYNC_REPLICAS, Profile, Resource, TopicImage};
+use crate::image::{Configs, MIN_INSYNC_REPLICAS, PartitionImage, Profile, Resource, TopicImage};
 
 /// The maximum number of groups with overrides, since they are in every image and snapshot.
 const MAX_CONFIGURED_GROUPS: usize = 10_000;
@@ -46,7 +47,7 @@ impl MetadataState {
                 if topic.configs_index > seen {
                     return Err(Rejected::ConfigsChanged);
                 }
-                reconfigure(topic, |topic| {
+                reconfigure(topic, self.bugs, |topic| {
                     (topic.configs, topic.configs_index) = (configs, index)
                 });
                 return Ok(Applied::Done);
@@ -73,21 +74,25 @@ impl MetadataState {
         let default = self.image.default_min_isr();
         let topics = Arc::make_mut(&mut self.image).topics.values_mut();
         for topic in topics.filter(|topic| topic.default_min_isr != default) {
-            reconfigure(topic, |topic| topic.default_min_isr = default);
+            reconfigure(topic, self.bugs, |topic| topic.default_min_isr = default);
         }
     }
 }
 
 /// Changes a topic's settings, and atomically updates the partitions whose minimum ISR changes.
-fn reconfigure(topic: &mut Arc<TopicImage>, change: impl FnOnce(&mut TopicImage)) {
+fn reconfigure(topic: &mut Arc<TopicImage>, bugs: BugSet, change: impl FnOnce(&mut TopicImage)) {
     let before = Arc::clone(topic);
     let topic = Arc::make_mut(topic);
     change(topic);
     for (number, old) in before.partitions.iter().enumerate() {
         let min_isr = topic.min_isr(old);
-        if min_isr != before.min_isr(old) {
-            topic.partitions[number] = Arc::new(controller::change_min_isr(old, min_isr));
-        }
+        let new = match min_isr == before.min_isr(old) {
+            false => controller::change_min_isr(old, min_isr),
+            // Its reassignment may have waited for the minimum of its target.
+            true if old.reassignment.is_some() => PartitionImage::clone(old),
+            true => continue,
+        };
+        replace_partition(topic, number, new, bugs);
     }
 }
 

@@ -92,7 +92,7 @@ impl MetadataState {
         if all <= there.len() {
             return Err(Rejected::HasPartitions(there.len()));
         }
-        let (more, factor) = (all - there.len(), there[0].replicas.len());
+        let (more, factor) = (all - there.len(), there[0].replication_factor());
         let layout = match placed {
             None => Layout::RoundRobin(
                 i32::try_from(more).expect("at most the count"),
@@ -168,7 +168,8 @@ impl MetadataState {
         Ok(placement::assign(&brokers, existing, count, wanted))
     }
 
-    fn check_placed(&self, replicas: &[BrokerId], factor: usize) -> Result<(), Rejected> {
+    /// Checks that `replicas` is a set of registered brokers, and not empty.
+    pub(super) fn check_replicas(&self, replicas: &[BrokerId]) -> Result<(), Rejected> {
         let unknown = replicas
             .iter()
             .find(|id| !self.image.brokers.contains_key(id));
@@ -176,18 +177,30 @@ impl MetadataState {
             format!("there is no broker {id}")
         } else if replicas.iter().collect::<BTreeSet<_>>().len() < replicas.len() {
             "a broker is named twice".to_owned()
-        } else if replicas.len() != factor {
+        } else if replicas.is_empty() {
+            "at least one is needed".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(invalid_assignment(replicas, &wrong))
+    }
+
+    fn check_placed(&self, replicas: &[BrokerId], factor: usize) -> Result<(), Rejected> {
+        self.check_replicas(replicas)?;
+        let wrong = if replicas.len() != factor {
             format!("the other partitions have {factor}")
         } else if !replicas.iter().any(|id| self.image.is_active(*id)) {
             "at least one has to be on a broker that is running".to_owned()
         } else {
             return Ok(());
         };
-        let shown: Vec<i32> = replicas.iter().take(16).map(|id| id.get()).collect();
-        Err(Rejected::InvalidAssignment(format!(
-            "replicas {shown:?}: {wrong}"
-        )))
+        Err(invalid_assignment(replicas, &wrong))
     }
+}
+
+fn invalid_assignment(replicas: &[BrokerId], wrong: &str) -> Rejected {
+    let shown: Vec<i32> = replicas.iter().take(16).map(|id| id.get()).collect();
+    Rejected::InvalidAssignment(format!("replicas {shown:?}: {wrong}"))
 }
 
 fn checked_count(partitions: i32) -> Result<usize, Rejected> {

@@ -30,6 +30,8 @@ pub const OUTSIDER: Identity = Identity {
 static IMAGES: LazyLock<Vec<MetadataImage>> = LazyLock::new(|| {
     let partition = Arc::new(PartitionImage {
         replicas: Vec::new(),
+        reassignment: None,
+        added_at: Default::default(),
         isr: Vec::new(),
         elr: Vec::new(),
         last_known_elr: Vec::new(),
