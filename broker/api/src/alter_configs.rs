@@ -129,7 +129,13 @@ fn command(
 ) -> Result<Command, Refusal> {
     let image = ctx.meta.image();
     let resource = resource::named(&image, requested.resource_type, &requested.resource_name)?;
-    if requested.resource_type == resource::TOPIC {
+    // `kafka-reassign-partitions.sh` does this to every topic that it has moved.
+    let clears_throttles = others == Others::Kept
+        && !requested.configs.is_empty()
+        && requested.configs.iter().all(|config| {
+            config.config_operation == DELETE && config.name.ends_with(".throttled.replicas")
+        });
+    if requested.resource_type == resource::TOPIC && !clears_throttles {
         proposal::not_internal(&requested.resource_name)?;
     }
     let changes: Vec<_> = requested

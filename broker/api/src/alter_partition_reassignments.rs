@@ -1,11 +1,12 @@
-//! AlterPartitionReassignments (45): reorders a partition's replicas, which sets its preferred
-//! leader. Moving replicas to other brokers is rejected.
+//! AlterPartitionReassignments (45): starts, replaces or cancels the move of a partition's
+//! replicas (KIP-455). Success means that the controller has accepted it, not that it is complete.
 //!
 //! Version notes: v1 can forbid a change of the replication factor.
 
 use std::sync::Arc;
 
 use broker_controller::command::{Command, Rejected};
+use broker_controller::controller;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
@@ -37,11 +38,12 @@ pub fn handle(
         if code != 0 {
             return encode(&response, version);
         }
+        let may_change_factor = request.allow_replication_factor_change;
         for topic in request.topics {
             let mut result = ReassignableTopicResponse::default();
             for requested in &topic.partitions {
                 let (code, message) = proposal::code_and_message(
-                    reorder(&ctx, &topic.name, requested, deadline).await,
+                    reassign(&ctx, &topic.name, requested, may_change_factor, deadline).await,
                 );
                 result.partitions.push(
                     ReassignablePartitionResponse::default()
@@ -56,26 +58,52 @@ pub fn handle(
     })
 }
 
-async fn reorder(
+async fn reassign(
     ctx: &Context,
     topic: &str,
     requested: &ReassignablePartition,
+    may_change_factor: bool,
     deadline: Instant,
 ) -> Result<(), Refusal> {
+    let target = requested.replicas.as_deref().map(proposal::broker_ids);
+    // The replicas that were asked for, or that an earlier attempt to cancel would restore.
+    let mut wanted = target.clone();
     loop {
         let image = ctx.meta.image();
         let (partition, known) = proposal::partition(&image, topic, requested.partition_index)?;
-        let Some(replicas) = requested.replicas.as_deref().map(proposal::broker_ids) else {
-            let text = "there is no reassignment to cancel";
-            return Err(refuse(ResponseError::NoReassignmentInProgress, text));
-        };
-        if replicas == known.replicas {
-            return Ok(());
+        let factor = known.replication_factor();
+        match (&target, &known.reassignment) {
+            (_, None) if wanted.as_ref() == Some(&known.replicas) => return Ok(()),
+            (Some(target), Some(moving)) if *target == moving.target => return Ok(()),
+            (Some(target), _) if !may_change_factor && target.len() != factor => {
+                let text = format!("the request forbids another replication factor than {factor}");
+                return Err(refuse(ResponseError::InvalidReplicationFactor, text));
+            }
+            (Some(_), _) => {}
+            (None, Some(moving)) => wanted = Some(moving.original.clone()),
+            (None, None) => {
+                let text = "there is no reassignment to cancel";
+                return Err(refuse(ResponseError::NoReassignmentInProgress, text));
+            }
         }
-        let command = Command::ReorderReplicas {
-            partition,
-            partition_epoch: known.partition_epoch,
-            replicas,
+        let partition_epoch = known.partition_epoch;
+        let command = match target.clone() {
+            // This works during an upgrade too.
+            Some(replicas)
+                if known.reassignment.is_none()
+                    && controller::reorder(known, partition_epoch, &replicas).is_ok() =>
+            {
+                Command::ReorderReplicas {
+                    partition,
+                    partition_epoch,
+                    replicas,
+                }
+            }
+            target => Command::Reassign {
+                partition,
+                partition_epoch,
+                target,
+            },
         };
         match proposal::decision(ctx, command, deadline).await? {
             Err(Rejected::InvalidUpdateVersion { .. }) => {}

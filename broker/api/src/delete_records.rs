@@ -97,7 +97,10 @@ async fn delete(ctx: &Context, topic: &str, index: i32, offset: i64, deadline: I
     let target = deleted.unwrap_or(Err(ResponseError::NotLeaderOrFollower))?;
     loop {
         let view = partition.view();
-        if !view.is_leader() || view.epoch != epoch {
+        // The view of a removed replica no longer changes.
+        let image = ctx.meta.image();
+        let is_deposed = (image.partition(view.tp)).is_some_and(|it| it.leader_epoch != epoch);
+        if !view.is_leader() || view.epoch != epoch || is_deposed {
             return Err(ResponseError::NotLeaderOrFollower);
         }
         match low_watermark(ctx, &partition, &view) {

@@ -146,7 +146,10 @@ async fn elect(
         }
         Election::Unclean => {
             for (partition, known) in candidates {
-                let Some(&leader) = known.replicas.iter().find(|id| image.is_active(**id)) else {
+                // A replica that is still being added may have next to nothing.
+                let adding = known.adding_replicas();
+                let active = known.replicas.iter().filter(|id| image.is_active(**id));
+                let Some(&leader) = active.min_by_key(|id| adding.contains(id)) else {
                     continue;
                 };
                 let command = Command::ElectUnclean { partition, leader };

@@ -80,6 +80,8 @@ pub(super) struct FetchResult {
     pub log_start: Offset,
     /// How far this replica has compacted its log.
     pub cleaned: Cleaned,
+    /// For a follower out of range, the producer state at the log start offset.
+    pub producers: Bytes,
     /// Whole batches.
     pub records: Bytes,
     /// The aborted transactions among them, for a consumer of committed ones.

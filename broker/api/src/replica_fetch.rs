@@ -3,7 +3,8 @@
 //! Version notes: 15 moves the replica id into a tagged field and adds its broker epoch (KIP-903).
 //! 18 adds the follower's high watermark (KIP-1166): the long poll also ends when the leader's is
 //! higher, so that the follower's does not lag by one poll.
-//! In a tagged field of our own, each side tells how far it has compacted a partition.
+//! In a tagged field of our own, each side tells how far it has compacted a partition. In
+//! another, a follower that must start at the log start offset gets the producer state there.
 //!
 //! The first phase sends each fetch position to its partition's actor, which validates and records
 //! it (rules R2 to R5). The second phase reads from the views. A position that the follower only
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
-use broker_replica::partition::{Cleaned, Partition};
+use broker_replica::partition::{Cleaned, PRODUCERS_TAG, Partition};
 use broker_replica::routing::{Found, Routing};
 use broker_replica::view::{Isolation, Seen};
 use broker_replication::leader::{FetchOutcome, FetchRefusal, FollowerFetch};
@@ -28,6 +29,9 @@ use crate::fetch::{WAIT_MAX, partition_data, refuse};
 use crate::fetch_sessions::{Cached, Idle, Session};
 use crate::fetch_wait::{FetchResult, Fetcher, Limits, PartitionFetch};
 use crate::{Context, Pending, encode_sharing, fetch_wait};
+
+/// With this much producer state in a response, further partitions must ask again for theirs.
+const PRODUCERS_BYTES: usize = 16 << 20;
 
 /// The state of one partition of the request.
 enum State {
@@ -117,13 +121,17 @@ fn start(
 }
 
 fn refused(error: ResponseError) -> State {
-    State::Ended(Box::new(FetchResult {
+    State::Ended(Box::new(refusal_result(error)))
+}
+
+fn refusal_result(error: ResponseError) -> FetchResult {
+    FetchResult {
         error: Some(error),
         hw: Offset(-1),
         lso: Offset(-1),
         log_start: Offset(-1),
         ..FetchResult::default()
-    }))
+    }
 }
 
 /// The state after the actor's `outcome`; `None` if it has exited.
@@ -132,9 +140,14 @@ fn validated(partition: &Arc<Partition>, outcome: Option<FetchOutcome>) -> State
     match outcome {
         None => refused(ResponseError::NotLeaderOrFollower),
         Some(FetchOutcome::Refused(refusal)) => refused(refusal_code(refusal)),
+        // The view's producer state is that of another offset, so the follower must ask again.
+        Some(FetchOutcome::OutOfRange { log_start }) if log_start != view.log_start() => {
+            refused(ResponseError::OffsetNotAvailable)
+        }
         Some(FetchOutcome::OutOfRange { log_start }) => State::Ended(Box::new(FetchResult {
             error: Some(ResponseError::OffsetOutOfRange),
             log_start,
+            producers: view.deleted_producers(),
             hw: view.hw,
             ..FetchResult::default()
         })),
@@ -232,9 +245,13 @@ fn encode_results(
     let mut shared = Vec::new();
     let mut topics: Vec<FetchableTopicResponse> = Vec::new();
     let (is_incremental, mut served) = (session.is_incremental(), 0);
+    let mut producers_bytes = 0;
     for (at, mut state) in active {
         let cached = &mut session.partitions[at];
         let result = match &mut state {
+            State::Ended(it) if !it.producers.is_empty() && producers_bytes >= PRODUCERS_BYTES => {
+                refusal_result(ResponseError::OffsetNotAvailable)
+            }
             State::Ended(result) => std::mem::take(&mut **result),
             _ => results
                 .next()
@@ -255,7 +272,11 @@ fn encode_results(
             served = at + 1;
             shared.push(result.records.clone());
         }
-        let tagged = result.cleaned.tagged();
+        let mut tagged = result.cleaned.tagged();
+        if !result.producers.is_empty() {
+            producers_bytes += result.producers.len();
+            tagged.insert(PRODUCERS_TAG, result.producers.clone());
+        }
         let data =
             partition_data(cached.tp.partition, version, result).with_unknown_tagged_fields(tagged);
         match topics.last_mut() {

@@ -212,7 +212,7 @@ impl Actor {
             self.end_turn();
             if let Some(done) = stop {
                 self.snapshot_producers(true);
-                self.fail_waiting("this broker is stopping");
+                self.fail_waiting("this replica is stopping");
                 self.send_responses();
                 drop(self);
                 let _ = done.send(());

@@ -34,7 +34,7 @@ use tracing::{debug, info, warn};
 
 use crate::changes::ViewWatch;
 use crate::manager::ReplicaManager;
-use crate::partition::{Cleaned, FollowOutcome, Message, Partition};
+use crate::partition::{Cleaned, FollowOutcome, Message, PRODUCERS_TAG, Partition};
 use crate::routing::{Found, Routing};
 
 /// From this version on, a follower reports its high watermark (KIP-1166).
@@ -438,7 +438,11 @@ impl Fetcher {
         let tp = fetch.tp;
         let log_start = Offset(data.log_start_offset);
         let cleaned = Cleaned::of(&data.unknown_tagged_fields);
+        let producers = data.unknown_tagged_fields.get(&PRODUCERS_TAG).cloned();
+        // The WAL record that stores them would prevent a downgrade.
+        let producers = producers.filter(|_| self.parts.meta.image().moves_replicas());
         let (said, records) = match parse_response(data) {
+            Ok((said @ LeaderSaid::OutOfRange { .. }, _)) => (said, producers.unwrap_or_default()),
             Ok(parsed) => parsed,
             Err(error) => {
                 debug!(partition = %tp, leader = %self.parts.leader, error, "fetch refused");

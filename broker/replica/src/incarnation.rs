@@ -1,14 +1,17 @@
 //! One registration of this broker: turns metadata images into actors, fetchers and routing.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use broker_base::types::{BrokerEpoch, BrokerId, TopicPartition};
+use broker_base::types::{BrokerEpoch, BrokerId, PartitionEpoch, TopicPartition};
 use broker_config::in_force::EffectiveConfig;
 use broker_controller::image::{MetadataImage, TopicImage};
+use broker_log::{OnHeld, PartitionLog};
 use broker_replication::alarm::Limits;
+use broker_replication::assignment::must_discard;
 use broker_replication::cluster::PartitionMeta;
 use broker_replication::core::Settings;
 use broker_runtime::{clock, exec};
@@ -246,23 +249,24 @@ impl Incarnation {
             self.manager.store.enable_kept_files();
         }
         self.remove_deleted(image).await;
-        let mut topics_changed = self.routing_differs(image);
+        let mut topics_changed = self.remove_reassigned(image).await;
+        topics_changed |= self.routing_differs(image);
         let before = std::mem::replace(&mut self.applied, Arc::clone(image));
         let same_brokers = before.brokers == image.brokers;
         for topic in image.topics.values() {
             let known = before.topics.get(&topic.id).filter(|_| same_brokers);
             let unchanged = known.is_some_and(|known| Arc::ptr_eq(known, topic));
             for (index, partition) in topic.partitions.iter().enumerate() {
-                if !partition.replicas.contains(&me) {
+                let Some(assignment) = partition.assignment_epoch(me) else {
                     continue;
-                }
+                };
                 let index = i32::try_from(index).expect("partition numbers fit in 32 bits");
                 let tp = TopicPartition {
                     topic: topic.id,
                     partition: index,
                 };
                 if !self.held.contains_key(&tp) {
-                    topics_changed |= self.open(tp, &topic.name);
+                    topics_changed |= self.open(tp, &topic.name, assignment);
                 } else if unchanged {
                     continue;
                 }
@@ -288,8 +292,28 @@ impl Incarnation {
             })
     }
 
+    /// Takes a log from the store, emptied first if it is not that of `assignment`.
+    fn take_log(
+        &self,
+        tp: TopicPartition,
+        assignment: Option<PartitionEpoch>,
+        on_held: OnHeld,
+    ) -> Result<PartitionLog, Box<dyn std::error::Error>> {
+        let mut log = self.manager.store.partition(tp, on_held)?;
+        if must_discard(
+            log.assignment_epoch(),
+            assignment,
+            self.shared.settings.bugs,
+        ) {
+            let end = log.written_end();
+            info!(partition = %tp, %end, ?assignment, "reassigned: the log is emptied");
+            log.reassign(assignment)?;
+        }
+        Ok(log)
+    }
+
     /// Opens the log of a partition assigned to this broker, and starts its actor.
-    fn open(&mut self, tp: TopicPartition, topic: &str) -> bool {
+    fn open(&mut self, tp: TopicPartition, topic: &str, assignment: PartitionEpoch) -> bool {
         let (mailbox, receiver) = mpsc::unbounded_channel();
         let held_pending = Arc::new(AtomicBool::new(false));
         let on_held = {
@@ -304,7 +328,7 @@ impl Incarnation {
                 }
             })
         };
-        let log = match self.manager.store.partition(tp, on_held) {
+        let log = match self.take_log(tp, Some(assignment), on_held) {
             Ok(log) => log,
             Err(error) => {
                 error!(partition = %tp, %error, "this replica stays closed");
@@ -332,6 +356,7 @@ impl Incarnation {
             tp,
             Held {
                 partition,
+                assignment,
                 sent_meta,
             },
         );
@@ -386,6 +411,44 @@ impl Incarnation {
                 warn!(%topic, %error, "the deleted topic's records stay on disk");
             }
         }
+    }
+
+    /// Stops the replicas whose assignment has ended, even if another has begun since, and empties
+    /// the logs that are no longer assigned. Returns whether it stopped any.
+    async fn remove_reassigned(&mut self, image: &MetadataImage) -> bool {
+        if !image.moves_replicas() {
+            return false;
+        }
+        let (before, mut has_stopped) = (Arc::clone(&self.applied), false);
+        let is_changed = |topic: &&Arc<TopicImage>| {
+            let known = before.topics.get(&topic.id);
+            known.is_none_or(|known| !Arc::ptr_eq(known, topic))
+        };
+        for topic in image.topics.values().filter(is_changed) {
+            for (tp, partition) in topic.numbered() {
+                if before
+                    .partition(tp)
+                    .is_some_and(|it| Arc::ptr_eq(it, partition))
+                {
+                    continue;
+                }
+                let assignment = partition.assignment_epoch(self.shared.settings.me);
+                if let Entry::Occupied(held) = self.held.entry(tp)
+                    && Some(held.get().assignment) != assignment
+                {
+                    stop(&held.remove().partition).await;
+                    has_stopped = true;
+                }
+                // The store also has the replicas that were removed while this broker was down.
+                if assignment.is_none()
+                    && self.manager.store.contains(tp)
+                    && let Err(error) = self.take_log(tp, None, Arc::new(|| {}))
+                {
+                    warn!(partition = %tp, %error, "the removed replica's records stay on disk");
+                }
+            }
+        }
+        has_stopped
     }
 
     fn publish(&self, image: &MetadataImage) {
@@ -492,6 +555,8 @@ async fn wait_until_set(flag: &mut watch::Receiver<bool>) {
 
 struct Held {
     partition: Arc<Partition>,
+    /// The partition epoch at which this broker became a replica.
+    assignment: PartitionEpoch,
     sent_meta: Option<Arc<PartitionMeta>>,
 }
 

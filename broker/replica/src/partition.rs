@@ -27,6 +27,10 @@ pub use transactions::TransactionRequest;
 
 pub use crate::cleaned::Cleaned;
 
+/// The tag of [`PartitionView::deleted_producers`] in a response to a follower's fetch out of
+/// range. It follows that of [`Cleaned`].
+pub const PRODUCERS_TAG: i32 = 10_001;
+
 /// The result of a successful produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Produced {
@@ -114,7 +118,8 @@ pub enum Message {
     Fetched {
         /// The response, without its records.
         answer: FetchAnswer,
-        /// The fetched records.
+        /// The fetched records. For a fetch out of range, the producer state at `log_start`, if
+        /// the leader sent it.
         records: Bytes,
         /// The leader's log start offset.
         log_start: Offset,

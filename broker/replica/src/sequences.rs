@@ -100,6 +100,15 @@ impl Producers {
         })
     }
 
+    /// Turns the state that a leader has stored with its log start offset `at` into that of a
+    /// replica that begins there; `None` if there is none.
+    pub fn inherit(stored: &[u8], at: Offset) -> Option<Bytes> {
+        let mut producers = Self::restore(stored, BugSet::NONE)?;
+        // Their markers may have expired. The log reopens those that still have records.
+        producers.transactions.forget_open();
+        Some(producers.store(at, at, at))
+    }
+
     /// Rebuilds the state from the last snapshot and the log after it. Offsets below `hw` are
     /// committed.
     ///

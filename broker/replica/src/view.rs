@@ -269,6 +269,13 @@ impl PartitionView {
         self.log.log_start()
     }
 
+    /// The producer state of the batches below the log start offset; empty if it is unknown.
+    #[must_use]
+    pub fn deleted_producers(&self) -> bytes::Bytes {
+        let oldest = self.log.producers().last();
+        oldest.map(|(_, known)| known.clone()).unwrap_or_default()
+    }
+
     /// The leader epoch of the log start offset. In an empty log that is the current one.
     #[must_use]
     pub fn log_start_epoch(&self) -> LeaderEpoch {

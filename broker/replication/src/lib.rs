@@ -2,6 +2,7 @@
 //! a [`leader`] or a [`follower`]. Pure: `broker-replica` runs it, and the model checks this code.
 
 pub mod alarm;
+pub mod assignment;
 pub mod cluster;
 pub mod core;
 mod effect;

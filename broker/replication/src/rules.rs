@@ -101,9 +101,13 @@ pub const RULES: [Rule; 12] = [
         id: "R10",
         statement: "A new epoch by itself cuts no log (KIP-101). A follower ignores answers of \
                     older epochs, and fetches from its end with its last epoch before it \
-                    appends.",
+                    appends. A new assignment epoch empties the log.",
         decided: ("follower.rs", "begin"),
-        switches: &[SeededBug::TruncateToHw, SeededBug::HwFromMetadata],
+        switches: &[
+            SeededBug::TruncateToHw,
+            SeededBug::HwFromMetadata,
+            SeededBug::ReusedLog,
+        ],
     },
     Rule {
         id: "R11",

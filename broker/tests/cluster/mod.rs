@@ -7,6 +7,7 @@ mod deletion;
 mod groups;
 mod mutual_tls;
 mod order;
+mod reassignment;
 mod settings;
 mod topics;
 mod transactions;

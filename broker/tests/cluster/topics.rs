@@ -89,7 +89,7 @@ fn a_recreated_topic_is_empty_and_the_old_one_leaves_every_disk() {
     wait_until("a full ISR", || client.isr("t", 0) == [1, 2, 3]);
     wait_until("the erasure", || (1..=3).all(|id| !on_disk(&nodes, id)));
     let mut reorder = samples::alter_partition_reassignments();
-    for (replicas, code) in [(&[3, 1][..], 39), (&[3, 1, 1], 39), (&[3, 1, 2], 0)] {
+    for (replicas, code) in [(&[3, 9][..], 39), (&[3, 1, 1], 39), (&[3, 1, 2], 0)] {
         reorder.topics[0].partitions[0].replicas = Some(ids(replicas));
         assert_eq!(
             client.round_trip(1, 1, &reorder).responses[0].partitions[0].error_code,

@@ -1,5 +1,6 @@
 //! The partition actor as a follower: it applies the leader's fetch responses to its log.
 
+use broker_base::seeded_bug::SeededBug;
 use broker_base::types::Offset;
 use broker_log::AppendError;
 use broker_replication::follower::{FetchAnswer, FollowStep, LeaderSaid};
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use tracing::{error, info, warn};
 
 use super::Actor;
+use crate::sequences::Producers;
 
 impl Actor {
     /// Applies a leader's fetch response to the log. Returns whether that succeeded.
@@ -47,7 +49,10 @@ impl Actor {
                 }
             }),
             FollowStep::Truncate(to) => self.truncate(to),
-            FollowStep::RestartAt(at) => self.restart_at(at),
+            FollowStep::RestartAt(at) => match answer.said {
+                LeaderSaid::OutOfRange { .. } => self.restart_at(at, records),
+                _ => self.restart_at(at, &[]),
+            },
         };
         if let Err(error) = done {
             warn!(partition = %self.tp, %error, "the leader's records are not taken over");
@@ -62,10 +67,21 @@ impl Actor {
         true
     }
 
-    fn restart_at(&mut self, at: Offset) -> Result<(), AppendError> {
+    /// Empties the log and starts it at `at`. Without the leader's `producers` as of there, this
+    /// replica would store the retry of a deleted batch again.
+    fn restart_at(&mut self, at: Offset, producers: &[u8]) -> Result<(), AppendError> {
         info!(partition = %self.tp, %at, "below the leader's log: starting anew");
-        self.log.restart_at(at)?;
-        self.reset_producers(at);
+        let forgets = self.bugs().has(SeededBug::NewReplicaForgetsProducers);
+        match Producers::inherit(producers, at).filter(|_| !forgets) {
+            Some(inherited) => {
+                self.log.restart_with(at, inherited)?;
+                self.rebuild_producers();
+            }
+            None => {
+                self.log.restart_at(at)?;
+                self.reset_producers(at);
+            }
+        }
         self.grew = true;
         Ok(())
     }
