@@ -1,9 +1,10 @@
 //! The model at any bound, and the cases of the KIPs:
 //! `cargo run --release -p broker --example model -- --bound large [--seconds 3600]`.
 //!
-//! Bounds: `small`, `three-records`, `delayed`, `medium`, `crashes`, `large`, or the name of a case
-//! (`kip-101` ..). Says how many states there are, and how long it took; exits with 1 when a
-//! property breaks. With `--seconds` it stops after that time and says that it has not seen all.
+//! Bounds: `small`, `three-records`, `delayed`, `medium`, `crashes`, `reassignments`, `large`, or
+//! the name of a case (`kip-101` ..). Says how many states there are, and how long it took; exits
+//! with 1 when a property breaks. With `--seconds` it stops after that time and says that it has
+//! not seen all.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -42,6 +43,13 @@ fn bounds(name: &str) -> Option<Bounds> {
             ..small
         },
         "crashes" => crashes,
+        "reassignments" => Bounds {
+            reassignments: 2,
+            epochs: 5,
+            changes: 6,
+            moves: 0,
+            ..crashes
+        },
         "large" => Bounds {
             records: 3,
             delayed: 1,
@@ -63,7 +71,8 @@ fn main() -> ExitCode {
     let name = value(&arguments, "--bound").unwrap_or("small");
     let Some(bounds) = bounds(name) else {
         eprintln!(
-            "{name} is no bound: small, three-records, delayed, medium, crashes, large, or kip-..."
+            "{name} is no bound: small, three-records, delayed, medium, crashes, reassignments, \
+             large, or kip-..."
         );
         return ExitCode::from(2);
     };

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_base::seeded_bug::BugSet;
-use broker_base::types::{BrokerEpoch, BrokerId, Endpoint, TopicId, TopicPartition};
+use broker_base::types::{
+    BrokerEpoch, BrokerId, Endpoint, PartitionEpoch, TopicId, TopicPartition,
+};
 use broker_controller::command::{AlterPartition, Applied, Command, LogClaim, Rejected};
 use broker_controller::image::{METADATA_VERSION, MIN_INSYNC_REPLICAS, PartitionImage};
 use broker_controller::state::MetadataState;
@@ -20,15 +22,31 @@ const TP: TopicPartition = TopicPartition {
     partition: 0,
 };
 
+/// What brokers learn of the partition from one metadata image.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Image {
+    pub meta: PartitionMeta,
+    /// Each broker's assignment epoch.
+    pub assignments: [Option<PartitionEpoch>; 3],
+}
+
+impl std::ops::Deref for Image {
+    type Target = PartitionMeta;
+
+    fn deref(&self) -> &PartitionMeta {
+        &self.meta
+    }
+}
+
 /// The metadata state. The log index counts only commands that changed something, so that equal
 /// states compare equal regardless of history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Controller(MetadataState);
 
 impl Controller {
-    /// Brokers 1 to 3 are live and hold one partition that 1 leads; `outside`, if any, has left
-    /// the ISR.
-    pub fn new(bugs: BugSet, outside: Option<BrokerId>) -> Self {
+    /// Brokers 1 to 3 are live, and the first `replication_factor` hold one partition that 1
+    /// leads; `outside`, if any, has left the ISR.
+    pub fn new(bugs: BugSet, replication_factor: i16, outside: Option<BrokerId>) -> Self {
         let mut controller = Self(MetadataState::default().with_bugs(bugs));
         for id in (1..=3).map(BrokerId) {
             controller.register(id, 0, LogClaim::Recovered);
@@ -42,7 +60,7 @@ impl Controller {
             name: "t".to_owned(),
             id: TP.topic,
             partitions: 1,
-            replication_factor: 3,
+            replication_factor,
             configs: BTreeMap::from([(MIN_INSYNC_REPLICAS.to_owned(), "2".to_owned())]),
         };
         controller.apply(create).expect("three brokers are live");
@@ -75,8 +93,13 @@ impl Controller {
     }
 
     /// The partition metadata that brokers receive.
-    pub fn image(&self) -> PartitionMeta {
-        PartitionMeta::of(&self.0.image(), TP).expect("it was created")
+    pub fn image(&self) -> Image {
+        let image = self.0.image();
+        let partition = image.partition(TP).expect("it was created");
+        Image {
+            meta: PartitionMeta::of(&image, TP).expect("it was created"),
+            assignments: [1, 2, 3].map(|id| partition.assignment_epoch(BrokerId(id))),
+        }
     }
 
     /// The electable replicas: the ISR and the ELR.
@@ -149,6 +172,16 @@ impl Controller {
                 partition.partition_epoch.0 += 1;
             });
         })
+    }
+
+    /// Starts or cancels a reassignment; `None` if that is refused.
+    pub fn reassign(&mut self, target: Option<&[i32]>) -> Option<()> {
+        let reassigned = self.apply(Command::Reassign {
+            partition: TP,
+            partition_epoch: self.image().partition_epoch,
+            target: target.map(|ids| ids.iter().copied().map(BrokerId).collect()),
+        });
+        reassigned.ok().map(drop)
     }
 
     /// Decides a leader's proposal (KIP-497).

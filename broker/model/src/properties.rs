@@ -55,6 +55,15 @@ fn expected<M: Model<State = State>>(bounds: &Bounds) -> Vec<Property<M>> {
             |_, state: &State| state.ghost.joined,
         ));
     }
+    if bounds.reassignments > 0 {
+        expected.push(Property::sometimes(
+            "an acknowledged record outlives the removal of its leader's log",
+            |_, state: &State| {
+                let mut records = state.ghost.acknowledged.values();
+                records.any(|record| record.epoch == 0) && state.replicas[0].assignment.is_none()
+            },
+        ));
+    }
     if bounds.crashes > 0 && bounds.durability == Durability::Replicated {
         expected.push(Property::sometimes("a tail is lost", |_, state: &State| {
             state.ghost.lost_a_tail

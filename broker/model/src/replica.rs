@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use broker_base::seeded_bug::BugSet;
-use broker_base::types::{BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
+use broker_base::types::{BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset, PartitionEpoch};
+use broker_replication::assignment::must_discard;
 use broker_replication::core::{ReplicaCore, Settings};
 use broker_replication::log_facts::{EpochEnd, LogFacts, end_offset_in};
 
@@ -74,6 +75,8 @@ pub fn index(offset: Offset) -> usize {
 pub struct Replica {
     pub core: ReplicaCore,
     pub log: ListLog,
+    /// The assignment epoch that is stored with the log.
+    pub assignment: Option<PartitionEpoch>,
     /// How many of the controller's images it has adopted.
     pub images: usize,
 }
@@ -97,7 +100,20 @@ impl Replica {
         Self {
             core: ReplicaCore::new(settings, Offset(0), &log),
             log,
+            assignment: Some(PartitionEpoch(0)),
             images: 0,
         }
+    }
+
+    /// Starts over if the broker's assignment has changed. Returns whether it has.
+    pub fn assign(&mut self, assigned: Option<PartitionEpoch>) -> bool {
+        let stored = std::mem::replace(&mut self.assignment, assigned);
+        if must_discard(stored, assigned, self.core.settings().bugs) {
+            self.log = ListLog::default();
+        }
+        if stored != assigned {
+            self.core = ReplicaCore::new(self.core.settings().clone(), Offset(0), &self.log);
+        }
+        stored != assigned
     }
 }

@@ -1,12 +1,11 @@
 //! A state of the whole cluster, the actions that change it, and their bounds.
 
 use broker_base::types::{BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
-use broker_replication::cluster::PartitionMeta;
 use broker_replication::follower::FetchAnswer;
 use broker_replication::isr::{AlterReply, Proposal};
 use broker_replication::leader::FollowerFetch;
 
-use crate::controller::Controller;
+use crate::controller::{Controller, Image};
 use crate::ghost::Ghost;
 use crate::replica::{Record, Replica};
 use crate::shared::Shared;
@@ -33,6 +32,8 @@ pub struct Bounds {
     pub failovers: u8,
     /// Leader changes without an ISR change.
     pub moves: u8,
+    /// Reassignments and cancellations. With any, the third broker begins without a replica.
+    pub reassignments: u8,
     /// The third broker begins outside of the ISR.
     pub third_outside: bool,
     /// Brokers learn of a metadata change at any later time, instead of at once.
@@ -54,10 +55,20 @@ impl Bounds {
         crashes: 0,
         failovers: 0,
         moves: 9,
+        reassignments: 0,
         third_outside: false,
         late_images: true,
         acks_one: false,
         durability: Durability::Fsync,
+    };
+
+    /// One reassignment from start to end, which takes two leader epochs and three changes.
+    pub const REASSIGNMENT: Bounds = Bounds {
+        epochs: 3,
+        changes: 3,
+        moves: 0,
+        reassignments: 1,
+        ..Self::SMALL
     };
 }
 
@@ -99,7 +110,7 @@ pub struct State {
     pub replicas: [Shared<Replica>; 3],
     pub controller: Shared<Controller>,
     /// Every image that the controller has committed.
-    pub images: Vec<Shared<PartitionMeta>>,
+    pub images: Vec<Shared<Image>>,
     pub network: Vec<Message>,
     pub waiters: Vec<Waiter>,
     pub sent: u8,
@@ -109,6 +120,7 @@ pub struct State {
     pub crashed: u8,
     pub failed_over: u8,
     pub moved: u8,
+    pub reassigned: u8,
     pub ghost: Shared<Ghost>,
 }
 
@@ -128,6 +140,8 @@ pub enum Action {
     Fence(BrokerId),
     Unfence(BrokerId),
     MoveLeader(BrokerId),
+    /// Starts a reassignment to these brokers, or cancels one.
+    Reassign(Option<&'static [i32]>),
     /// The process crashes and restarts with this many records.
     Crash(BrokerId, usize),
     /// Another broker becomes the controller. Pending proposals get an unknown outcome, and may

@@ -25,6 +25,16 @@ use crate::state::{Action, Message, State, Waiter, slot};
 const NOW: Duration = Duration::ZERO;
 const LATER: Duration = Duration::from_secs(1);
 
+/// Reassignments from brokers 1 and 2: move the follower, move the leader, go back, add a replica,
+/// and cancel.
+const TARGETS: [Option<&[i32]>; 5] = [
+    Some(&[1, 3]),
+    Some(&[3, 2]),
+    Some(&[1, 2]),
+    Some(&[1, 2, 3]),
+    None,
+];
+
 pub struct System {
     bounds: Bounds,
     bugs: BugSet,
@@ -164,6 +174,9 @@ impl System {
         let replica = &mut *state.replicas[slot(id)];
         let image = state.images[replica.images].clone();
         replica.images += 1;
+        if replica.assign(image.assignments[slot(id)]) {
+            state.waiters.retain(|waiter| waiter.at != id);
+        }
         let effects = replica.core.adopt(&image, &replica.log, NOW);
         Self::settle(state, id, effects);
     }
@@ -358,7 +371,7 @@ impl System {
     fn crash(&self, state: &mut State, id: BrokerId, keep: usize) -> Option<()> {
         state.crashed += 1;
         let replica = &state.replicas[slot(id)];
-        let mut log = replica.log.clone();
+        let (mut log, assignment) = (replica.log.clone(), replica.assignment);
         if keep < log.0.len() {
             (state.ghost.lost_a_tail, state.ghost.incomplete) = (true, Some(id));
         }
@@ -377,6 +390,7 @@ impl System {
         self.commit(state)?;
         let disk = (log, self.bounds.durability);
         let mut replica = Replica::new((id, epoch), disk, self.bugs);
+        replica.assignment = assignment;
         replica.images = images.min(state.images.len() - 1);
         state.replicas[slot(id)] = replica.into();
         Some(())
@@ -494,6 +508,11 @@ impl System {
                 state.controller.move_leader(self.bugs, *id)?;
                 self.commit(state)
             }
+            Action::Reassign(target) => {
+                state.reassigned += 1;
+                state.controller.reassign(*target)?;
+                self.commit(state)
+            }
             Action::Crash(id, keep) => self.crash(state, *id, *keep),
             Action::Failover => {
                 state.failed_over += 1;
@@ -516,7 +535,8 @@ impl Model for System {
 
     fn init_states(&self) -> Vec<State> {
         let outside = self.bounds.third_outside.then_some(BrokerId(3));
-        let controller = Controller::new(self.bugs, outside);
+        let factor = if self.bounds.reassignments > 0 { 2 } else { 3 };
+        let controller = Controller::new(self.bugs, factor, outside);
         let disk = || (ListLog::default(), self.bounds.durability);
         let start = |id| Replica::new((id, controller.epoch(id)), disk(), self.bugs);
         let replicas = [1, 2, 3].map(|id| start(BrokerId(id)).into());
@@ -533,6 +553,7 @@ impl Model for System {
             crashed: 0,
             failed_over: 0,
             moved: 0,
+            reassigned: 0,
             ghost: Ghost::default().into(),
         };
         for id in &self.brokers {
@@ -585,6 +606,9 @@ impl Model for System {
             if state.fenced < self.bounds.fences {
                 actions.push(Action::Fence(*id));
             }
+        }
+        if state.reassigned < self.bounds.reassignments {
+            actions.extend(TARGETS.map(Action::Reassign));
         }
         if state.failed_over < self.bounds.failovers {
             actions.push(Action::Failover);

@@ -4,6 +4,7 @@ mod groups;
 mod transactions;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
+use broker_base::types::Durability;
 use broker_model::system::{Bounds, System};
 use broker_model::{kips, properties};
 use stateright::{Checker, HasDiscoveries, Model};
@@ -238,4 +239,42 @@ fn m56_rollback_on_unknown_is_found() {
             ..Bounds::SMALL
         },
     );
+}
+
+#[test]
+fn a_reassignment_breaks_no_invariant() {
+    exhaust(Bounds::REASSIGNMENT);
+}
+
+#[test]
+fn a_reassignment_that_is_cancelled_replaced_or_reversed_breaks_no_invariant() {
+    exhaust(Bounds {
+        reassignments: 2,
+        epochs: 5,
+        changes: 6,
+        late_images: false,
+        ..Bounds::REASSIGNMENT
+    });
+}
+
+#[test]
+fn a_power_loss_during_a_reassignment_breaks_no_invariant() {
+    exhaust(Bounds {
+        crashes: 1,
+        epochs: 4,
+        changes: 4,
+        late_images: false,
+        durability: Durability::Replicated,
+        ..Bounds::REASSIGNMENT
+    });
+}
+
+#[test]
+fn m76_move_completes_early_is_found() {
+    finds(SeededBug::MoveCompletesEarly, Bounds::REASSIGNMENT);
+}
+
+#[test]
+fn m77_removed_replica_stays_eligible_is_found() {
+    finds(SeededBug::RemovedReplicaStaysEligible, Bounds::REASSIGNMENT);
 }

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_base::seeded_bug::BugSet;
-use broker_base::types::{Acks, BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
+use broker_base::types::{
+    Acks, BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset, PartitionEpoch,
+};
 use broker_controller::command::LogClaim;
+use broker_replication::assignment::must_discard;
 use broker_replication::core::{Effect, ReplicaCore, Settings};
 use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderResponse};
 use broker_replication::isr::{AlterReply, Proposal};
@@ -25,6 +28,8 @@ pub struct Node {
     /// `None` while the process is down.
     pub core: Option<ReplicaCore>,
     pub log: Log,
+    /// The assignment epoch that is stored with the log.
+    assignment: Option<PartitionEpoch>,
     pub broker_epoch: BrokerEpoch,
     /// How many of the controller's images it has received.
     adopted: usize,
@@ -64,6 +69,8 @@ pub struct Cluster {
     pub network: Vec<Sent>,
     pub oracle: Option<Oracle>,
     pub acknowledged_count: usize,
+    /// How many logs with records were discarded after a reassignment.
+    pub discarded: usize,
     /// A follower that stops fetching but keeps sending heartbeats.
     pub silent: Option<BrokerId>,
     waiters: Vec<Waiter>,
@@ -80,6 +87,7 @@ impl Cluster {
             let node = Node {
                 core: None,
                 log: Log::new(durability),
+                assignment: Some(PartitionEpoch(0)),
                 broker_epoch: controller.epoch(id),
                 adopted: 0,
                 has_lost: false,
@@ -94,6 +102,7 @@ impl Cluster {
             network: Vec::new(),
             oracle: Some(Oracle::default()),
             acknowledged_count: 0,
+            discarded: 0,
             silent: None,
             waiters: Vec::new(),
             values: 0,
@@ -211,7 +220,17 @@ impl Cluster {
         let node = self.nodes.get_mut(&id).expect("1 to 3");
         let at = if newest { last } else { node.adopted.min(last) };
         node.adopted = at + 1;
-        let image = self.controller.images[at].clone();
+        let (image, partition) = self.controller.images[at].clone();
+        let assigned = partition.assignment_epoch(id);
+        let stored = std::mem::replace(&mut node.assignment, assigned);
+        if must_discard(stored, assigned, self.bugs) {
+            self.discarded += usize::from(!node.log.records.is_empty());
+            (node.log, node.checkpoint) = (Log::new(self.durability), Offset(0));
+        }
+        if stored != assigned {
+            self.waiters.retain(|waiter| waiter.at != id);
+            self.boot(id);
+        }
         self.feed(id, |core, log, now| core.adopt(&image, log, now));
     }
 

@@ -21,7 +21,7 @@ pub struct Controller {
     index: u64,
     incarnations: u128,
     /// The partition after each command.
-    pub images: Vec<Arc<PartitionMeta>>,
+    pub images: Vec<(Arc<PartitionMeta>, Arc<PartitionImage>)>,
 }
 
 impl Controller {
@@ -75,8 +75,9 @@ impl Controller {
     fn apply(&mut self, command: Command) -> Result<Applied, Rejected> {
         self.index += 1;
         let decision = self.state.apply(self.index, command);
-        let image = PartitionMeta::of(&self.state.image(), TP);
-        self.images.extend(image.map(Arc::new));
+        if let Some(meta) = PartitionMeta::of(&self.state.image(), TP) {
+            self.images.push((Arc::new(meta), self.partition()));
+        }
         decision
     }
 
@@ -150,6 +151,17 @@ impl Controller {
         ] {
             self.apply(command).expect("of the current state");
         }
+    }
+
+    /// Starts a reassignment, or tries to cancel one.
+    pub fn reassign(&mut self, target: Option<Vec<BrokerId>>) {
+        let is_cancellation = target.is_none();
+        let decision = self.apply(Command::Reassign {
+            partition: TP,
+            partition_epoch: self.partition().partition_epoch,
+            target,
+        });
+        assert!(decision.is_ok() || is_cancellation, "{decision:?}");
     }
 
     /// Applies a proposal, and returns the response for the leader.

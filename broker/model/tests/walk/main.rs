@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use broker_base::invariants::{Invariant, tripped};
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_base::types::{Acks, Durability};
+use broker_base::types::{Acks, BrokerId, Durability};
 use cluster::{Cluster, LAG_MAX};
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -29,6 +29,7 @@ struct Walked {
     acknowledged: usize,
     epochs: i32,
     crashes: usize,
+    discarded: usize,
 }
 
 /// Operations that run in addition to faults.
@@ -39,6 +40,8 @@ enum Besides {
     Deletions,
     /// Preferred leaders are elected, and `min.insync.replicas` is altered.
     Administration,
+    /// Replicas are moved, added and removed. All of the above happens too.
+    Reassignments,
 }
 
 /// Takes one step, and returns whether it was a crash.
@@ -112,18 +115,26 @@ fn walk_and(besides: Besides, seed: u64, durability: Durability, bugs: BugSet) -
     let mut crashes = 0;
     tripped();
     let mut sound = true;
+    let is_administered = matches!(besides, Besides::Administration | Besides::Reassignments);
     for _ in 0..STEPS {
         crashes += usize::from(step(&mut cluster, &mut rng));
-        if besides == Besides::Deletions && rng.random_bool(0.04) {
+        if matches!(besides, Besides::Deletions | Besides::Reassignments) && rng.random_bool(0.04) {
             let leaders: Vec<_> = cluster.ids(true);
             let mut leaders = leaders.into_iter().filter(|id| cluster.leads(*id));
             if let Some(id) = leaders.next() {
                 cluster.delete(id, &mut rng);
             }
         }
-        if besides == Besides::Administration {
-            // A single unsynced copy does not survive a power loss.
-            let least = 1 + usize::from(durability == Durability::Replicated);
+        // A single unsynced copy does not survive a power loss.
+        let least = 1 + usize::from(durability == Durability::Replicated);
+        if besides == Besides::Reassignments && rng.random_bool(0.03) {
+            let mut target = Vec::from_iter((1..=3).map(BrokerId));
+            target.shuffle(&mut rng);
+            target.truncate(rng.random_range(least..=3));
+            let cancels = rng.random_bool(0.25);
+            cluster.controller.reassign((!cancels).then_some(target));
+        }
+        if is_administered {
             match rng.random_range(0..100) {
                 0 => cluster.controller.prefer_next(),
                 1..4 => cluster.controller.set_min_isr(rng.random_range(least..=3)),
@@ -135,7 +146,11 @@ fn walk_and(besides: Besides, seed: u64, durability: Durability, bugs: BugSet) -
             break;
         }
     }
-    if besides == Besides::Administration {
+    if besides == Besides::Reassignments {
+        let all = (1..=3).map(BrokerId).collect();
+        cluster.controller.reassign(Some(all));
+    }
+    if is_administered {
         // The final checks expect writes to continue with one of three brokers down.
         cluster.controller.set_min_isr(2);
     }
@@ -148,6 +163,7 @@ fn walk_and(besides: Besides, seed: u64, durability: Durability, bugs: BugSet) -
         acknowledged: cluster.acknowledged_count,
         epochs: cluster.controller.partition().leader_epoch.get(),
         crashes,
+        discarded: cluster.discarded,
     }
 }
 
@@ -205,10 +221,15 @@ fn a_clean_cluster_that_deletes_records_breaks_no_invariant() {
 
 /// Returns how many walks it takes to detect `bug`. Prints the violation and the tripped
 /// assertions.
-fn walks_until_found(bug: SeededBug, durability: Durability, within: u64) -> Option<u64> {
+fn walks_until_found(
+    besides: Besides,
+    bug: SeededBug,
+    durability: Durability,
+    within: u64,
+) -> Option<u64> {
     let mut all = BTreeSet::new();
     for seed in 0..within {
-        let walked = walk(seed, durability, BugSet::NONE.with(bug));
+        let walked = walk_and(besides, seed, durability, BugSet::NONE.with(bug));
         all.extend(walked.tripped);
         if let Some(broken) = walked.broken {
             let (id, name) = (bug.id(), bug.name());
@@ -253,11 +274,26 @@ const FOUND: &[(SeededBug, Durability, u64)] = &[
     (SeededBug::IsrNeverShrinks, Durability::Fsync, 400),
 ];
 
+/// The same for the bugs that need reassignments.
+const FOUND_IN_REASSIGNMENTS: &[(SeededBug, Durability, u64)] = &[
+    (SeededBug::MoveCompletesEarly, Durability::Fsync, 400),
+    (
+        SeededBug::RemovedReplicaStaysEligible,
+        Durability::Fsync,
+        400,
+    ),
+    (SeededBug::MoveIgnoresMinIsr, Durability::Replicated, 4000),
+];
+
 #[test]
 fn seeded_bugs_are_found() {
     let mut escaped = Vec::new();
-    for (bug, durability, within) in FOUND {
-        if walks_until_found(*bug, *durability, *within).is_none() {
+    let plain = FOUND.iter().map(|bug| (Besides::Nothing, bug));
+    let moving = FOUND_IN_REASSIGNMENTS
+        .iter()
+        .map(|bug| (Besides::Reassignments, bug));
+    for (besides, (bug, durability, within)) in plain.chain(moving) {
+        if walks_until_found(besides, *bug, *durability, *within).is_none() {
             escaped.push(bug.name());
         }
     }
@@ -310,4 +346,19 @@ fn nothing_is_lost_while_leaders_are_preferred_and_the_minimum_is_altered() {
         }
     }
     assert!(acknowledged > 2000, "{acknowledged}");
+}
+
+#[test]
+fn nothing_is_lost_while_replicas_are_reassigned() {
+    let (mut acknowledged, mut discarded) = (0, 0);
+    for seed in 0..1000 {
+        for durability in [Durability::Fsync, Durability::Replicated] {
+            let walked = walk_and(Besides::Reassignments, seed, durability, BugSet::NONE);
+            assert_eq!(walked.broken, None, "seed {seed}, {durability:?}");
+            acknowledged += walked.acknowledged;
+            discarded += walked.discarded;
+        }
+    }
+    println!("{acknowledged} acknowledged, {discarded} logs discarded");
+    assert!(acknowledged > 2000 && discarded > 500);
 }

@@ -183,7 +183,8 @@ fn one_leader(cluster: &Cluster) -> bool {
 }
 
 fn all_in_sync(cluster: &Cluster) -> bool {
-    cluster.controller.partition().isr.len() == cluster.nodes.len()
+    let partition = cluster.controller.partition();
+    partition.isr.len() == cluster.nodes.len() && partition.reassignment.is_none()
 }
 
 fn acks_all_succeeds(cluster: &mut Cluster) -> bool {
