@@ -13,6 +13,8 @@ use crate::{Facts, Plan, Step};
 
 /// Some writes are acknowledged before the first fault.
 const LEAD_IN_MS: u64 = 700;
+/// The most request faults of one plan.
+const REQUEST_FAULTS: usize = 8;
 
 pub(super) fn draw(
     mut plan: Plan,
@@ -35,8 +37,7 @@ pub(super) fn draw(
         plan.push_chain(plan.end_ms().max(LEAD_IN_MS) + 100, chain, steps);
         chains.next_chain();
     };
-    // A real chain takes many seconds, and the next plan has other settings too.
-    let rounds = if capabilities.is_simulated { 4 } else { 1 };
+    let rounds = if capabilities.is_simulated { 4 } else { 2 };
     match theme {
         Theme::Calm => {}
         Theme::Replication => {
@@ -52,13 +53,8 @@ pub(super) fn draw(
             }
         }
         Theme::Requests => {
-            // Real clients take longer to reconnect, so fewer faults last longer.
-            let (most, scale) = if capabilities.is_simulated {
-                (8, 1)
-            } else {
-                (5, 2)
-            };
-            let steps = request_faults(&mut chains, most, scale);
+            // Real clients take longer to reconnect, and a real run longer to start and to end.
+            let steps = request_faults(&mut chains, if capabilities.is_simulated { 1 } else { 3 });
             push(&mut plan, &mut chains, steps.clone());
             if capabilities.is_simulated || chains.rng.percent(20) {
                 // A retry that meets a new leader is the harder case.
@@ -139,7 +135,7 @@ fn alone(plan: &mut Plan, chains: &mut Chains<'_>, kind: FaultKind, speed: Speed
 
 /// Overlapping faults of a few kinds. Requests that change something come first, since only those
 /// can do damage when they are lost, late or repeated.
-fn request_faults(chains: &mut Chains<'_>, most: usize, scale: u64) -> Vec<Step> {
+fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
     let mut kinds = chains.offered.clone();
     kinds.retain(|kind| kind.is_of_the_wire() && kind.can_affect(Request::Produce));
     let kinds = chains.rng.some(&kinds, 3..=4);
@@ -163,7 +159,7 @@ fn request_faults(chains: &mut Chains<'_>, most: usize, scale: u64) -> Vec<Step>
         }
     }
     writes.shuffle(&mut chains.rng.0);
-    writes.truncate(most - 1);
+    writes.truncate(REQUEST_FAULTS - 1);
     writes.extend(chains.rng.some(&reads, 1..=2));
     writes.shuffle(&mut chains.rng.0);
     let step = |action| {

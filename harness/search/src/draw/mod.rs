@@ -118,7 +118,7 @@ pub fn draw_trial(
     let mut theme = of_run.get(0).weighted(&themes);
     if cluster.kinds.contains(&FaultKind::Reassign) {
         // The fewer kinds the user has named, the more often each is wanted.
-        let share = REASSIGNMENT_PERCENT.max(100 / cluster.kinds.len() as u32);
+        let share = (200 / cluster.kinds.len() as u32).clamp(REASSIGNMENT_PERCENT, 100);
         if of_run.get(REASSIGNMENT_STREAM).percent(share) {
             theme = Theme::Reassignment;
         }
