@@ -1,34 +1,26 @@
 //! Replicas move between brokers with their records, producers, transactions and coordinators.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 use broker::chaos::seeded_bug::{BugSet, SeededBug};
 use broker::log::dump::{Found, scan_log};
 use broker::meta::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use broker::types::Durability;
 use kafka_protocol::ResponseError::*;
-use kafka_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
 use kafka_protocol::messages::*;
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore, SeedableRng};
 
+use crate::support::admin::reassignment;
 use crate::support::client::Client;
 use crate::support::nodes::Nodes;
 use crate::support::producer::{GROUP, Outcome, Producer, Protocol, TRANSACTION, outcome};
 use crate::support::records::{batch, idempotent, keyed_batch, numbered};
-use crate::support::requests::topic_name;
 use crate::support::wait::wait_until;
 
 const TOPIC: &str = "t";
-
-fn request(topic: &str, index: i32, to: Option<&[i32]>) -> AlterPartitionReassignmentsRequest {
-    let partition = ReassignablePartition::default()
-        .with_partition_index(index)
-        .with_replicas(to.map(|ids| ids.iter().copied().map(BrokerId).collect()));
-    let topic = ReassignableTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(vec![partition]);
-    AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])
-}
 
 /// Asks broker 1, which these tests never kill.
 fn send(
@@ -42,7 +34,7 @@ fn send(
 }
 
 fn reassign(client: &mut Client, to: Option<&[i32]>) -> Outcome {
-    send(client, 0, &request(TOPIC, 0, to))
+    send(client, 0, &reassignment(TOPIC, 0, to))
 }
 
 fn plain(ids: &[BrokerId]) -> Vec<i32> {
@@ -67,7 +59,7 @@ fn replicas(client: &mut Client) -> Vec<i32> {
 fn move_topic(client: &mut Client, topic: &str, to: &[i32]) {
     wait_until("the topic", || client.describe(1, topic).error_code == 0);
     for partition in client.describe(1, topic).partitions {
-        let request = request(topic, partition.partition_index, Some(to));
+        let request = reassignment(topic, partition.partition_index, Some(to));
         assert_eq!(send(client, 0, &request), Ok(()));
     }
     wait_until("the move", || ongoing(client).is_empty());
@@ -100,10 +92,10 @@ fn a_move_is_listed_until_it_is_cancelled_or_its_new_replica_has_every_record() 
         );
     }
     for (topic, index) in [("none", 0), (TOPIC, 1)] {
-        let unknown = request(topic, index, Some(&[1]));
+        let unknown = reassignment(topic, index, Some(&[1]));
         assert_eq!(send(&mut client, 0, &unknown), Err(UnknownTopicOrPartition));
     }
-    let fixed = request(TOPIC, 0, Some(&[1])).with_allow_replication_factor_change(false);
+    let fixed = reassignment(TOPIC, 0, Some(&[1])).with_allow_replication_factor_change(false);
     assert_eq!(send(&mut client, 1, &fixed), Err(InvalidReplicationFactor));
     assert_eq!(reassign(&mut client, None), Err(NoReassignmentInProgress));
 
@@ -235,4 +227,65 @@ fn an_open_transaction_moves_with_its_partition_and_both_coordinators() {
     }
     assert_eq!(client.read_committed(TOPIC, 0), ["a", "b", "c"]);
     nodes.stop();
+}
+
+/// Starts, replaces or cancels a move, restarts a broker, or deletes records.
+fn disturb(nodes: &mut Nodes, client: &mut Client, rng: &mut ChaCha8Rng, acknowledged: i32) {
+    const TARGETS: [&[i32]; 7] = [&[1], &[2], &[3], &[1, 2], &[2, 3], &[3, 1], &[1, 2, 3]];
+    let mut below = |limit: usize| rng.next_u32() as usize % limit;
+    // Any of these may be refused, or time out.
+    let _ = reassign(client, Some(TARGETS[below(TARGETS.len())]));
+    match below(6) {
+        0 => drop(reassign(client, None)),
+        1 => drop(client.delete_records(TOPIC, 0, i64::from(acknowledged / 2))),
+        2 => {
+            let id = [1, 2, 3][below(3)];
+            nodes.kill(id);
+            nodes.restart(id);
+        }
+        3 => wait_until("the move", || ongoing(client).is_empty()),
+        _ => {}
+    }
+}
+
+#[test]
+fn a_producer_gets_consecutive_offsets_while_replicas_move_and_brokers_die() {
+    for (seed, durability) in [(1, Durability::Fsync), (2, Durability::Replicated)] {
+        let mut nodes = Nodes::start_with(3, move |config| config.durability = durability);
+        let (mut client, mut writer) = (nodes.client(), nodes.client());
+        client.create_topic(TOPIC, 1, 2);
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let (next, is_over) = (
+            Arc::new(AtomicI32::new(0)),
+            Arc::new(AtomicBool::new(false)),
+        );
+        let (written, stops) = (Arc::clone(&next), Arc::clone(&is_over));
+        let load = std::thread::spawn(move || {
+            while !stops.load(Ordering::Relaxed) {
+                let sequence = written.load(Ordering::Relaxed);
+                let records = idempotent(&batch(&[sequence.to_string()]), sequence);
+                assert_eq!(writer.produce(TOPIC, 0, -1, records), i64::from(sequence));
+                written.store(sequence + 1, Ordering::Relaxed);
+            }
+        });
+        for _ in 0..25 {
+            let before = next.load(Ordering::Relaxed);
+            disturb(&mut nodes, &mut client, &mut rng, before);
+            wait_until("a write", || {
+                next.load(Ordering::Relaxed) > before || load.is_finished()
+            });
+        }
+        is_over.store(true, Ordering::Relaxed);
+        load.join().expect("no offset is skipped or given twice");
+        move_topic(&mut client, TOPIC, &[1, 2, 3]);
+        let end = i64::from(next.load(Ordering::Relaxed));
+        let expected = Vec::from_iter((end / 2..end).map(|at| (at, at.to_string())));
+        for id in [2, 3, 1] {
+            move_topic(&mut client, TOPIC, &[id]);
+            wait_until("every record", || {
+                client.read_from(TOPIC, 0, end / 2) == expected
+            });
+        }
+        nodes.stop();
+    }
 }

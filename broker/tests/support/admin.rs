@@ -13,6 +13,22 @@ pub type Resource<'a> = (i8, &'a str);
 pub const TOPIC: i8 = 2;
 pub const SET: i8 = 0;
 
+/// Moves one partition, or cancels its move.
+pub fn reassignment(
+    topic: &str,
+    index: i32,
+    to: Option<&[i32]>,
+) -> AlterPartitionReassignmentsRequest {
+    use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+    let partition = ReassignablePartition::default()
+        .with_partition_index(index)
+        .with_replicas(to.map(|ids| ids.iter().copied().map(BrokerId).collect()));
+    let topic = ReassignableTopic::default()
+        .with_name(topic_name(topic))
+        .with_partitions(vec![partition]);
+    AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])
+}
+
 impl Client {
     /// Retries the request on broker `id` until it responds.
     pub fn round_trip<R: Request>(&mut self, id: i32, version: i16, request: &R) -> R::Response {

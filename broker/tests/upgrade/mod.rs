@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::thread::JoinHandle;
 
-use crate::support::admin::{SET, TOPIC};
+use crate::support::admin::{SET, TOPIC, reassignment};
 use crate::support::client::Client;
 use crate::support::processes::Cluster;
 use crate::support::records::{batch, idempotent, numbered};
@@ -150,10 +150,20 @@ fn a_rolling_upgrade_from_format_5_loses_nothing_without_fsync() {
     );
     let mut cluster = Cluster::start_with(&old, &["--durability=replicated"]);
     let load = Load::start(&cluster);
-    for (id, binary) in [(1, new), (2, new), (2, &old), (3, new), (2, new)] {
+    let mut client = cluster.client();
+    let move_replicas = |client: &mut Client| {
+        let response = client.round_trip(1, 0, &reassignment("load", 0, Some(&[2, 3])));
+        response.responses[0].partitions[0].error_code
+    };
+    for (id, binary) in [(1, new), (2, new), (2, &old), (3, new)] {
         cluster.replace_and_rejoin(id, binary);
         load.goes_on();
     }
-    load.stop_and_check(&mut cluster.client());
+    assert_eq!(move_replicas(&mut client), UNSUPPORTED_VERSION);
+    cluster.replace_and_rejoin(2, new);
+    wait_until("format 7", || move_replicas(&mut client) == 0);
+    wait_until("the move", || client.isr("load", 0) == [2, 3]);
+    load.goes_on();
+    load.stop_and_check(&mut client);
     cluster.expect_refusal(3, &old);
 }
