@@ -323,8 +323,8 @@ pub fn supersede(old: &PartitionImage) -> PartitionImage {
     }
 }
 
-/// Performs every ISR change among the same replicas. `isr` is the new ISR, and `lost` a replica whose log may lack
-/// acknowledged records.
+/// Performs every ISR change among the same replicas. `isr` is the new ISR, and `lost` a replica
+/// whose log may lack acknowledged records.
 #[must_use]
 fn change(
     old: &PartitionImage,
