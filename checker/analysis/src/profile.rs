@@ -218,6 +218,8 @@ pub struct AppliedProfile {
     /// The events between which the only copy of a record may have been lost.
     copy_lost: Vec<(u32, u32)>,
     has_one_replica: bool,
+    /// By key, the event from which its only replica may have had a successor.
+    first_move: Vec<Option<u32>>,
     compacts: bool,
 }
 
@@ -292,7 +294,13 @@ impl AppliedProfile {
             } else {
                 crashes(history)
             },
-            has_one_replica: history.has_one_replica(),
+            has_one_replica: history.replication_factor() == Some(1),
+            first_move: match history.first_move(None) {
+                Some(_) => {
+                    Vec::from_iter(history.keys().iter().map(|it| history.first_move(Some(it))))
+                }
+                None => Vec::new(),
+            },
             compacts: history.compacts() && !history.has_record_keys(),
         })
     }
@@ -359,7 +367,9 @@ impl Judge for AppliedProfile {
             ProfileId::OneCopy if !crashed => &PROFILES[ProfileId::Safe as usize],
             _ => self.profile,
         };
-        let changed = changed && (crashed || !self.has_one_replica);
+        let moved_at = about.and_then(|it| *self.first_move.get(it.key.at())?);
+        let was_moved = moved_at.is_some_and(|at| at <= missed);
+        let changed = changed && (crashed || was_moved || !self.has_one_replica);
         match profile.clause(kind).allowed {
             Allowed::Never => false,
             Allowed::Always => true,

@@ -373,11 +373,24 @@ impl History {
         self.config.get("replication-factor")?.as_u64()
     }
 
-    /// Whether each partition had one replica throughout. While it moves, it has two.
+    /// The event from which a replica of a partition, or of any, may have been moved. Meanwhile even
+    /// a partition with replication factor 1 has two replicas.
     #[must_use]
-    pub fn has_one_replica(&self) -> bool {
-        let moves = |it: &NemesisStep| ["reassign", "add-broker"].contains(&it.fault.as_str());
-        self.replication_factor() == Some(1) && !self.nemesis.iter().any(moves)
+    pub fn first_move(&self, key: Option<KeyId>) -> Option<u32> {
+        let was_refused = |step: &NemesisStep| {
+            let mut steps = self.nemesis.iter().filter(|it| it.id == step.id);
+            steps.any(|it| {
+                it.step == FaultStage::Verified && it.value["measured"]["finished"].is_null()
+            })
+        };
+        let moves = |step: &&NemesisStep| match step.fault.as_str() {
+            "reassign" => {
+                let is_its = key.is_none_or(|it| step.value["partition"] == self.keys().name(it));
+                is_its && step.step == FaultStage::Asked && !was_refused(step)
+            }
+            fault => fault == "add-broker",
+        };
+        Some(self.nemesis.iter().find(moves)?.at.seq)
     }
 
     /// Whether records may be gone without being lost: the run deletes them, compacts them without

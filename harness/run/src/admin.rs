@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_kafka::kafka::{Brokers, RequestError, is_permanent, newest};
+use harness_kafka::kafka::{Brokers, PartitionView, RequestError, is_permanent};
 use harness_workload::traffic::{Clients, reread};
 use nemesis_core::{Admin, AdminError, NodeId, PartitionState};
 use serde_json::Value as Json;
@@ -20,17 +20,24 @@ pub(crate) struct TopicAdmin {
     clients: Clients,
     replication_factor: usize,
     min_in_sync: usize,
+    recovery_limit: Duration,
 }
 
 impl TopicAdmin {
     /// `settings` are those that the cluster reports.
-    pub fn new(brokers: Arc<Brokers>, clients: Clients, settings: &Json) -> Self {
+    pub fn new(
+        brokers: Arc<Brokers>,
+        clients: Clients,
+        settings: &Json,
+        recovery_limit: Duration,
+    ) -> Self {
         let number = |name: &str| settings[name].as_u64().map(|it| it as usize);
         let replication_factor = number("replication-factor").unwrap_or(1);
         Self {
             brokers,
             clients,
             replication_factor,
+            recovery_limit,
             // Below an unknown minimum, writes would be refused through no fault of the brokers.
             min_in_sync: number("min-isr").unwrap_or(replication_factor),
         }
@@ -54,6 +61,10 @@ impl Admin for TopicAdmin {
         self.min_in_sync
     }
 
+    fn recovery_limit(&self) -> Duration {
+        self.recovery_limit
+    }
+
     async fn brokers(&self) -> Vec<NodeId> {
         let views = self.brokers.views(None, METADATA_WITHIN).await;
         let listed = views.values().flat_map(|it| &it.brokers);
@@ -63,7 +74,15 @@ impl Admin for TopicAdmin {
     async fn state(&self, partition: u32) -> Option<PartitionState> {
         let topic = Some(&*self.clients.topic);
         let views = self.brokers.views(topic, METADATA_WITHIN).await;
-        Some(state_of(newest(&views).remove(&partition.cast_signed())?))
+        let all = Vec::from_iter(
+            views
+                .values()
+                .filter_map(|it| it.partitions.get(&partition.cast_signed())),
+        );
+        // Not every change begins an epoch, and a broker that is cut off hears of none.
+        let votes = |view: &PartitionView| all.iter().filter(|it| **it == view).count();
+        let newest = all.iter().max_by_key(|it| (it.epoch, votes(it)))?;
+        Some(state_of((*newest).clone()))
     }
 
     async fn is_reassigning(&self, partition: u32) -> Option<bool> {
@@ -95,10 +114,19 @@ impl Admin for TopicAdmin {
     }
 
     async fn read(&self, partition: u32) -> u32 {
-        let acknowledged = self.clients.acknowledged_to();
-        let end = acknowledged.get(partition as usize).copied().unwrap_or(0);
-        reread::count(&self.clients, partition.cast_signed(), 0..end)
-            .await
-            .0
+        let (clients, number) = (&self.clients, partition.cast_signed());
+        let Some(leader) = self.state(partition).await.and_then(|it| it.leader) else {
+            return 0;
+        };
+        let offsets = (self.brokers).offsets(
+            leader.0.cast_signed(),
+            &clients.topic,
+            clients.partitions,
+            WITHIN,
+        );
+        let start = offsets.await.ok().and_then(|it| it.get(&number)?.log_start);
+        let end = clients.acknowledged_to().get(partition as usize).copied();
+        let offsets = start.unwrap_or(0)..end.unwrap_or(0);
+        reread::count(clients, number, offsets).await.0
     }
 }

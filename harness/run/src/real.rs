@@ -102,7 +102,11 @@ pub async fn run_on(
     let path = folder.file("history.jsonl");
     let (recorder, writer, violation) =
         history::start_watched(&path, settings::online_checker(config))?;
-    let planned = settings::planned(config, Some(source), schedule.faults.len());
+    let faults = schedule.faults.iter();
+    let faults = faults
+        .filter(|it| sharing.is_primary() || Sharing::covers(it))
+        .count();
+    let planned = settings::planned(config, Some(source), faults);
     // The checksums take a while, so they are computed during the run.
     let setup = tokio::task::spawn_blocking({
         let (config, schedule) = (config.clone(), schedule.clone());

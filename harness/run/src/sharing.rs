@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use harness_base::history::Recorder;
 use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{Fault, FaultKind};
 use tokio::sync::watch;
 
 /// One run's part in this. The default is a run without others.
@@ -43,6 +44,11 @@ impl Sharing {
             number,
             state: state.clone(),
         }))
+    }
+
+    /// Whether secondary runs meet this fault. A reassignment moves only the primary's topic.
+    pub fn covers(fault: &Fault) -> bool {
+        fault.action.kind() != FaultKind::Reassign
     }
 
     pub fn is_primary(&self) -> bool {

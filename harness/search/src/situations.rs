@@ -148,7 +148,8 @@ const OF_REASSIGNMENTS: [(&str, Test); 4] = [
                 &it.measured["verified"]["elected"],
                 &it.measured["about"]["from"],
             );
-            !elected.is_null() && before.as_array().is_some_and(|all| !all.contains(elected))
+            it.measured["verified"]["records-read"].as_u64() > Some(0)
+                && before.as_array().is_some_and(|all| !all.contains(elected))
         })
     }),
     ("a replica was removed and added again", |run| {

@@ -1,6 +1,8 @@
 //! Changes to a cluster in use: those that the brokers' administrative API makes, and those that
 //! need the operator's own commands.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 
 use crate::node::NodeId;
@@ -25,10 +27,13 @@ pub trait Admin: Send + Sync {
     /// The topic's `min.insync.replicas`.
     fn min_in_sync(&self) -> usize;
 
+    /// The time for which a reassignment may make no progress in a healthy cluster.
+    fn recovery_limit(&self) -> Duration;
+
     /// The brokers that any Metadata response lists.
     async fn brokers(&self) -> Vec<NodeId>;
 
-    /// A partition according to the broker that knows its newest leader epoch.
+    /// A partition according to the brokers that know its newest leader epoch.
     async fn state(&self, partition: u32) -> Option<PartitionState>;
 
     /// Whether the controller lists a reassignment of the partition; `None` if it did not say.

@@ -63,7 +63,7 @@ pub trait Roles: Send + Sync {
     }
 
     /// A partition as it was seen last.
-    async fn state(&self, partition: u32) -> Option<PartitionState> {
+    async fn last_seen(&self, partition: u32) -> Option<PartitionState> {
         self.admin()?.state(partition).await
     }
 

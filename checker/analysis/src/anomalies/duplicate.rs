@@ -119,11 +119,16 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-/// Whether retention deleted the copy at `offset` during the send, and another broker then took
-/// over. A follower that restarts at the log start offset has no producer state
-/// (`UnifiedLog.truncateFullyAndStartAt`).
+/// Whether the copy at `offset` was deleted during the send, and another broker then took over. A
+/// replica that begins at the log start offset has no producer state
+/// (`UnifiedLog.truncateFullyAndStartAt`). After DeleteRecords, only a new replica counts.
 fn may_be_forgotten(context: &Context, key: KeyId, send: &Op, offset: i64) -> bool {
-    if !context.facts.history.expires_records() {
+    let (history, end) = (context.facts.history, send.completed.seq);
+    let is_new_after_a_request = || {
+        context.watermarks.of(key).was_requested(offset, end)
+            && history.first_move(Some(key)).is_some_and(|at| at < end)
+    };
+    if !history.expires_records() && !is_new_after_a_request() {
         return false;
     }
     // The responses during the send, and one on either side.

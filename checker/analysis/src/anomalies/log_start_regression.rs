@@ -85,7 +85,11 @@ fn find(context: &Context, findings: &mut Findings) {
                     && it.completed < response.invoked
                     && it.sample.log_start == Some(deletion.before)
             });
-            let is_inexcusable = (had_it || history.has_one_replica())
+            let is_alone = history.replication_factor() == Some(1)
+                && history
+                    .first_move(Some(key))
+                    .is_none_or(|at| at > response.completed);
+            let is_inexcusable = (had_it || is_alone)
                 && !crashes.any_of(broker, deletion.op.invoked.seq, response.completed);
             if reported.is_some_and(|(at, worst)| at == start && worst >= is_inexcusable) {
                 continue;

@@ -10,8 +10,8 @@ const SAMPLED_WITHIN_NS: i64 = 3_000_000_000;
 
 pub(super) fn has_one_replica(history: &History) -> bool {
     let brokers = history.config.get("brokers");
-    history.has_one_replica()
-        || history.replication_factor().is_none() && brokers.is_some_and(|it| *it == 1)
+    let has_one = |replicas| replicas == 1 && history.first_move(None).is_none();
+    (history.replication_factor()).map_or(brokers.is_some_and(|it| *it == 1), has_one)
 }
 
 /// The terms of one partition, in ascending order.
@@ -23,7 +23,7 @@ impl Leaders {
         let elected = |it: &[Term]| it[0].broker != it[1].broker && it[1].epoch.is_some();
         history.replication_factor().map_or_else(
             || self.0.windows(2).any(elected),
-            |_| !history.has_one_replica(),
+            |_| !has_one_replica(history),
         )
     }
 

@@ -19,7 +19,7 @@ use super::failover::FailoverWatch;
 use crate::admin::TopicAdmin;
 use crate::event::{Event, Observer};
 use crate::roles::MetadataRoles;
-use crate::sharing::Secondary;
+use crate::sharing::{Secondary, Sharing};
 
 /// Records each step of a fault as it happens.
 struct StepRecorder(
@@ -34,9 +34,7 @@ impl nemesis_core::Observer for StepRecorder {
         let name = step.fault.action.kind().name();
         let event = |it| history::Event::new(Process::Nemesis, Kind::Info, name, Value::Json(it));
         self.0.record(event(step.value.clone()));
-        // A reassignment does not touch their topics.
-        let is_shared = step.fault.action.kind() != FaultKind::Reassign;
-        for secondary in self.3.iter().filter(|_| is_shared) {
+        for secondary in self.3.iter().filter(|_| Sharing::covers(&step.fault)) {
             // The fault was aimed at a role in another topic.
             let mut value = step.value.clone();
             (value["role"], value["requires"]) = (json!("node"), json!("nothing"));
@@ -44,15 +42,6 @@ impl nemesis_core::Observer for StepRecorder {
         }
         self.1(Event::Fault(step));
         lock(&self.2).step(step);
-    }
-}
-
-fn is_of_upgrade(error: &NemesisError) -> bool {
-    match error {
-        NemesisError::Cluster { fault, .. }
-        | NemesisError::NoEffect { fault, .. }
-        | NemesisError::NotHealed { fault, .. } => fault == FaultKind::Upgrade.name(),
-        NemesisError::Journal { .. } => false,
     }
 }
 
@@ -124,7 +113,12 @@ impl Run<'_> {
         let roles = roles.with_topics(of_others.chain(self.topics_in_use()).collect());
         let roles = roles.of(clients, testbed.client_access.access.connector.clone());
         let settings = session.config_event.recorded();
-        let admin = TopicAdmin::new(testbed.direct.clone(), clients.clone(), settings);
+        let admin = TopicAdmin::new(
+            testbed.direct.clone(),
+            clients.clone(),
+            settings,
+            self.config.workload.recovery_limit,
+        );
         let is_own = self.config.workload.existing_topic().is_none();
         let roles = roles.administered_by(is_own.then(|| Box::new(admin) as _));
         let failover = FailoverWatch::new(self.config, settings);
@@ -187,11 +181,14 @@ impl Run<'_> {
             }
             Err(error) => return self.testbed_failed(format!("the nemesis panicked: {error}")),
         };
-        if let Some(error) = error {
-            self.attribute(&error, &faults).await;
-            if is_of_upgrade(&error) {
-                self.roll_back(&faults).await;
-            }
+        self.report_unfinished_moves(&faults);
+        if let Some(error) = &error
+            && !self.is_blocked_by_a_move(error).await
+        {
+            self.attribute(error, &faults).await;
+        }
+        if error.is_some() || self.is_interrupted() {
+            self.roll_back(&faults).await;
         }
         self.emit(Event::FaultsEnded(&faults));
         self.summary.executed = Some(faults);

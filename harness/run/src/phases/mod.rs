@@ -4,6 +4,7 @@
 //! seed's history is. Prefer `biased` selects, which draw no random number.
 
 mod cases;
+mod changes;
 mod cleaning;
 mod failover;
 mod failures;
@@ -12,7 +13,6 @@ mod final_reads;
 mod main_phase;
 mod protocols;
 mod replicas;
-mod upgrade;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -52,7 +52,8 @@ enum Applied {
     /// The run ended before its turn.
     Never,
     Skipped(String),
-    Healed(Resolved),
+    /// With the reason, if it found nothing to act on.
+    Healed(Resolved, Option<String>),
     Failed(Vec<NodeId>, NemesisError),
 }
 
@@ -123,12 +124,12 @@ async fn steps(
             Applied::Never => (None, None),
             Applied::Skipped(why) => (Some(task.executed(Vec::new(), Some(why))), None),
             Applied::Failed(targets, error) => (Some(task.executed(targets, None)), Some(error)),
-            Applied::Healed(mut resolved) => {
+            Applied::Healed(mut resolved, skipped) => {
                 let states = states.take().map(|it| ("partition-states".to_owned(), it));
                 task.measured.extend(states.clone());
                 resolved.about.extend(states);
                 let error = task.finish(&context, &resolved).await.err();
-                (Some(task.executed(resolved.targets, None)), error)
+                (Some(task.executed(resolved.targets, skipped)), error)
             }
         });
     }
@@ -173,18 +174,18 @@ impl Running<'_> {
         resolved.about.insert("chain".to_owned(), chain);
         resolved.about.insert("requires".to_owned(), json!(NOTHING));
         match self.hold(at, task, &resolved).await {
-            Ok(()) => Applied::Healed(resolved),
+            Ok(skipped) => Applied::Healed(resolved, skipped),
             Err(error) => Applied::Failed(resolved.targets, error),
         }
     }
 
-    /// Applies the fault, waits for its end, and heals it.
+    /// Applies the fault, waits for its end, and heals it. Returns the reason if it was skipped.
     async fn hold(
         &self,
         at: usize,
         task: &mut FaultTask,
         resolved: &Resolved,
-    ) -> Result<(), NemesisError> {
+    ) -> Result<Option<String>, NemesisError> {
         let (context, effect) = (&self.context, &*resolved.effect);
         let (targets, about) = (&resolved.targets, &resolved.about);
         task.take_lease(resolved)?;
@@ -196,10 +197,11 @@ impl Running<'_> {
             (stages[at].started, stages[at].active) = (Some(counts), active);
         });
         let mut about = about.clone();
-        let mut error = None;
+        let (mut error, mut skipped) = (None, None);
         match applied {
             Err(Failure::NoTarget(why)) => {
-                about.insert("why".to_owned(), json!(context.with_names(&why)));
+                let why = skipped.insert(context.with_names(&why));
+                about.insert("why".to_owned(), json!(why));
                 task.report(StepKind::Skipped, targets, &about, None);
             }
             Err(failure @ Failure::Cluster(_)) => error = Some(task.no_effect(failure)),
@@ -222,7 +224,7 @@ impl Running<'_> {
         let healed = effect.heal(context).await;
         healed.map_err(|failure| task.not_healed(failure))?;
         task.report(StepKind::Healed, targets, &about, None);
-        error.map_or(Ok(()), Err)
+        error.map_or(Ok(skipped), Err)
     }
 
     /// The packets that the rules of a network fault have matched.

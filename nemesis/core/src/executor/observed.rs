@@ -163,9 +163,9 @@ impl Roles for ObservedRoles {
         }
     }
 
-    async fn state(&self, partition: u32) -> Option<PartitionState> {
+    async fn last_seen(&self, partition: u32) -> Option<PartitionState> {
         match self.observed(partition) {
-            None => self.cluster.state(partition).await,
+            None => self.cluster.last_seen(partition).await,
             state => state,
         }
     }

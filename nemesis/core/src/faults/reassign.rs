@@ -91,7 +91,7 @@ impl Behavior for Reassign {
             let why = "the run did not create this topic".to_owned();
             return Some(Box::new(Inapplicable(why)));
         };
-        let state = context.roles.state(partition).await?;
+        let state = context.roles.last_seen(partition).await?;
         let asked = match self.assignments(context, admin, &state).await {
             Ok(asked) => asked,
             Err(why) => return Some(Box::new(Inapplicable(why))),
@@ -193,6 +193,7 @@ impl ReassignEffect {
     /// Waits until no reassignment is left. Returns `None` if nothing changed for a long time.
     async fn until_finished(&self, context: &Context) -> Option<PartitionState> {
         let (admin, limit) = (admin(context), context.cluster.healing_limit());
+        let limit = limit.max(admin.recovery_limit());
         let (mut last, mut changed_at, mut listed_at) = (None, Instant::now(), Instant::now());
         while changed_at.elapsed() < limit {
             let is_over =
@@ -203,7 +204,13 @@ impl ReassignEffect {
             if let Some(state) = admin.state(self.partition).await {
                 let is_final =
                     self.is_final(&state.replicas) || listed_at.elapsed() > VISIBLE_WITHIN;
-                if is_over && is_final && state.isr.len() >= state.replicas.len() {
+                if is_over && is_final && state.replicas.len() != self.before.len() {
+                    // A late or overlapping request has had the last word, or ours was refused
+                    // while a broker was down.
+                    let whole = self.asked.after.as_ref().unwrap_or(&self.before);
+                    let _ = admin.reassign(self.partition, Some(whole)).await;
+                    listed_at = Instant::now();
+                } else if is_over && is_final && state.isr.len() >= state.replicas.len() {
                     return Some(state);
                 }
                 // An ISR that flaps is no progress.
@@ -290,11 +297,17 @@ impl Effect for ReassignEffect {
         if !self.may_have_begun.load(Ordering::Relaxed) {
             return Ok(json!({}));
         }
-        // A reassignment that never finishes is for the run's recovery to judge.
+        let admin = admin(context);
+        // A reassignment that never finishes is the broker's failure, and for the run to report.
         let Some(state) = self.until_finished(context).await else {
-            return Ok(json!({"finished": false}));
+            let is_listed = admin.is_reassigning(self.partition).await;
+            let state = admin.state(self.partition).await.unwrap_or_default();
+            let (replicas, isr) = (state.replicas, state.isr);
+            return Ok(
+                json!({"finished": false, "listed": is_listed, "replicas": replicas, "isr": isr}),
+            );
         };
-        let (admin, first) = (admin(context), state.replicas.first().copied());
+        let first = state.replicas.first().copied();
         let mut measured = json!({"finished": true, "replicas": state.replicas});
         if let Some(node) = first
             && self.elect(admin, node).await

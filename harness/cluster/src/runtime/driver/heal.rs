@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use nemesis_core::journal::{Found, Lease};
-use nemesis_core::{FaultKind, NodeId};
+use nemesis_core::{Cluster as _, ClusterChange, FaultKind, NodeId};
 use serde_json::Value as Json;
 
 use super::{Driven, Driver, FileDriver, STARTED_KIND};
@@ -99,6 +99,15 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
             "broker"
         };
         healed.removed.push(format!("a fault on {what} {}", node.0));
+    }
+    if faults
+        .iter()
+        .any(|it| it.kind == FaultKind::AddBroker.name())
+    {
+        cluster.change(ClusterChange::DecommissionBroker).await?;
+        healed
+            .removed
+            .push("the broker that a fault had added".to_owned());
     }
     cluster.end(&started).await?;
     for node in started {
