@@ -218,6 +218,8 @@ pub struct AppliedProfile {
     /// The events between which the only copy of a record may have been lost.
     copy_lost: Vec<(u32, u32)>,
     has_one_replica: bool,
+    /// Brokers sync each write, so only a move lets `acks1` lose one of a sole replica.
+    is_moved_and_synced: bool,
     /// By key, the event from which its only replica may have had a successor.
     first_move: Vec<Option<u32>>,
     compacts: bool,
@@ -295,6 +297,11 @@ impl AppliedProfile {
                 crashes(history)
             },
             has_one_replica: history.replication_factor() == Some(1),
+            is_moved_and_synced: history.first_move(None).is_some()
+                && history
+                    .config
+                    .get("durability")
+                    .is_some_and(|it| it == "fsync"),
             first_move: match history.first_move(None) {
                 Some(_) => {
                     Vec::from_iter(history.keys().iter().map(|it| history.first_move(Some(it))))
@@ -369,7 +376,9 @@ impl Judge for AppliedProfile {
         };
         let moved_at = about.and_then(|it| *self.first_move.get(it.key.at())?);
         let was_moved = moved_at.is_some_and(|at| at <= missed);
-        let changed = changed && (crashed || was_moved || !self.has_one_replica);
+        let may_lose_tail =
+            crashed && !(self.is_moved_and_synced && profile.id == ProfileId::Acks1);
+        let changed = changed && (may_lose_tail || was_moved || !self.has_one_replica);
         match profile.clause(kind).allowed {
             Allowed::Never => false,
             Allowed::Always => true,

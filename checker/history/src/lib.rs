@@ -373,8 +373,8 @@ impl History {
         self.config.get("replication-factor")?.as_u64()
     }
 
-    /// The event from which a replica of a partition, or of any, may have been moved. Meanwhile even
-    /// a partition with replication factor 1 has two replicas.
+    /// The event from which a replica of a partition, or of any, may have been moved. Meanwhile
+    /// even a partition with replication factor 1 has two replicas.
     #[must_use]
     pub fn first_move(&self, key: Option<KeyId>) -> Option<u32> {
         let was_refused = |step: &NemesisStep| {

@@ -145,7 +145,7 @@ pub fn conclude(
         testbed_failures: &testbed_failures,
         insufficient_data: insufficient_data.as_deref(),
         because: &because,
-        unreplicated: history.replication_factor() == Some(1),
+        unreplicated: history.replication_factor() == Some(1) && history.first_move(None).is_none(),
     };
     let listed = if own { ALLOWED_LISTED } else { usize::MAX };
     let notes = notes(history).into_iter();

@@ -241,6 +241,10 @@ impl Config {
         self.cluster.target == Target::Broker && !self.is_external()
     }
 
+    fn has_fault(&self, kind: FaultKind) -> bool {
+        self.nemesis.split(',').any(|it| it == kind.name())
+    }
+
     /// Reads the target file, unless the cluster is external or of the reference broker.
     pub fn target(&self) -> Result<Option<TargetCluster>, SourceError> {
         let file = match (self.cluster.target, &self.cluster.target_file) {
@@ -253,9 +257,8 @@ impl Config {
         target.durability = self.cluster.durability;
         target.min_insync_replicas = self.topic.min_insync_replicas.unsigned_abs();
         target.upgrade_image = self.workload.flags.get(&UPGRADE_IMAGE);
-        let is_named = |kind: FaultKind| self.nemesis.split(',').any(|it| it == kind.name());
-        target.upgrades = is_named(FaultKind::Upgrade);
-        target.adds_broker = is_named(FaultKind::AddBroker);
+        target.upgrades = self.has_fault(FaultKind::Upgrade);
+        target.adds_broker = self.has_fault(FaultKind::AddBroker);
         Ok(Some(target))
     }
 
@@ -263,10 +266,7 @@ impl Config {
     /// until the last clone is dropped. An error comes with the exit code that it calls for.
     pub fn open_driver(&self, lock: bool) -> Result<Option<OpenDriver>, (Exit, String)> {
         let (file, compose) = (&self.cluster.driver, &self.cluster.compose);
-        let is_named = |kind: &FaultKind| self.nemesis.split(',').any(|it| it == kind.name());
-        let for_disks = FaultKind::every()
-            .filter(is_named)
-            .any(FaultKind::needs_data);
+        let for_disks = FaultKind::every().any(|it| it.needs_data() && self.has_fault(it));
         OpenDriver::open(
             file.as_deref(),
             compose
@@ -336,10 +336,12 @@ impl Config {
 
     /// The checker's profile: the guarantees that these settings give.
     pub(crate) fn profile(&self) -> &'static str {
-        // A sole replica that syncs cannot lose a write to another leader.
+        // A sole replica that syncs cannot lose a write to another leader, unless it is moved.
+        let moves = self.has_fault(FaultKind::Reassign) || self.has_fault(FaultKind::AddBroker);
         let sole_replica = self.topic.replication_factor == 1
             && self.cluster.durability == DurabilityName::Fsync
-            && !self.is_external();
+            && !self.is_external()
+            && !moves;
         match self.workload.acks {
             _ if self.workload.transactions => "txn",
             Acks::Zero => "at-most-once",

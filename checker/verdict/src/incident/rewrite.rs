@@ -287,11 +287,20 @@ fn without_offsets(sources: &Sources, group: &Group, it: Rewrite, name: &str) ->
     }
     let count = plural(it.lost.len() as u64, "message", "messages");
     let reported = format!("Producers reported {count} of {name} as stored, without an offset.");
+    let writers = it
+        .lost
+        .iter()
+        .filter_map(|it| messages[*it as usize].writer());
+    let completions = writers.map(|it| sources.facts.history.op(it).completed);
+    let reported_at = completions.min_by_key(|it| it.seq);
     let (count, what) = what(sources, key, &it, 0);
     Some(Draft {
         what,
         count,
-        steps: vec![(first.to, reported), (OUTCOME, outcome(group, &it))],
+        steps: vec![
+            (reported_at.unwrap_or(first.to), reported),
+            (OUTCOME, outcome(group, &it)),
+        ],
         scope: Scope {
             from: first.from,
             to: last.to,
