@@ -17,6 +17,8 @@ mod faults;
 mod flags;
 #[path = "simulation/incidents.rs"]
 mod incidents;
+#[path = "simulation/reassignments.rs"]
+mod reassignments;
 #[path = "simulation/requests.rs"]
 mod requests;
 #[path = "simulation/search.rs"]

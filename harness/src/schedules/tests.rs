@@ -60,7 +60,7 @@ fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
         for seed in 0..100 {
             let mut spec = spec(
                 FaultKind::offered(platform)
-                    .filter(|it| !it.is_of_http())
+                    .filter(|it| !it.is_of_http() && *it != FaultKind::Upgrade)
                     .collect(),
             );
             spec.random = true;

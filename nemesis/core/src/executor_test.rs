@@ -1,6 +1,9 @@
 //! Tests the executor against a fake cluster. Its probes reflect its rules, processes and delays,
 //! and it can be configured to misbehave.
 
+#[path = "executor/reassign_test.rs"]
+mod reassign;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Mutex;

@@ -96,14 +96,15 @@ proptest! {
     }
 }
 
-fn without_services(platform: Platform) -> impl Iterator<Item = FaultKind> {
-    FaultKind::offered(platform).filter(|kind| !kind.is_of_http())
+/// Leaves out the kinds that need a service, or time for a step on every broker.
+fn plain_kinds(platform: Platform) -> impl Iterator<Item = FaultKind> {
+    FaultKind::offered(platform).filter(|kind| !kind.is_of_http() && *kind != FaultKind::Upgrade)
 }
 
 proptest! {
     #[test]
     fn random_subsets_come_by_period(seed: u64, main_ms in 30_000..200_000u64) {
-        let kinds = without_services(Platform::Docker).collect();
+        let kinds = plain_kinds(Platform::Docker).collect();
         let spec = ScheduleSpec { kinds, main_ms, random: true, ..spec(&[]) };
         let schedule = Schedule::generate(seed, &spec).unwrap();
         prop_assert!(!schedule.faults.is_empty());
@@ -126,7 +127,7 @@ proptest! {
 #[test]
 fn every_supported_kind_is_drawn_in_the_first_round() {
     for platform in [Platform::Docker, Platform::Sim] {
-        let kinds: Vec<FaultKind> = without_services(platform).collect();
+        let kinds: Vec<FaultKind> = plain_kinds(platform).collect();
         let spec = ScheduleSpec {
             main_ms: 600_000,
             ..spec(&kinds)
@@ -147,8 +148,7 @@ fn every_supported_kind_is_drawn_in_the_first_round() {
 
 #[test]
 fn there_are_periods_without_any_fault_and_with_several() {
-    let kinds =
-        Vec::from_iter(without_services(Platform::Docker).filter(|it| !it.is_of_application()));
+    let kinds = Vec::from_iter(plain_kinds(Platform::Docker).filter(|it| !it.is_of_application()));
     let spec = ScheduleSpec {
         main_ms: 100_000,
         random: true,

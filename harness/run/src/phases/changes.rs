@@ -6,7 +6,9 @@ use std::time::Duration;
 use checker_history::observation::NOTE;
 use harness_base::history::{self, Kind, Process, Value};
 use nemesis_core::executor::ExecutedFault;
-use nemesis_core::{Action, Cluster, ClusterChange, FaultKind, NemesisError, NodeId, StepKind};
+use nemesis_core::{
+    Action, Cluster, ClusterChange, FaultKind, NemesisError, NodeId, Step, StepKind,
+};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -16,23 +18,23 @@ use super::{Run, TICK};
 const STOP_WITHIN: Duration = Duration::from_secs(25);
 const WITHIN: Duration = Duration::from_secs(2);
 
-impl Run<'_> {
-    /// A later fault may get such a move going again, so the final recovery need not see it.
-    pub(super) fn report_unfinished_moves(&mut self, faults: &[ExecutedFault]) {
-        for executed in faults.iter().filter(|_| self.session.sharing.is_primary()) {
-            let state = &executed.measured["verified"];
-            if let (Action::Reassign { partition, .. }, Some(true)) =
-                (&executed.fault.action, state["listed"].as_bool())
-            {
-                let (id, replicas, isr) = (executed.fault.id, &state["replicas"], &state["isr"]);
-                self.stalled(format!(
-                    "the reassignment of partition {partition} (fault {id}) did not finish: \
-                     replicas {replicas}, ISR {isr}"
-                ));
-            }
-        }
-    }
+/// Describes the reassignment of a fault that has been waited for in vain. A later fault may get it
+/// going again, so the final recovery need not see it.
+pub(super) fn unfinished_move(step: &Step) -> Option<String> {
+    let (state, Action::Reassign { partition, .. }) = (&step.value["measured"], &step.fault.action)
+    else {
+        return None;
+    };
+    let (id, replicas, isr) = (step.fault.id, &state["replicas"], &state["isr"]);
+    (state["listed"] == true).then(|| {
+        format!(
+            "the reassignment of partition {partition} (fault {id}) did not finish: replicas \
+             {replicas}, ISR {isr}"
+        )
+    })
+}
 
+impl Run<'_> {
     /// Whether a command that adds or decommissions a broker has failed because the cluster does
     /// not finish a move. That is then recorded.
     pub(super) async fn is_blocked_by_a_move(&mut self, error: &NemesisError) -> bool {
@@ -48,19 +50,16 @@ impl Run<'_> {
             };
             if began.elapsed() >= self.config.workload.recovery_limit {
                 self.session.recorder.observe(NOTE, error);
-                self.stalled(format!(
+                let what = format!(
                     "the reassignment of partition {partition} (fault {id}) did not finish"
-                ));
+                );
+                self.session.recorder.not_recovered(&what);
+                self.summary.violated(NOT_RECOVERED, what);
                 return true;
             }
             sleep(TICK * 5).await;
         }
         false
-    }
-
-    fn stalled(&mut self, what: String) {
-        self.session.recorder.not_recovered(&what);
-        self.summary.violated(NOT_RECOVERED, what);
     }
 
     pub(super) async fn roll_back(&mut self, faults: &[ExecutedFault]) {

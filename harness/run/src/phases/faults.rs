@@ -33,6 +33,9 @@ impl nemesis_core::Observer for StepRecorder {
     fn step(&self, step: &Step) {
         let name = step.fault.action.kind().name();
         let event = |it| history::Event::new(Process::Nemesis, Kind::Info, name, Value::Json(it));
+        if let Some(what) = super::changes::unfinished_move(step) {
+            self.0.not_recovered(&what);
+        }
         self.0.record(event(step.value.clone()));
         for secondary in self.3.iter().filter(|_| Sharing::covers(&step.fault)) {
             // The fault was aimed at a role in another topic.
@@ -181,7 +184,6 @@ impl Run<'_> {
             }
             Err(error) => return self.testbed_failed(format!("the nemesis panicked: {error}")),
         };
-        self.report_unfinished_moves(&faults);
         if let Some(error) = &error
             && !self.is_blocked_by_a_move(error).await
         {
