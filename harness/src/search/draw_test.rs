@@ -96,7 +96,7 @@ fn a_fixed_setting_is_never_drawn() {
 #[test]
 fn consecutive_seeds_share_their_cluster() {
     let mut cluster = simulated();
-    cluster.seeds_per_cluster = 8;
+    (cluster.seeds_per_cluster, cluster.is_simulated) = (8, false);
     let timers = Vec::from_iter(
         plans(&cluster)
             .iter()

@@ -116,7 +116,7 @@ pub fn draw_trial(
         themes.push((of_brokers, Theme::Services));
     }
     let mut theme = of_run.get(0).weighted(&themes);
-    if cluster.kinds.contains(&FaultKind::Reassign) {
+    if theme != Theme::Services && cluster.kinds.contains(&FaultKind::Reassign) {
         // The fewer kinds the user has named, the more often each is wanted.
         let share = (200 / cluster.kinds.len() as u32).clamp(REASSIGNMENT_PERCENT, 100);
         if of_run.get(REASSIGNMENT_STREAM).percent(share) {
