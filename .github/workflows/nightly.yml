@@ -290,6 +290,15 @@ jobs:
           name: kafka-bugs
           path: results/k*/2*/
           retention-days: 30
+  object-store:
+    # The manual's example with a real S3 server.
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: ci/nightly object-store
   canary:
     # A night in which a seeded bug is not caught is a night in which green means nothing.
     runs-on: ubuntu-latest

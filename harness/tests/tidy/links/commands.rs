@@ -23,6 +23,7 @@ const OTHER_FLAGS: &[&str] = &[
     "--bootstrap-server",
     "--producer.config",
     "--throughput",
+    "--throttle",
     "--value-prefix",
     "--consumer.config",
     "--group-id",
