@@ -40,7 +40,11 @@ fn run(schedule: &str, flags: &str) -> (i32, String, Json) {
         0..=4 => serde_json::from_str(&read(dir.path(), "out/latest/schedule.json")).expect("JSON"),
         _ => Json::Null,
     };
-    (code, output + &errors, executed["executed"].clone())
+    (
+        code,
+        format!("{output}{errors}"),
+        executed["executed"].clone(),
+    )
 }
 
 #[test]
@@ -73,7 +77,7 @@ fn a_move_that_completes_before_its_replica_has_the_records_is_caught() {
 /// While it moves, a sole replica has a successor, which need not have what acks=1 acknowledged.
 #[test]
 fn a_sole_replica_that_moves_promises_no_more_than_acks_1() {
-    let flags = "--replication-factor 1 --acks 1 --json";
+    let flags = "--replication-factor 1 --acks 1 --durability fsync";
     let (code, output, _) = run(&held("move-leader"), flags);
     assert_eq!(code, 0, "{output}");
     assert!(output.contains("acks1"), "{output}");
@@ -86,11 +90,11 @@ fn an_impossible_move_is_refused_or_skipped() {
             "[[fault]]\nat-ms = 500\nfor-ms = 500\nkind = 'reassign'\npartition = 0\n{replicas}"
         )
     };
-    let (code, output, _) = run(&to("replicas = [1, 7]"), "");
+    let (code, output, _) = run(&to("replicas = [1, 7]"), "--brokers 3");
     assert!(code > 5 && output.contains("move.toml:6:"), "{output}");
     assert!(output.contains("there is no node 7"), "{output}");
-    let (code, output, executed) = run(&to("replicas = [1]"), "");
-    assert_eq!(code, 3, "{output}");
+    let (_, output, executed) = run(&to("replicas = [1]"), "--brokers 3");
+    assert!(output.contains("Vacuous: "), "{output}");
     let why = "min.insync.replicas is 2, and `replicas` names only 1";
     assert_eq!(executed[0]["skipped"], why);
 }

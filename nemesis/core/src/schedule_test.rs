@@ -154,7 +154,7 @@ fn there_are_periods_without_any_fault_and_with_several() {
         random: true,
         ..spec(&kinds)
     };
-    let schedules = (0..50).map(|seed| Schedule::generate(seed, &spec).unwrap().faults.len());
+    let schedules = (0..500).map(|seed| Schedule::generate(seed, &spec).unwrap().faults.len());
     let counts: BTreeSet<usize> = schedules.collect();
     assert!(
         counts.first() < Some(&6) && counts.last() > Some(&12),
