@@ -293,12 +293,29 @@ def failed_follower(cluster: Cluster) -> bool:
     return has_failed and isr == [1]
 
 
+def replaced_move(cluster: Cluster) -> bool:
+    log = Log(cluster, "replaced", [1], {})
+    if 2 not in cluster.running:
+        cluster.start(2, QUICK_CLEANER)
+    cluster.stop(2)
+    with admin(cluster) as client:
+        for target in ([2], [1]):
+            client.alter_partition_reassignments({log.partition: target})
+        cluster.start(2)
+        wait_until("broker 2 is in the ISR", lambda: 2 in log.isr())
+        time.sleep(20)
+        move = client.list_partition_reassignments().get(log.partition)
+    print(f"20 s after all replicas were in sync, the controller lists {move}")
+    return move is not None and move["adding_replicas"] == move["removing_replicas"] == [2]
+
+
 BUGS = {
     "overtaken-batch": overtaken_batch,
     "late-produce": late_produce,
     "repeated-abort": repeated_abort,
     "absent-replica": absent_replica,
     "failed-follower": failed_follower,
+    "replaced-move": replaced_move,
 }
 
 
