@@ -283,8 +283,8 @@ impl Executor {
         let mut tasks = JoinSet::new();
         for fault in &schedule.faults {
             if !order::is_chained(fault, chains) {
-                let task = task(fault);
-                tasks.spawn(async move { vec![task.run().await] });
+                let (task, halt) = (task(fault), halt.clone());
+                tasks.spawn(async move { vec![task.run(&halt).await] });
             }
         }
         for chain in chains {
@@ -333,8 +333,12 @@ struct FaultTask {
 type Outcome = (Option<ExecutedFault>, Option<NemesisError>);
 
 impl FaultTask {
-    async fn run(mut self) -> Outcome {
+    async fn run(mut self, halt: &watch::Sender<bool>) -> Outcome {
         let outcome = self.steps().await;
+        if outcome.1.is_some() {
+            // Before the marks, which let the next fault begin.
+            let _ = halt.send(true);
+        }
         for mark in [Progress::Active, Progress::Healed, Progress::Done] {
             self.mark(mark);
         }
