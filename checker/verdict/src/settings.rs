@@ -61,6 +61,9 @@ pub static SETTINGS: &[Setting] = &[
     }),
     setting("topic-config", "an object", |_, it| it.is_object()),
     setting("broker-config", "an object", |_, it| it.is_object()),
+    setting("declared-broker-config", "an object", |_, it| {
+        it.is_object()
+    }),
     setting("excerpt", "an anomaly type", |_, it| it.is_string()),
     setting(
         GUARANTEE,
@@ -127,6 +130,7 @@ mod tests {
         assert!(all.contains("`idempotence` was ignored"), "{all}");
         assert!(all.contains("did you mean `isolation`?"), "{all}");
         assert_eq!(found.len(), 3);
+        assert!(notes(r#"{"declared-broker-config":{"a":"b"}}"#).is_empty());
         for name in [
             "idempotent",
             "enable.idempotence",

@@ -85,6 +85,15 @@ fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {
         }
         return Ok(Exit::Valid);
     }
+    // The second release would otherwise be missed only when a broker is already down.
+    if schedule
+        .faults
+        .iter()
+        .any(|it| it.action.kind() == nemesis_core::FaultKind::Upgrade)
+        && let missing @ [_, ..] = &args.missing_programs()[..]
+    {
+        return Ok(testbed_failed(args, seed, None, &missing.join("; ")));
+    }
     let console = Console::new(args, &schedule);
     let exit = match config.is_simulated() || args.get(&flags::SEEDS) > 1 {
         true => series::run(args, base, shard),

@@ -78,6 +78,15 @@ fn a_release_that_does_not_start_is_stalled_and_rolled_back() {
     let log = stored_text(&out, "brokers/1.log");
     assert_eq!(log.matches("second release").count(), 1, "{log}");
     assert!(stored_text(&out, "history.jsonl").contains("drain-again"));
+    assert!(!stored_text(&out, "brokers/3.log").contains("second release"));
+}
+
+#[needs(docker)]
+#[test]
+fn a_missing_second_image_is_reported_before_anything_starts() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let flags = "--target kafka --upgrade-image no-such-broker:2 --nemesis upgrade";
+    assert_exit(&run(flags, dir.path()), 5, "docker pull no-such-broker:2");
 }
 
 #[test]

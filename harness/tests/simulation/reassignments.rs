@@ -97,4 +97,5 @@ fn an_impossible_move_is_refused_or_skipped() {
     assert!(output.contains("Vacuous: "), "{output}");
     let why = "min.insync.replicas is 2, and `replicas` names only 1";
     assert_eq!(executed[0]["skipped"], why);
+    assert!(output.contains(&format!("was skipped: {why}")), "{output}");
 }

@@ -66,9 +66,14 @@ async fn run(host: &impl Host, node: NodeId, task: Task) -> Result<(), ClusterEr
     let how = match host.run_task(node, task, limit).await? {
         Some(0) => return Ok(()),
         Some(code) => format!("it exited with code {code}"),
-        None => format!("it ran for more than {} s", limit.as_secs()),
+        None => format!(
+            "it ran for more than {} s (`start-timeout-seconds`)",
+            limit.as_secs()
+        ),
     };
-    let log = data::report_log(&layout.log_file(node));
     let what = format!("the target file's `{}`", task.key());
+    // If `decommission` then fails too, only its error reaches the verdict.
+    notice!("{what} failed: {how}");
+    let log = data::report_log(&layout.log_file(node));
     Err(refused(what, node, format!("{how}; {log}")))
 }

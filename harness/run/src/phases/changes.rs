@@ -7,7 +7,7 @@ use checker_history::observation::NOTE;
 use harness_base::history::{self, Kind, Process, Value};
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{
-    Action, Cluster, ClusterChange, FaultKind, NemesisError, NodeId, Step, StepKind,
+    Action, Cluster, ClusterChange, FaultKind, NemesisError, NodeId, NodeState, Step, StepKind,
 };
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -62,6 +62,18 @@ impl Run<'_> {
         false
     }
 
+    /// The user has chosen these replicas, so the report says why they were not assigned.
+    pub(super) fn note_impossible_moves(&self, faults: &[ExecutedFault]) {
+        for ExecutedFault { fault, skipped, .. } in faults {
+            if let (Action::Reassign { replicas, .. }, Some(why)) = (&fault.action, skipped)
+                && !replicas.is_empty()
+            {
+                let note = format!("Fault {} (reassignment) was skipped: {why}.", fault.id);
+                self.session.recorder.observe(NOTE, note);
+            }
+        }
+    }
+
     pub(super) async fn roll_back(&mut self, faults: &[ExecutedFault]) {
         let upgraded = upgraded(faults);
         let Some(cluster) = self.backend.cluster().filter(|_| !upgraded.is_empty()) else {
@@ -83,8 +95,15 @@ impl Run<'_> {
 
     /// Each step is a fault in the history, since the checker must know of every restart.
     async fn downgrade(&self, cluster: &dyn Cluster, nodes: &[NodeId]) -> anyhow::Result<()> {
+        let (mut down, mut running) = (Vec::new(), Vec::new());
+        for &node in nodes.iter().rev() {
+            match cluster.state(node).await {
+                Ok(NodeState::Stopped { .. }) => down.push(node),
+                _ => running.push(node),
+            }
+        }
         let ids = self.session.schedule.faults.len() + 1..;
-        for (id, &node) in ids.zip(nodes.iter().rev()) {
+        for (id, &node) in ids.zip(down.iter().chain(&running)) {
             let record = |step: StepKind| {
                 let fault = FaultKind::Upgrade.name();
                 let value = json!({
@@ -101,8 +120,11 @@ impl Run<'_> {
             record(StepKind::Effective);
             cluster.start(node).await?;
             record(StepKind::Healed);
-            self.testbed.ready(cluster.healing_limit()).await?;
-            record(StepKind::Verified);
+            // The cluster cannot be whole before the last of those that are down has started.
+            if !down.contains(&node) || down.last() == Some(&node) {
+                self.testbed.ready(cluster.healing_limit()).await?;
+                record(StepKind::Verified);
+            }
         }
         Ok(())
     }

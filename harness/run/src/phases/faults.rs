@@ -192,6 +192,7 @@ impl Run<'_> {
         if error.is_some() || self.is_interrupted() {
             self.roll_back(&faults).await;
         }
+        self.note_impossible_moves(&faults);
         self.emit(Event::FaultsEnded(&faults));
         self.summary.executed = Some(faults);
         self.restart_exited().await;
