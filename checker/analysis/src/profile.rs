@@ -220,8 +220,8 @@ pub struct AppliedProfile {
     has_one_replica: bool,
     /// Brokers sync each write, so only a move lets `acks1` lose one of a sole replica.
     is_moved_and_synced: bool,
-    /// By key, the event from which its only replica may have had a successor.
-    first_move: Vec<Option<u32>>,
+    /// By key, the events between which its only replica may have had a successor.
+    moves: Vec<Option<(u32, u32)>>,
     compacts: bool,
 }
 
@@ -302,10 +302,8 @@ impl AppliedProfile {
                     .config
                     .get("durability")
                     .is_some_and(|it| it == "fsync"),
-            first_move: match history.first_move(None) {
-                Some(_) => {
-                    Vec::from_iter(history.keys().iter().map(|it| history.first_move(Some(it))))
-                }
+            moves: match history.first_move(None) {
+                Some(_) => Vec::from_iter(history.keys().iter().map(|it| history.moves(it))),
                 None => Vec::new(),
             },
             compacts: history.compacts() && !history.has_record_keys(),
@@ -374,8 +372,8 @@ impl Judge for AppliedProfile {
             ProfileId::OneCopy if !crashed => &PROFILES[ProfileId::Safe as usize],
             _ => self.profile,
         };
-        let moved_at = about.and_then(|it| *self.first_move.get(it.key.at())?);
-        let was_moved = moved_at.is_some_and(|at| at <= missed);
+        let moves = about.and_then(|it| *self.moves.get(it.key.at())?);
+        let was_moved = moves.is_some_and(|(from, to)| from <= missed && sent <= to);
         let may_lose_tail =
             crashed && !(self.is_moved_and_synced && profile.id == ProfileId::Acks1);
         let changed = changed && (may_lose_tail || was_moved || !self.has_one_replica);

@@ -393,6 +393,22 @@ impl History {
         Some(self.nemesis.iter().find(moves)?.at.seq)
     }
 
+    /// The events from [`Self::first_move`] until the last move of that partition was seen to end.
+    #[must_use]
+    pub fn moves(&self, key: KeyId) -> Option<(u32, u32)> {
+        let asked = self.nemesis.iter().filter(|it| {
+            let is_its = it.fault == "reassign" && it.value["partition"] == self.keys().name(key);
+            it.step == FaultStage::Asked && (is_its || it.fault == "add-broker")
+        });
+        let end = |step: &NemesisStep| {
+            let mut steps = self.nemesis.iter().filter(|it| it.id == step.id);
+            let last = steps.find(|it| it.step == FaultStage::Verified);
+            last.filter(|it| it.value["measured"]["finished"] != false)
+                .map_or(u32::MAX, |it| it.at.seq)
+        };
+        Some((self.first_move(Some(key))?, asked.map(end).max()?))
+    }
+
     /// Whether records may be gone without being lost: the run deletes them, compacts them without
     /// recording their keys, or does not record its topic configs.
     #[must_use]
