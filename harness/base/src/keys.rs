@@ -91,9 +91,6 @@ pub fn record(keys: Option<Keys>, message: Identity, bytes: usize) -> Parts {
         }
         None => Some(payload),
     };
-    // With one key per partition, an application that repartitions by key keeps their order.
-    let of_partition = || message.partition.to_string().into_bytes();
-    let key = key.or((message.run == payload::NUMBERED).then(of_partition));
     Parts { key, value, header }
 }
 

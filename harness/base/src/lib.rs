@@ -29,4 +29,6 @@ pub mod seed;
 pub mod signals;
 pub mod source;
 pub mod supervisor;
+pub mod table;
+pub mod template;
 pub mod threads;

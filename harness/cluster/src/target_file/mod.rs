@@ -2,15 +2,11 @@
 //! seen, and its supporting services. `docs/target-files.md` is the reference.
 //!
 //! * [`parse`]: from TOML to a [`TargetFile`]
-//! * [`template`]: the strings of a file, which are Jinja templates
-//! * [`limits`]: the time and memory that a template may take
 //! * [`render`]: the variables of one node, and what it runs
 
-mod limits;
 mod model;
 mod parse;
 mod render;
-mod template;
 #[cfg(test)]
 mod tests;
 

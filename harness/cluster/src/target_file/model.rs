@@ -9,8 +9,8 @@ use harness_base::source::{SourceError, Text};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{Capability, FaultKind, Ports};
 
-use super::template::Template;
 use crate::target::DurabilityName;
+use harness_base::template::Template;
 
 /// The directory of a container's configuration files.
 pub const CONTAINER_CONFIG: &str = "/etc/harness";

@@ -1,25 +1,48 @@
 //! Reads a target file. Every error has a line, and a misspelt name a suggestion.
 
 use std::collections::BTreeMap;
-use std::ops::{Range, RangeInclusive};
+use std::ops::{Deref, Range, RangeInclusive};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use clap::ValueEnum as _;
 use harness_base::source::{self, SourceError, Text};
+use harness_base::table::{self, Parsed, Value};
 use nemesis_core::Ports;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::model::{Process, TargetFile, Task};
-use super::template::Template;
 use crate::target::DurabilityName;
-
-type Value<'a> = Spanned<DeValue<'a>>;
-type Parsed<T> = Result<T, SourceError>;
+use harness_base::template::Template;
 
 const KAFKA: &str = include_str!("../../../../targets/kafka/kraft.toml");
 
+/// The variables that every template can read.
+const VARIABLES: [&str; 22] = [
+    "id",
+    "added",
+    "index",
+    "ip",
+    "advertised",
+    "advertised_host",
+    "advertised_port",
+    "ports",
+    "data",
+    "data_dirs",
+    "config",
+    "here",
+    "brokers",
+    "peers",
+    "services",
+    "replicas",
+    "min_insync_replicas",
+    "durability",
+    "settings",
+    "secure",
+    "in_container",
+    "env",
+];
 const PROCESS_KEYS: [&str; 9] = [
     "image",
     "entrypoint",
@@ -60,11 +83,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 impl TargetFile {
     /// Reads a file. An unreadable one is reported at its line 1.
     pub fn read(path: &Path) -> Result<Self, SourceError> {
-        let text = source::read(path).map_err(|error| {
-            let name = &path.display().to_string();
-            Text { name, text: "" }.error_at(0..0, format!("cannot be read: {error}"))
-        })?;
-        Self::parse(path, &text)
+        Self::parse(path, &table::read(path)?)
     }
 
     /// The file of `--target kafka`, which is compiled into the harness.
@@ -75,8 +94,7 @@ impl TargetFile {
     }
 
     pub(super) fn parse(path: &Path, text: &str) -> Parsed<Self> {
-        // A carriage return would become part of a configuration file or a script.
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let text = table::normalised(text);
         let shown = path.display().to_string();
         let file = Text {
             name: &shown,
@@ -136,11 +154,15 @@ impl TargetFile {
     }
 }
 
-/// A table whose keys are known to be valid.
-struct Table<'a> {
-    file: Text<'a>,
-    entries: &'a DeTable<'a>,
-    at: Range<usize>,
+/// A table of a target file.
+struct Table<'a>(table::Table<'a>);
+
+impl<'a> Deref for Table<'a> {
+    type Target = table::Table<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
 }
 
 impl<'a> Table<'a> {
@@ -150,50 +172,8 @@ impl<'a> Table<'a> {
         at: Range<usize>,
         known: &[&[&str]],
     ) -> Parsed<Self> {
-        let known = known.concat();
-        let Some(key) = entries.keys().find(|it| !known.contains(&&**it.get_ref())) else {
-            return Ok(Self { file, entries, at });
-        };
-        let name: &str = key.get_ref();
-        if PROCESS_KEYS.contains(&name) || CLUSTER_KEYS.contains(&name) {
-            let why = format!("`{name}` is inside a table here; move it above the first [table]");
-            return Err(file.error_at(key.span(), why));
-        }
-        Err(file.unknown(key.span(), "key", name, known))
-    }
-
-    fn get<T>(
-        &self,
-        key: &str,
-        read: impl FnOnce(&'a Value<'a>) -> Parsed<T>,
-    ) -> Parsed<Option<T>> {
-        self.entries.get(key).map(read).transpose()
-    }
-
-    fn expected(&self, value: &Value<'_>, what: &str) -> SourceError {
-        let found = source::type_name(value);
-        let why = format!("expected {what}, but this is {found}");
-        self.file.error_at(value.span(), why)
-    }
-
-    fn string(&self, value: &'a Value<'a>) -> Parsed<&'a str> {
-        let text = value.get_ref().as_str();
-        text.ok_or_else(|| self.expected(value, "a string in quotes"))
-    }
-
-    fn switch(&self, value: &Value<'_>) -> Parsed<bool> {
-        let switch = value.get_ref().as_bool();
-        switch.ok_or_else(|| self.expected(value, "true or false"))
-    }
-
-    fn list(&self, value: &'a Value<'a>, example: &str) -> Parsed<&'a [Value<'a>]> {
-        let list = value.get_ref().as_array().map(|list| &list[..]);
-        list.ok_or_else(|| self.expected(value, &format!("a list such as {example}")))
-    }
-
-    fn table(&self, value: &'a Value<'a>, example: &str) -> Parsed<&'a DeTable<'a>> {
-        let table = value.get_ref().as_table();
-        table.ok_or_else(|| self.expected(value, &format!("a table such as {example}")))
+        let at_the_top = [&PROCESS_KEYS[..], &CLUSTER_KEYS].concat();
+        table::Table::new(file, entries, at, &known.concat(), &at_the_top).map(Self)
     }
 
     fn number(&self, key: &str, range: RangeInclusive<u32>) -> Parsed<Option<u32>> {
@@ -253,10 +233,8 @@ impl<'a> Table<'a> {
         settings.collect()
     }
 
-    /// Numbers and switches are accepted too, as in `["--port", 9092]`.
     fn template(&self, value: &Value<'_>) -> Parsed<Template> {
-        let text = source::word(value).ok_or_else(|| self.expected(value, "a string"))?;
-        Template::new(&self.file, &text, value.span())
+        self.0.template(value, &VARIABLES)
     }
 
     fn words(&self, key: &str) -> Parsed<Vec<Template>> {

@@ -8,13 +8,12 @@ use std::sync::Arc;
 use harness_base::source::SourceError;
 use harness_kafka::secure::concealed;
 use harness_security::secrets;
-use minijinja::Value;
 use serde::Serialize;
 use serde_json::json;
 
 use super::model::{CONTAINER_CONFIG, Process, TargetFile, Task};
-use super::template::{NEXT_ARGUMENT, Template};
 use crate::target::{DurabilityName, Setting};
+use harness_base::template::{NEXT_ARGUMENT, Template, Value};
 
 const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "zsh", "ksh"];
 

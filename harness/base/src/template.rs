@@ -1,42 +1,21 @@
-//! The strings of a target file, which are Jinja templates.
+//! The strings of target files and application files, which are Jinja templates.
 //!
 //! Values stay text: a result is never rendered again or split at spaces, and a value that a shell
 //! would interpret is refused in a shell script.
 
+mod limits;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use harness_base::source::{SourceError, Text};
-use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior, Value};
+pub use minijinja::Value;
+use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior};
+
+use crate::source::{SourceError, Text};
 
 /// Separates the results of the `arguments` filter. No argument, path or variable can contain it.
 pub const NEXT_ARGUMENT: char = '\0';
 
-/// The variables that every template can read.
-pub const VARIABLES: [&str; 22] = [
-    "id",
-    "added",
-    "index",
-    "ip",
-    "advertised",
-    "advertised_host",
-    "advertised_port",
-    "ports",
-    "data",
-    "data_dirs",
-    "config",
-    "here",
-    "brokers",
-    "peers",
-    "services",
-    "replicas",
-    "min_insync_replicas",
-    "durability",
-    "settings",
-    "secure",
-    "in_container",
-    "env",
-];
 /// The filters that format each item of a list, and what they put between items.
 const LIST_FILTERS: [(&str, char); 3] = [
     ("commas", ','),
@@ -53,8 +32,13 @@ pub struct Template {
 }
 
 impl Template {
-    /// Checks the syntax and the names of variables.
-    pub fn new(file: &Text<'_>, source: &str, at: Range<usize>) -> Result<Self, SourceError> {
+    /// Checks the syntax, and that it reads only `known` variables.
+    pub fn new(
+        file: &Text<'_>,
+        source: &str,
+        at: Range<usize>,
+        known: &[&str],
+    ) -> Result<Self, SourceError> {
         let mut template = Self {
             source: source.to_owned(),
             at,
@@ -69,14 +53,18 @@ impl Template {
         })?;
         let names = names.map_err(|error: Error| template.error(file, &error))?;
         template.variables = names.into_iter().collect();
-        let is_known = |name: &str| {
-            VARIABLES.contains(&name) || jinja.globals().any(|(global, _)| global == name)
-        };
+        let is_known =
+            |name: &str| known.contains(&name) || jinja.globals().any(|(global, _)| global == name);
         if let Some(name) = template.variables.iter().find(|name| !is_known(name)) {
-            return Err(file.unknown(template.locate(file, name), "variable", name, VARIABLES));
+            return Err(file.unknown(
+                template.locate(file, name),
+                "variable",
+                name,
+                known.iter().copied(),
+            ));
         }
         // The syntax of Compose and of shells, which would silently stay as it is.
-        let braced = VARIABLES.iter().map(|name| format!("{{{name}}}"));
+        let braced = known.iter().map(|name| format!("{{{name}}}"));
         let mut braced = braced.filter(|word| !source.contains("{{") && source.contains(word));
         match braced.find(|word| !source.contains(&format!("${word}"))) {
             Some(word) => Err(file.error_at(
@@ -102,14 +90,24 @@ impl Template {
         variables: &Value,
         is_script: bool,
     ) -> Result<String, SourceError> {
-        let jinja = environment(is_script);
         self.limited(file, variables, || {
-            let rendered = jinja.render_str(&self.source, variables);
-            rendered.map_err(|error| match error.kind() {
-                ErrorKind::UndefinedError => self.undefined(file, variables, &error),
-                _ => self.error(file, &error),
-            })
+            self.render_again(file, variables, is_script)
         })?
+    }
+
+    /// Renders without the limits, which cost a process. It is for a template that
+    /// [`Template::render`] has tried with similar values.
+    pub fn render_again(
+        &self,
+        file: &Text<'_>,
+        variables: &Value,
+        is_script: bool,
+    ) -> Result<String, SourceError> {
+        let rendered = environment(is_script).render_str(&self.source, variables);
+        rendered.map_err(|error| match error.kind() {
+            ErrorKind::UndefinedError => self.undefined(file, variables, &error),
+            _ => self.error(file, &error),
+        })
     }
 
     fn limited<T: Send>(
@@ -123,7 +121,7 @@ impl Template {
         }
         let read = Vec::from_iter(self.variables.iter().map(|it| variables.get_attr(it).ok()));
         let input = (&self.source, variables.is_undefined(), read);
-        super::limits::within(input, work).map_err(|why| file.error_at(self.at.clone(), why))
+        limits::within(input, work).map_err(|why| file.error_at(self.at.clone(), why))
     }
 
     /// Names the member that is missing, such as `ports.clent`.
@@ -163,10 +161,10 @@ impl Template {
             None => error.kind().to_string(),
         };
         match error.kind() {
-            ErrorKind::UnknownFilter => {
+            ErrorKind::UnknownFilter if self.uses_lists() => {
                 what += "; lists are formatted by `commas`, `lines` and `arguments`";
             }
-            ErrorKind::UndefinedError => {
+            ErrorKind::UndefinedError if self.uses_lists() => {
                 what += "; `services.NAME`, `brokers`, `peers` and `data_dirs` are lists that \
                          count from 0, as in `services.NAME[0].ip`";
             }
@@ -174,6 +172,11 @@ impl Template {
             _ => {}
         }
         file.error_at(self.locate(file, self.line_of(error).trim()), what)
+    }
+
+    fn uses_lists(&self) -> bool {
+        let lists = ["services", "brokers", "peers", "data_dirs", "settings"];
+        lists.iter().any(|it| self.uses(it))
     }
 
     fn line_of(&self, error: &Error) -> &str {
