@@ -2,7 +2,7 @@
 //! faults that preceded it.
 
 use checker_analysis::Kind;
-use checker_base::text::{clip, moment};
+use checker_base::text::{clip, moment, visible};
 use checker_draw::{Ink, Scene};
 use checker_history::{FaultStage, History, Moment, Op};
 use checker_verdict::fault_label;
@@ -30,12 +30,25 @@ pub fn did(history: &History, op: &Op) -> Option<String> {
 /// The steps of a finding's first input: its send, and its outputs or those around the gap.
 pub fn of_input(history: &History, detail: &Json) -> Option<Vec<(Moment, String)>> {
     let number = detail.get("outputs").and(detail["value"].as_i64())?;
-    let writer = history
-        .ops()
-        .iter()
-        .find(|op| detail["writer"] == op.index)?;
-    let (key, offset) = (detail["key"].as_str()?, &detail["offset"]);
-    let sent = format!("input {number} was stored at offset {offset} of {key}");
+    let (writer, sent) = match detail["id"].as_str() {
+        Some(id) => (
+            history.op(history.sent_by_source()?.0),
+            format!(
+                "the application listed `{}` as sent",
+                visible(&clip(id, 80))
+            ),
+        ),
+        None => {
+            let (key, offset) = (detail["key"].as_str()?, &detail["offset"]);
+            (
+                history
+                    .ops()
+                    .iter()
+                    .find(|op| detail["writer"] == op.index)?,
+                format!("input {number} was stored at offset {offset} of {key}"),
+            )
+        }
+    };
     let mut steps = vec![(writer.completed, sent)];
     let own = history.outputs().filter(|it| it.number == Some(number));
     steps.extend(own.take(BEFORE).map(|it| {

@@ -16,6 +16,19 @@ pub const IN_ORDER: &str = "in-order";
 /// The setting that names the topic which the application reads.
 pub const INPUT_TOPIC: &str = "input-topic";
 
+/// The setting with the application's command line.
+pub const COMMAND: &str = "exec";
+
+/// In place of a partition, for the outputs that a sink's command lists. An offset is a line.
+pub const LISTING: &str = "listing";
+
+/// Inputs that need no output: `"filtered"` are the numbers that must have none, and `"early"`
+/// those that were sent before the application's consumer began at the latest offset.
+pub const NOT_DUE: &str = "not-due";
+/// A source's command has listed what it sent: `"ids": [[number, id], ...]`.
+pub const SENT: &str = "sent";
+/// The application's records cannot be checked, and the message says why.
+pub const APPLICATION_UNCHECKED: &str = "application-unchecked";
 /// Records of the output topic were read: `"records": {partition: [[offset, number], ...]}`.
 pub const OUTPUT: &str = "output";
 /// The application has stopped, and its output topic was then read to its end.
@@ -50,6 +63,30 @@ impl History {
     pub fn guarantee(&self) -> Option<&str> {
         let named = self.config.get(GUARANTEE)?.as_str();
         named.filter(|it| [AT_LEAST_ONCE, EXACTLY_ONCE].contains(it))
+    }
+
+    /// Whether a user's command ran beside the history's own clients.
+    #[must_use]
+    pub fn has_application(&self) -> bool {
+        let command = self.config.get(COMMAND).and_then(Json::as_str);
+        command.is_some_and(|it| !it.is_empty()) || self.guarantee().is_some()
+    }
+
+    /// The numbers in this field of the observations [`NOT_DUE`].
+    pub fn not_due<'h>(&'h self, field: &'h str) -> impl Iterator<Item = i64> + 'h {
+        let lists = self
+            .observed(NOT_DUE)
+            .filter_map(move |it| it.value[field].as_array());
+        lists.flatten().filter_map(Json::as_i64)
+    }
+
+    /// What a source has listed as sent: the observation, and the number and id of each input.
+    #[must_use]
+    pub fn sent_by_source(&self) -> Option<(OpId, Vec<(i64, &str)>)> {
+        let listed = self.observed(SENT).last()?;
+        let ids = listed.value["ids"].as_array().into_iter().flatten();
+        let ids = ids.filter_map(|it| Some((it[0].as_i64()?, it[1].as_str()?)));
+        Some((listed.id, ids.collect()))
     }
 
     /// Whether outputs must keep the order of their inputs.

@@ -1,77 +1,48 @@
-//! The part of a verdict that concerns a user's application: what it achieved, and who is to blame.
+//! The part of a verdict that concerns a user's application: what it achieved.
 
-use checker_analysis::definition::Tag;
+use std::collections::BTreeSet;
+
 use checker_analysis::facts::Facts;
 use checker_analysis::{Findings, Kind};
-use checker_history::application::{APPLICATION_FINISHED, END_OF_OUTPUT, EXACTLY_ONCE};
-use serde::{Deserialize, Serialize};
+use checker_base::text::capitalised;
+use checker_history::application::{
+    APPLICATION_FINISHED, APPLICATION_UNCHECKED, END_OF_OUTPUT, EXACTLY_ONCE,
+};
+use checker_history::{FaultStage, History, NemesisStep};
 
+use crate::blame::Grounds;
 use crate::phrase::grouped;
-use crate::{Conclusion, Criterion};
+use crate::{Conclusion, Criterion, Incident};
 
-/// Whose failure an incident of the application is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Blame {
-    /// The history's own clients saw nothing wrong with the brokers that could explain it.
-    Application,
-    /// They saw the brokers break a promise on which the application relies.
-    Broker,
-    /// A late EndTxn request may have ended one of the application's transactions (KAFKA-17754).
-    Open,
+const NOT_CHECKED: &str = "the application's records were not checked";
+
+/// Why a pipeline could not be checked, as a clause.
+pub(super) fn unchecked(history: &History) -> Option<String> {
+    let why = history.observed(APPLICATION_UNCHECKED).next()?.message();
+    Some(format!("{NOT_CHECKED}, because {why}"))
 }
 
-impl Blame {
-    /// A cluster that does not recover explains an exit or a stall, but no wrong output. The
-    /// finding showed at the event `shown`.
-    pub(crate) fn of(kind: Kind, shown: u32, facts: &Facts, findings: &Findings) -> Self {
-        let of_progress = matches!(kind, Kind::ApplicationFailed | Kind::ApplicationStalled);
-        let explains = |it: Kind| !it.is_of_application() && (of_progress || !it.is(Tag::Liveness));
-        // The history does not say which transaction version the application uses.
-        let mut steps = facts.history.nemesis.iter().filter(|it| it.at.seq < shown);
-        let may_be_late = kind != Kind::UnexpectedOutput && steps.any(delays_end_txn);
-        match () {
-            () if findings.forbidden().any(|(it, _)| explains(it)) => Self::Broker,
-            () if may_be_late => Self::Open,
-            () if findings.allowed().any(|(it, _)| it.is(Tag::Loss)) => Self::Broker,
-            () => Self::Application,
-        }
+/// The inputs of a pipeline that need an output, and the acknowledged ones that need none.
+fn inputs(facts: &Facts) -> (u64, u64) {
+    let history = facts.history;
+    if let Some((_, sent)) = history.sent_by_source() {
+        return (sent.len() as u64, 0);
     }
-
-    pub(crate) fn sentence(self) -> &'static str {
-        match self {
-            Self::Application => {
-                "The application is to blame, unless the brokers failed only its requests: the \
-                 harness's own clients saw no failure that explains this."
-            }
-            Self::Open => {
-                "The blame is open: EndTxn requests were delayed or duplicated, and in \
-                 transaction version 1 a late one can end a correct application's next \
-                 transaction (KAFKA-17754)."
-            }
-            Self::Broker => {
-                "The broker is to blame: it failed the harness's own clients in this run, so \
-                 nothing is proven about the application."
-            }
+    let exempt = BTreeSet::from_iter(history.not_due("filtered").chain(history.not_due("early")));
+    let keys = facts.keys.iter().filter(|it| history.is_input(it.key));
+    let acknowledged = keys
+        .flat_map(|key| &key.messages)
+        .filter(|it| it.acknowledged());
+    acknowledged.fold((0, 0), |(due, others), message| {
+        match message
+            .value
+            .as_integer()
+            .is_some_and(|it| exempt.contains(&it))
+        {
+            true => (due, others + 1),
+            false => (due + 1, others),
         }
-    }
-}
-
-/// Whether a step belongs to a fault that can make an EndTxn request arrive late.
-pub(crate) fn delays_end_txn(step: &checker_history::NemesisStep) -> bool {
-    ["delay-request", "duplicate-request"].contains(&step.fault.as_str())
-        && step.value["wire"]["request"] == "end-txn"
-}
-
-/// The acknowledged inputs of a pipeline.
-fn inputs(facts: &Facts) -> u64 {
-    let keys = facts
-        .keys
-        .iter()
-        .filter(|it| facts.history.is_input(it.key));
-    let messages = keys.flat_map(|key| &key.messages);
-    messages.filter(|it| it.acknowledged()).count() as u64
+    })
 }
 
 /// A pipeline is tested only if it had input, and all its output was read.
@@ -80,8 +51,9 @@ pub(super) fn criterion(facts: &Facts) -> Option<Criterion> {
     history
         .guarantee()
         .filter(|_| !history.partial && history.excerpt_for().is_none())?;
-    let is_read = history.observed(END_OF_OUTPUT).next().is_some();
-    let inputs = inputs(facts);
+    let unchecked = unchecked(history);
+    let is_read = history.observed(END_OF_OUTPUT).next().is_some() && unchecked.is_none();
+    let (inputs, _) = inputs(facts);
     Some(Criterion {
         name: "pipeline".to_owned(),
         achieved: if is_read { inputs as f64 } else { 0.0 },
@@ -92,9 +64,56 @@ pub(super) fn criterion(facts: &Facts) -> Option<Criterion> {
                 "the application had {} acknowledged inputs",
                 grouped(inputs)
             ),
-            false => "the application's output was not read to its end".to_owned(),
+            false => {
+                unchecked.unwrap_or("the application's output was not read to its end".to_owned())
+            }
         },
     })
+}
+
+/// What was found about an application without a finding.
+fn result(facts: &Facts) -> String {
+    let history = facts.history;
+    let is_read = history.observed(END_OF_OUTPUT).next().is_some();
+    let Some(guarantee) = history.guarantee().filter(|_| is_read) else {
+        let Some(finished) = history.observed(APPLICATION_FINISHED).next() else {
+            return NOT_CHECKED.to_owned();
+        };
+        let ends_it = |it: &NemesisStep| {
+            it.step == FaultStage::Effective
+                && ["application-kill", "application-stop"].contains(&it.fault.as_str())
+        };
+        let attempt = match history.nemesis.iter().any(ends_it) {
+            true => " (only its last start counts, since faults ended the others)",
+            false => "",
+        };
+        return format!("{}{attempt}, and {NOT_CHECKED}", finished.message());
+    };
+    let (due, others) = inputs(facts);
+    let how = if guarantee == EXACTLY_ONCE {
+        "exactly"
+    } else {
+        "at least"
+    };
+    let order = if history.promises_order() {
+        ", in order"
+    } else {
+        ""
+    };
+    let due = grouped(due);
+    match others {
+        _ if history.sent_by_source().is_some() => {
+            format!(
+                "each of the {due} records that the application lists as sent arrived {how} once{order}"
+            )
+        }
+        0 => format!("the application processed each of its {due} inputs {how} once{order}"),
+        _ => format!(
+            "the application processed each of its {due} inputs {how} once{order}, and {} more \
+             needed no output",
+            grouped(others)
+        ),
+    }
 }
 
 /// Adds the application's result to the verdict's sentence.
@@ -103,50 +122,44 @@ pub(super) fn amend(
     verdict: Conclusion,
     facts: &Facts,
     findings: &Findings,
-    of_incident: Option<Blame>,
+    incidents: &[Incident],
 ) -> String {
     let history = facts.history;
     let mut failures = findings
         .forbidden()
         .filter(|(it, _)| it.is_of_application());
-    match failures.next() {
-        Some(_) if verdict == Conclusion::Infrastructure => return sentence,
-        Some((kind, _)) => {
-            let blame = of_incident.unwrap_or_else(|| Blame::of(kind, u32::MAX, facts, findings));
-            return format!("{sentence} {}", blame.sentence());
+    match (failures.next(), unchecked(history)) {
+        (None, Some(unchecked)) if verdict == Conclusion::Infrastructure => {
+            return format!("Infrastructure: {unchecked}.");
         }
-        None => {}
+        _ if verdict == Conclusion::Infrastructure => return sentence,
+        (Some((kind, _)), _) => {
+            let incident = incidents.iter().find(|it| it.blame.is_some());
+            let named =
+                incident.and_then(|it| Kind::named(it.findings.first()?.split('/').next()?));
+            let shown = incident.and_then(|it| it.to).unwrap_or(i64::MAX);
+            let grounds = Grounds::of(named.unwrap_or(kind), shown, facts, findings);
+            return format!("{sentence} {}", grounds.sentence());
+        }
+        (None, Some(_)) if verdict == Conclusion::Unknown => return sentence,
+        (None, Some(unchecked)) => return format!("{sentence} {}.", capitalised(&unchecked)),
+        _ => {}
     }
-    let finished = history.observed(APPLICATION_FINISHED).next();
-    let result = match (history.guarantee(), finished) {
-        (Some(guarantee), _) if history.observed(END_OF_OUTPUT).next().is_some() => format!(
-            "the application processed each of its {} inputs {} once{}",
-            grouped(inputs(facts)),
-            if guarantee == EXACTLY_ONCE {
-                "exactly"
-            } else {
-                "at least"
-            },
-            if history.promises_order() {
-                ", in order"
-            } else {
-                ""
-            }
-        ),
-        (Some(_), _) if verdict == Conclusion::Unknown => {
-            return sentence + " Whether the application's output is complete was not checked.";
-        }
-        (None, Some(finished)) => finished.message().to_owned(),
-        _ => return sentence,
-    };
+    if !history.has_application() && history.observed(APPLICATION_FINISHED).next().is_none() {
+        return sentence;
+    }
+    let result = result(facts);
     match verdict {
-        Conclusion::Valid => sentence.replacen(": ", &format!(": {result}. The brokers: "), 1),
-        Conclusion::Invalid | Conclusion::Stalled => {
-            format!(
-                "{sentence} The broker is to blame; nothing wrong was found in the application."
-            )
-        }
-        _ => format!("{sentence} {}.", checker_base::text::capitalised(&result)),
+        Conclusion::Valid => sentence.replacen(
+            ": ",
+            &format!(": {result}. The harness's own messages: "),
+            1,
+        ),
+        Conclusion::Invalid | Conclusion::Stalled => format!(
+            "{sentence} The broker is to blame: this concerns the harness's own messages. {}.",
+            capitalised(&result)
+        ),
+        _ => format!("{sentence} {}.", capitalised(&result)),
     }
 }
 
@@ -165,8 +178,23 @@ mod tests {
 
     /// Inputs 1 to 3 are acknowledged and have these outputs, after `more` has happened.
     fn judged(records: &str, more: &str) -> Verdict {
-        let event = r#""process":"sampler","type":"ok","f":"config""#;
         let config = r#"{"guarantee":"at-least-once","in-order":true,"input-topic":"in"}"#;
+        judged_with(config, records, more)
+    }
+
+    fn fault(name: &str) -> String {
+        let step = |step| {
+            let mut event = serde_json::json!({"process": "nemesis", "type": "info", "f": name});
+            let wire = serde_json::json!({"request": "end-txn"});
+            event["value"] =
+                serde_json::json!({"fault": name, "id": 1, "step": step, "wire": wire});
+            event.to_string()
+        };
+        ["effective", "verified"].map(step).join("\n")
+    }
+
+    fn judged_with(config: &str, records: &str, more: &str) -> Verdict {
+        let event = r#""process":"sampler","type":"ok","f":"config""#;
         let history = script(&format!(
             "{{{event},\"value\":{config}}}\n0 ok send in-0=1@0 in-0=2@1 in-0=3@2\n{more}\n{}\n{}",
             observed("output", &format!(r#","records":{{{records}}}"#)),
@@ -184,10 +212,11 @@ mod tests {
 
     #[test]
     fn a_missing_output_is_the_applications_fault_unless_the_brokers_lose_messages() {
-        assert_eq!(blame(&judged(GAP, POLLED)), Some(Blame::Application));
-        let lost = format!("{POLLED}\n2 ok send x=1@0 x=2@1\n3 ok poll x:2@1");
+        let killed = format!("{POLLED}\n{}", fault("application-kill"));
+        assert_eq!(blame(&judged(GAP, &killed)), Some(Blame::Application));
+        let lost = format!("{killed}\n2 ok send x=1@0 x=2@1\n3 ok poll x:2@1");
         assert_eq!(blame(&judged(GAP, &lost)), Some(Blame::Broker));
-        let exited = format!("{POLLED}\n{}", observed("broker-exit", ""));
+        let exited = format!("{killed}\n{}", observed("broker-exit", ""));
         assert_eq!(blame(&judged(GAP, &exited)), Some(Blame::Application));
     }
 
@@ -217,20 +246,84 @@ mod tests {
     }
 
     #[test]
-    fn the_blame_is_open_after_a_delayed_end_txn_request() {
-        for (fault, expected) in [
-            ("delay-request", Blame::Open),
-            ("drop-response", Blame::Application),
+    fn the_blame_is_open_where_something_else_could_explain_the_finding() {
+        let polled_and = |name| format!("{POLLED}\n{}", fault(name));
+        let once = r#"{"guarantee":"exactly-once","input-topic":"in"}"#;
+        for (verdict, expected, says) in [
+            (judged(GAP, POLLED), Blame::Open, "no fault had begun"),
+            (
+                judged(GAP, &polled_and("delay-request")),
+                Blame::Open,
+                "KAFKA-17754",
+            ),
+            (
+                judged_with(once, GAP, &polled_and("drop-response")),
+                Blame::Open,
+                "aborted transaction",
+            ),
+            (
+                judged(GAP, &polled_and("drop-response")),
+                Blame::Application,
+                "probably to blame",
+            ),
+            (
+                judged(GAP, &polled_and("application-kill")),
+                Blame::Application,
+                "is to blame",
+            ),
         ] {
-            let wire = serde_json::json!({"request": "end-txn"});
-            let mut step = serde_json::json!({"process": "nemesis", "type": "info", "f": fault});
-            step["value"] = serde_json::json!({"fault": fault, "step": "effective", "wire": wire});
-            let verdict = judged(GAP, &format!("{POLLED}\n{step}"));
-            assert_eq!(blame(&verdict), Some(expected));
-            assert_eq!(
-                verdict.sentence.contains("KAFKA-17754"),
-                expected == Blame::Open
-            );
+            assert_eq!(blame(&verdict), Some(expected), "{says}");
+            assert!(verdict.sentence.contains(says), "{}", verdict.sentence);
         }
+    }
+
+    #[test]
+    fn a_filtered_input_must_have_no_output_and_excuses_no_other() {
+        let with = |fields| format!("{POLLED}\n{}", observed("not-due", fields));
+        let verdict = judged(GAP, &with(r#","filtered":[2]"#));
+        assert!(
+            verdict
+                .sentence
+                .contains("2 inputs at least once, in order, and 1 more")
+        );
+        let verdict = judged(GAP, &with(r#","filtered":[3]"#));
+        assert!(verdict.anomalies.contains_key("unexpected-output"));
+        let verdict = judged(GAP, &with(r#","early":[1]"#));
+        assert_eq!(Vec::from_iter(verdict.anomalies.keys()), ["missing-output"]);
+    }
+
+    #[test]
+    fn what_a_source_lists_is_due_to_its_end_and_what_it_does_not_is_ignored() {
+        let judged = |ids: &str| {
+            let sent = observed("sent", &format!(r#","ids":[{ids}]"#));
+            judged_with(
+                r#"{"guarantee":"at-least-once"}"#,
+                GAP,
+                &format!("{POLLED}\n{sent}"),
+            )
+        };
+        assert_eq!(judged(r#"[1,"a"]"#).verdict, Conclusion::Valid);
+        let verdict = judged(r#"[1,"a"],[2,"b"],[3,"c"],[4,"d"],[5,"e"]"#);
+        assert_eq!(verdict.totals["missing-output"], 3);
+        assert_eq!(verdict.anomalies["missing-output"][1]["id"], "d");
+    }
+
+    #[test]
+    fn a_verdict_says_when_the_applications_records_were_not_checked() {
+        let verdict = judged_with(r#"{"exec":"true"}"#, "", POLLED);
+        let expected = format!("Valid: {NOT_CHECKED}. The harness's own messages: all 3");
+        assert!(
+            verdict.sentence.starts_with(&expected),
+            "{}",
+            verdict.sentence
+        );
+        let no_list = observed("application-unchecked", r#","message":"its list hangs""#);
+        let verdict = judged(GAP, &format!("{POLLED}\n{no_list}"));
+        assert_eq!(
+            verdict.sentence,
+            format!("Unknown: {NOT_CHECKED}, because its list hangs.")
+        );
+        let lost = format!("{POLLED}\n2 ok send x=1@0 x=2@1\n3 ok poll x:2@1\n{no_list}");
+        assert_eq!(judged(GAP, &lost).verdict, Conclusion::Invalid);
     }
 }

@@ -85,8 +85,9 @@ pub fn conclude(
         !(excused && excusable || reasons::is_throttled(history, kind))
     };
     let too_slow = throttled.then(|| "the clients gave up waiting for the cluster".to_owned());
+    let unchecked = application::unchecked(history).filter(|_| own);
     let insufficient_data = cut.map(|cut| cut.reason).or(too_slow).or(insufficient_data);
-    let insufficient_data = insufficient_data.or_else(why_unknown);
+    let insufficient_data = unchecked.clone().or(insufficient_data).or_else(why_unknown);
     let verdict = match own {
         true => rank(
             findings,
@@ -94,7 +95,7 @@ pub fn conclude(
             &testbed_failures,
             &criteria,
             insufficient_data.as_deref(),
-            excused,
+            excused || unchecked.is_some(),
         ),
         false
             if findings
@@ -114,7 +115,7 @@ pub fn conclude(
             let deleted = reasons::deleted(facts, evidence).into_iter();
             deleted.chain(removed.map(Removed::clause)).collect()
         }
-        Conclusion::Vacuous | Conclusion::Unknown if !excused => {
+        Conclusion::Vacuous | Conclusion::Unknown if !excused && unchecked.is_none() => {
             let unmet = |one: &Criterion| !one.met && vacuity::is_about_acknowledgements(one);
             let error = match counts.acknowledged == 0 || criteria.iter().any(unmet) {
                 true => reasons::of_failed_sends(history),
@@ -178,7 +179,7 @@ pub fn conclude(
             verdict,
             facts,
             findings,
-            incidents.iter().find_map(|it| it.blame),
+            &incidents,
         )
     };
     let sentence = excerpt(history, &summary).unwrap_or_else(sentence);

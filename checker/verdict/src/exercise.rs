@@ -9,7 +9,7 @@
 
 use checker_analysis::facts::acknowledged;
 use checker_analysis::{KeyResponses, Watermarks};
-use checker_history::{History, Op, RunKind};
+use checker_history::{History, KeyId, Op, RunKind};
 
 use crate::Criterion;
 use crate::faults::Fault;
@@ -81,7 +81,9 @@ impl Partitions {
                 }
             }
         }
-        let idle = watermarks.iter().filter(|(key, _)| counts[key.at()] == 0);
+        // An application's inputs may have fewer keys than its topic has partitions.
+        let is_idle = |key: KeyId| counts[key.at()] == 0 && !history.is_input(key);
+        let idle = watermarks.iter().filter(|(key, _)| is_idle(*key));
         let idle = idle.map(|(key, _)| history.keys().name(key).to_owned());
         let idle: Vec<String> = idle.collect();
         let sampled = watermarks.iter().count() as u64;

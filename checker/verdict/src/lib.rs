@@ -4,6 +4,7 @@
 //! the report is rendered from it. See "The verdict" in `docs/history.md` for its JSON.
 
 mod application;
+mod blame;
 mod check;
 mod check_file;
 mod compaction;
@@ -35,7 +36,7 @@ use checker_base::text::capitalised;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-pub use application::Blame;
+pub use blame::Blame;
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
 pub use faults::{Fault, fault_count, fault_label, fault_name, timeline};

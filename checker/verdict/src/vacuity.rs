@@ -41,7 +41,9 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
     if announced.by_config {
         criteria.extend(partitions.in_use());
     }
-    if faults.is_empty() {
+    // Whoever orders a fault decides how long it has to last.
+    let are_manual = history.nemesis.iter().any(|it| it.value["manual"] == true);
+    if faults.is_empty() || are_manual {
         criteria.extend(available(&Tally::of(history, faults)));
         return criteria;
     }

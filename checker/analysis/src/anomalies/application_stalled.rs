@@ -46,7 +46,8 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
     let Some(pipeline) = Pipeline::of(context.facts, losses).filter(|it| it.is_complete) else {
         return;
     };
-    for (key, inputs) in &pipeline.partitions {
+    // What a source has listed as sent is not still to come.
+    for (key, inputs) in pipeline.partitions.iter().filter(|it| it.0.is_some()) {
         let done = inputs.iter().rposition(|it| !it.outputs.is_empty());
         let rest = &inputs[done.map_or(0, |at| at + 1)..];
         let first = rest.iter().position(|it| it.is_due);

@@ -2,7 +2,7 @@
 //!
 //! It wrote the output of a later input of the same partition, and its output topic was read to the
 //! end after it had stopped. An input that the brokers lost is not due, and neither is one whose
-//! send was indeterminate.
+//! send was indeterminate. What a source lists as sent is due even without a later output.
 
 use serde_json::Value as Json;
 
@@ -14,6 +14,7 @@ use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
 use crate::promise::{Allowed, rule, source};
+use crate::wording::has;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "missing-output",
@@ -46,17 +47,21 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
     for (key, inputs) in &pipeline.partitions {
         let mut before = None;
         for stretch in inputs.split_inclusive(|it| !it.outputs.is_empty()) {
-            let Some((next, gap)) = stretch.split_last() else {
-                continue;
+            let (gap, after) = match stretch.split_last() {
+                Some((next, gap)) if !next.outputs.is_empty() => (gap, next.outputs[0].op),
+                Some((last, _)) if key.is_none() => (stretch, last.writer),
+                _ => continue,
             };
-            let Some(after) = next.outputs.first() else {
-                continue;
+            let first = if key.is_some() {
+                stretch[0].writer
+            } else {
+                after
             };
             for missing in gap.split(|it| !it.is_due) {
-                let ops = [before.unwrap_or(stretch[0].writer), after.op];
+                let ops = [before.unwrap_or(first), after];
                 pipeline.report((Kind::MissingOutput, *key), missing, ops, findings);
             }
-            before = Some(after.op);
+            before = Some(after);
         }
     }
 }
@@ -69,5 +74,10 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 fn describe(witness: &Json) -> String {
-    pipeline::inputs(witness, "has", "have") + " no output, although later inputs have."
+    let end = if has(witness, "id") {
+        "."
+    } else {
+        ", although later inputs have."
+    };
+    pipeline::inputs(witness, "has", "have") + " no output" + end
 }

@@ -1,6 +1,7 @@
 //! `unexpected-output`: an application wrote an output that matches no input.
 //!
-//! Its value has no number, or one that no client sent. All such outputs are one finding.
+//! It has no id, one that no client sent, or that of an input which the application is to filter
+//! out. All such outputs are one finding.
 
 use serde_json::Value as Json;
 
@@ -18,7 +19,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "unexpected-output",
     title: "Unexpected outputs",
     meaning: "An application wrote an output that matches no input.",
-    cause: "The first integer in an output's value is not the number of its input.",
+    cause: "The output has its input's id in another place, or the application has invented it.",
     sketch: "in 1 2 3  ·  out 1 2 7",
     rank: 515,
     describe: Some(describe),
@@ -41,14 +42,19 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
     let history = context.facts.history;
     // Its input may be in another part of the history.
     let pipeline = Pipeline::of(context.facts, losses).filter(|_| !history.partial);
-    let unexpected = pipeline.map(|it| it.unexpected).unwrap_or_default();
+    let (unexpected, filtered) = pipeline
+        .map(|it| (it.unexpected, it.filtered))
+        .unwrap_or_default();
     if let Some(first) = unexpected.first() {
         findings.add_whole(Kind::UnexpectedOutput, unexpected.len() as u64, || {
             let details = Details::new(history).json("partition", first.partition);
             let details = details
                 .json("offset", first.offset)
                 .json("number", first.number);
-            let details = details.json("count", unexpected.len());
+            let mut details = details.json("count", unexpected.len());
+            if first.number.is_some_and(|it| filtered.contains(&it)) {
+                details = details.json("filtered", true);
+            }
             details.op("op", Some(first.op)).finish()
         });
     }
@@ -64,10 +70,12 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let [offset, partition, number] =
         ["offset", "partition", "number"].map(|it| field(witness, it));
-    let what = if has(witness, "number") {
+    let what = if has(witness, "filtered") {
+        format!("the number {number}, whose input is to be filtered out")
+    } else if has(witness, "number") {
         format!("the number {number}, which no input has")
     } else {
-        "no number".to_owned()
+        "no input's id".to_owned()
     };
     format!("the output at offset {offset} of {partition} has {what}.")
 }

@@ -8,7 +8,7 @@ use super::Sources;
 use super::draft::{Draft, What, plural};
 use super::faults::Scope;
 use super::groups::{Group, Member};
-use crate::Blame;
+use crate::blame::{Blame, Grounds};
 use crate::phrase::phrase;
 
 /// The most findings that get a step of their own.
@@ -23,7 +23,7 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
         .sum();
     let records = plural(count.unsigned_abs(), "record", "records");
     let observed = lead.details["message"].as_str();
-    let blame = Blame::of(lead.kind, lead.to.seq, sources.facts, sources.findings);
+    let blame = Grounds::of(lead.kind, lead.to.time, sources.facts, sources.findings).blame();
     let what = match lead.kind {
         _ if blame != Blame::Application => phrase(lead.kind, count.unsigned_abs()),
         Kind::MissingOutput => format!("the application lost {records}"),

@@ -11,7 +11,7 @@ use super::faults::{self, Suspect};
 use super::groups::{Family, Group};
 use super::records::{Fate, Sightings};
 use super::{Incident, Sources, Step, effects, other};
-use crate::Blame;
+use crate::blame::{Blame, Grounds};
 
 /// The most further partitions that a story names.
 const PARTITIONS_NAMED: usize = 5;
@@ -39,8 +39,8 @@ impl Draft {
             false => faults::around(sources, group, &self.scope),
         };
         let lead = group.lead();
-        let blame = || Blame::of(lead.kind, lead.to.seq, sources.facts, sources.findings);
-        let blame = lead.kind.is_of_application().then(blame);
+        let grounds = || Grounds::of(lead.kind, lead.to.time, sources.facts, sources.findings);
+        let grounds = lead.kind.is_of_application().then(grounds);
         let circumstances = Circumstances {
             sources,
             history: sources.facts.history,
@@ -48,14 +48,14 @@ impl Draft {
             lead,
             draft: &self,
             polls: sightings.polls(group),
-            blame,
+            grounds,
         };
         Part {
             diagnosis: circumstances.diagnose(),
             draft: self,
             group,
             suspects,
-            blame,
+            blame: grounds.map(Grounds::blame),
         }
     }
 }

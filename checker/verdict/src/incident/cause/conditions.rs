@@ -7,8 +7,7 @@ use checker_analysis::profile::{before_kip_890, elects_uncleanly};
 use checker_history::{Acks, Function, KeyId, Outcome, RunKind};
 
 use super::{Circumstances, Condition};
-use crate::Blame;
-use crate::application::delays_end_txn;
+use crate::blame::{Grounds, delays_end_txn};
 use crate::incident::leaders::has_one_replica;
 use crate::incident::records::Fate;
 use crate::transactions::{error_code, is_fenced};
@@ -617,11 +616,19 @@ pub const OFFSET_RETURNS: Condition = Condition(
 );
 pub const BROKERS_FAILED: Condition =
     Condition("the brokers failed the harness's own clients too", |it| {
-        it.blame == Some(Blame::Broker)
+        it.grounds == Some(Grounds::BrokersFailed)
     });
-pub const BLAME_OPEN: Condition = Condition("EndTxn requests were delayed or duplicated", |it| {
-    it.blame == Some(Blame::Open)
+pub const END_TXN_DELAYED: Condition =
+    Condition("EndTxn requests were delayed or duplicated", |it| {
+        it.grounds == Some(Grounds::LateEndTxn)
+    });
+pub const MAY_ABORT: Condition = Condition("the application promises exactly-once", |it| {
+    it.grounds == Some(Grounds::AbortedOffsets)
 });
+pub const IS_SOURCE: Condition =
+    Condition("the application has listed these records as sent", |it| {
+        it.history.sent_by_source().is_some()
+    });
 pub const APPLICATION_KILLED: Condition =
     Condition("the application was killed at that time", |it| {
         it.faults_meanwhile()

@@ -16,7 +16,7 @@ use super::faults::Suspect;
 use super::groups::{Group, Member};
 use super::leaders::Leaders;
 use super::records::{Polls, Rewrite};
-use crate::Blame;
+use crate::blame::Grounds;
 
 /// A fact about an incident, and its test. In the text, `{old}` and `{new}` are the two leaders.
 struct Condition(&'static str, fn(&Circumstances) -> bool);
@@ -47,7 +47,7 @@ pub(super) struct Circumstances<'a> {
     pub draft: &'a Draft,
     /// Those of the leading finding's message.
     pub polls: &'a Polls,
-    pub blame: Option<Blame>,
+    pub grounds: Option<Grounds>,
 }
 
 impl<'a> Circumstances<'a> {

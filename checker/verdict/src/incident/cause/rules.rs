@@ -1,22 +1,22 @@
 //! The causes, each with its preconditions. The first rule that applies is taken.
 
+mod applications;
+
 use checker_analysis::Kind::{self, *};
 
 use super::conditions::*;
 use super::{Condition, Rule};
 
-pub const ALL: [&[Rule]; 5] = [RECORDS, RESPONSES, TRANSACTIONS, RECOVERY, APPLICATIONS];
+pub const ALL: [&[Rule]; 5] = [
+    RECORDS,
+    RESPONSES,
+    TRANSACTIONS,
+    RECOVERY,
+    applications::RULES,
+];
 
 const REWRITE: &[Kind] = &[LostWrite, LostTail, Vanished, InconsistentOffsets];
 const WATERMARK: &[Kind] = &[StaleWatermark, WatermarkRegression, VisibleAboveWatermark];
-const APPLICATION: &[Kind] = &[
-    MissingOutput,
-    DuplicateOutput,
-    ReorderedOutput,
-    UnexpectedOutput,
-    ApplicationFailed,
-    ApplicationStalled,
-];
 
 const fn cause(
     kinds: &'static [Kind],
@@ -643,66 +643,5 @@ const RECOVERY: &[Rule] = &[
         &[UNDER_REPLICATED],
         "A replica cannot catch up, is not added to the ISR, or is not running. Its log end \
          offset beside the leader's tells which.",
-    ),
-];
-
-/// A user's application.
-const APPLICATIONS: &[Rule] = &[
-    cause(
-        APPLICATION,
-        &[BROKERS_FAILED],
-        "A failure of the brokers in this run, which the verdict lists too.",
-    ),
-    candidates(
-        APPLICATION,
-        &[BLAME_OPEN],
-        "A defect of the application, or a late EndTxn request that ended its next transaction \
-         (KAFKA-17754). A run without that fault, or a client with transaction version 2, tells \
-         which.",
-    ),
-    cause(
-        &[MissingOutput],
-        &[APPLICATION_KILLED],
-        "The application commits its offsets before its output is acknowledged.",
-    ),
-    candidates(
-        &[MissingOutput],
-        &[ONLY_BROKER_FAULTS],
-        "The application ignores a failed send or does not rewind after an abort, or the broker \
-         applied the offsets of an aborted transaction. The same faults with --transactions \
-         --processors 1 test the broker.",
-    ),
-    candidates(
-        &[MissingOutput],
-        &[],
-        "The application filters those inputs, drops them after an error, or does not rewind \
-         after an abort. Its log tells which.",
-    ),
-    cause(
-        &[DuplicateOutput],
-        &[APPLICATION_KILLED],
-        "The application commits its offsets outside the transaction of its output.",
-    ),
-    candidates(
-        &[DuplicateOutput],
-        &[],
-        "The application's producer is not idempotent, or it processes inputs again whose offsets \
-         were not committed with their output. Its log tells which.",
-    ),
-    candidates(
-        &[ReorderedOutput],
-        &[],
-        "The application processes a partition in several threads, or retries a send after later \
-         ones. A run with --nemesis none tells which.",
-    ),
-    cause(
-        &[UnexpectedOutput],
-        &[],
-        "The first integer in an output's value is not the number of its input.",
-    ),
-    candidates(
-        APPLICATION,
-        &[],
-        "See the application's own log, which the harness keeps as `application.log`.",
     ),
 ];

@@ -1,0 +1,89 @@
+//! The causes of incidents of a user's application.
+
+use checker_analysis::Kind::{self, *};
+
+use super::super::Rule;
+use super::super::conditions::*;
+use super::{candidates, cause};
+
+const APPLICATION: &[Kind] = &[
+    MissingOutput,
+    DuplicateOutput,
+    ReorderedOutput,
+    UnexpectedOutput,
+    ApplicationFailed,
+    ApplicationStalled,
+];
+
+pub const RULES: &[Rule] = &[
+    cause(
+        APPLICATION,
+        &[BROKERS_FAILED],
+        "A failure of the brokers in this run, which the verdict lists too.",
+    ),
+    candidates(
+        APPLICATION,
+        &[END_TXN_DELAYED],
+        "A defect of the application, or a late EndTxn request that ended its next transaction \
+         (KAFKA-17754). A run without that fault, or a client with transaction version 2, tells \
+         which.",
+    ),
+    candidates(
+        &[MissingOutput],
+        &[IS_SOURCE],
+        "The application counts a record as sent too early: with acks=0 or acks=1, before its \
+         acknowledgement, or after a failed send. Its producer's settings and its log tell which.",
+    ),
+    candidates(
+        &[MissingOutput],
+        &[MAY_ABORT],
+        "The application does not rewind after an abort or commits offsets outside its \
+         transaction, or the broker applied the offsets of an aborted transaction. A run on \
+         another broker tells which.",
+    ),
+    cause(
+        &[MissingOutput],
+        &[APPLICATION_KILLED],
+        "The application commits its offsets before its output is acknowledged or stored.",
+    ),
+    candidates(
+        &[MissingOutput],
+        &[ONLY_BROKER_FAULTS],
+        "The application ignores a failed send, or sends with acks=0 or acks=1. Its log and its \
+         producer's settings tell which.",
+    ),
+    candidates(
+        &[MissingOutput],
+        &[],
+        "The application filters those inputs, drops them after an error, or does not rewind \
+         after an abort. Its log tells which.",
+    ),
+    cause(
+        &[DuplicateOutput],
+        &[APPLICATION_KILLED],
+        "The application commits its offsets outside the transaction of its output.",
+    ),
+    candidates(
+        &[DuplicateOutput],
+        &[],
+        "The application's producer is not idempotent, or it processes inputs again whose offsets \
+         were not committed with their output. Its log tells which.",
+    ),
+    candidates(
+        &[ReorderedOutput],
+        &[],
+        "The application processes a partition in several threads, or retries a send after later \
+         ones. A run with --nemesis none tells which.",
+    ),
+    candidates(
+        &[UnexpectedOutput],
+        &[],
+        "Some outputs have their input's id in another place, or the application writes records \
+         of its own or misses a filter. The output at that offset tells which.",
+    ),
+    candidates(
+        APPLICATION,
+        &[],
+        "See the application's own log, which the harness keeps as `application.log`.",
+    ),
+];
