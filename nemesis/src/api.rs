@@ -8,6 +8,7 @@
 //! | ask what a kind needs | [`FaultKind::capabilities`], [`Layout`] |
 //! | connect your cluster | implement [`Cluster`] and [`Roles`]; new methods have defaults |
 //! | run a schedule | [`Executor`], [`Observer`], [`Execution`] |
+//! | inject and heal faults one by one | [`ManualFaults`] |
 //!
 //! Types that grow are `#[non_exhaustive]`: make them with `new`, then set their fields, and give
 //! each `match` a wildcard arm. The traits also name types that never change, such as
@@ -48,5 +49,5 @@ pub use nemesis_core::{
     Action, Admin, AdminError, Capability, Chain, Cluster, ClusterChange, ClusterError, Execution,
     Executor, Fault, FaultKind, Impairment, Journal, Layout, NodeId, Observer, Reassignment,
     Requirement, Roles, Schedule, ScheduleSpec, Shape, Step, Target, agent::AgentRequest,
-    executor::ExecutedFault, http::HttpRequests, schedule::SpecError,
+    executor::ExecutedFault, executor::ManualFaults, http::HttpRequests, schedule::SpecError,
 };

@@ -9,6 +9,7 @@ mod chained;
 mod foreign_test;
 mod halt;
 mod hold;
+mod manual;
 mod observed;
 mod order;
 
@@ -32,9 +33,10 @@ use crate::fault::{Fault, Resolved};
 use crate::journal::{Journal, Lease, unix_ms};
 use crate::kind::FaultKind;
 use crate::node::NodeId;
-use crate::roles::Roles;
+use crate::roles::{Roles, Vacant};
 use crate::schedule::Schedule;
 use halt::Halt;
+pub use manual::ManualFaults;
 use order::{Order, Progress};
 
 /// A fault is skipped if its target role stays vacant for this long.
@@ -256,29 +258,19 @@ impl Executor {
         stop: watch::Receiver<bool>,
         foreign: bool,
     ) -> Execution {
-        let context = Context {
-            cluster: self.cluster.clone(),
-            roles: self.roles.clone(),
-            clients: self.clients.clone(),
-            foreign,
-        };
         let (halt, halted) = watch::channel(false);
         let halt = Arc::new(halt);
         let marks = Arc::new(watch::Sender::new(BTreeSet::new()));
-        let task = |fault: &Fault| FaultTask {
-            executor: self.clone(),
-            context: context.clone(),
-            fault: fault.clone(),
-            tag: format!("f{}", fault.id),
-            start,
-            halt: Halt {
+        let task = |fault: &Fault| {
+            let halt = Halt {
                 asked: stop.clone(),
                 failed: halted.clone(),
-            },
-            order: Order::of(fault, &schedule.faults, chains),
-            marks: marks.clone(),
-            times_ms: BTreeMap::new(),
-            measured: Map::new(),
+            };
+            FaultTask {
+                order: Order::of(fault, &schedule.faults, chains),
+                marks: marks.clone(),
+                ..self.task(fault, (start, halt), foreign)
+            }
         };
         let mut tasks = JoinSet::new();
         for fault in &schedule.faults {
@@ -312,6 +304,31 @@ impl Executor {
         }
         execution.faults.sort_by_key(|executed| executed.fault.id);
         execution
+    }
+
+    /// The task of a fault that waits for no other.
+    fn task(&self, fault: &Fault, (start, halt): (Instant, Halt), foreign: bool) -> FaultTask {
+        let roles = fault.topic.as_ref().map_or(self.roles.clone(), |topic| {
+            let vacant = || Arc::new(Vacant(topic.clone())) as _;
+            self.roles.of_topic(topic).unwrap_or_else(vacant)
+        });
+        FaultTask {
+            executor: self.clone(),
+            context: Context {
+                cluster: self.cluster.clone(),
+                roles,
+                clients: self.clients.clone(),
+                foreign,
+            },
+            fault: fault.clone(),
+            tag: format!("f{}", fault.id),
+            start,
+            halt,
+            order: Order::default(),
+            marks: Arc::default(),
+            times_ms: BTreeMap::new(),
+            measured: Map::new(),
+        }
     }
 }
 
@@ -356,7 +373,7 @@ impl FaultTask {
             }
             let why = format!(
                 "no {} within {} s",
-                self.fault.action.describe(),
+                self.fault.describe(),
                 RESOLVE_TIMEOUT.as_secs()
             );
             self.report_skipped(&why);

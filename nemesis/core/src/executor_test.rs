@@ -352,6 +352,7 @@ fn schedule(actions: &[Action]) -> Schedule {
         at_ms: 1_000 + 5_000 * index as u64,
         for_ms: 2_000,
         action: action.clone(),
+        topic: None,
     };
     Schedule {
         seed: 0,

@@ -32,6 +32,16 @@ impl Action {
         forces_election.then_some(Requirement::LeaderEpochChange { partition })
     }
 
+    /// Whether it chooses its nodes by the replicas of a partition.
+    pub fn names_a_partition(&self) -> bool {
+        use Target::{Follower, InSync, Leader, Replica};
+        self.behavior().partition().is_some()
+            || matches!(
+                self.target(),
+                Some(Leader { .. } | Follower { .. } | InSync { .. } | Replica { .. })
+            )
+    }
+
     /// Returns the next simpler fault to try in its place when a plan is shrunk.
     pub fn milder(&self) -> Option<Self> {
         self.behavior().milder()
@@ -139,6 +149,9 @@ pub struct Fault {
     /// What it does.
     #[serde(flatten)]
     pub action: Action,
+    /// The topic whose partition the action names, unless that is the workload's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
 }
 
 /// A fault whose roles have been resolved to nodes.
@@ -161,6 +174,16 @@ impl Fault {
             at_ms,
             for_ms,
             action,
+            topic: None,
+        }
+    }
+
+    /// Describes its action, with the topic if it names one.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        match &self.topic {
+            Some(topic) => format!("{}; topic {topic}", self.action.describe()),
+            None => self.action.describe(),
         }
     }
 
@@ -186,7 +209,9 @@ impl Fault {
             about,
         };
         // Always recorded, because the checker guesses when the field is missing.
-        let requires = self.action.requires().map_or(NOTHING, Requirement::name);
+        // Leader epochs are sampled only in the workload's topic.
+        let requires = self.action.requires().filter(|_| self.topic.is_none());
+        let requires = requires.map_or(NOTHING, Requirement::name);
         resolution.record("requires", requires);
         let mut effect = self.action.behavior().resolve(&mut resolution).await?;
         if let Some(why) = self.why_inapplicable(context, &resolution.targets).await {

@@ -1,6 +1,8 @@
 //! Looks up which node currently has a role. The harness implements this over the protocol of the
 //! broker under test. Nothing is cached: each result is used for one fault.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 
 use crate::admin::Admin;
@@ -45,6 +47,11 @@ impl ReplicaSet {
 pub trait Roles: Send + Sync {
     /// Maps a partition's number in the schedule to its name in the history (`"topic-0"`).
     fn partition_name(&self, partition: u32) -> String;
+
+    /// The roles in another topic, for a fault that names one. With `None` they are all vacant.
+    fn of_topic(&self, _topic: &str) -> Option<Arc<dyn Roles>> {
+        None
+    }
 
     /// The leader of a partition.
     async fn leader(&self, partition: u32) -> Option<Leadership>;
@@ -92,6 +99,28 @@ pub trait Roles: Send + Sync {
 
     /// The coordinator of the first producer's transactions.
     async fn transaction_coordinator(&self) -> Option<NodeId> {
+        None
+    }
+}
+
+/// The roles of a topic that cannot be looked up.
+pub(crate) struct Vacant(pub String);
+
+#[async_trait]
+impl Roles for Vacant {
+    fn partition_name(&self, partition: u32) -> String {
+        format!("{}-{partition}", self.0)
+    }
+
+    async fn leader(&self, _: u32) -> Option<Leadership> {
+        None
+    }
+
+    async fn in_sync(&self, _: u32) -> Option<Vec<NodeId>> {
+        None
+    }
+
+    async fn controller(&self) -> Option<NodeId> {
         None
     }
 }

@@ -33,10 +33,8 @@ fn each_released_kind_draws_what_the_current_one_draws() {
         let mut current = crate::Schedule::generate(seed, &spec(kind).into()).unwrap();
         frozen.aim_at(&[Request::Produce, Request::EndTxn]);
         current.aim_at(&[Request::Produce, Request::EndTxn]);
-        assert_eq!(
-            format!("{:?}", frozen.faults),
-            format!("{:?}", current.faults)
-        );
+        let shown = format!("{:?}", current.faults).replace(", topic: None", "");
+        assert_eq!(format!("{:?}", frozen.faults), shown);
         assert_eq!(serde_json::json!(frozen), serde_json::json!(current));
         for (frozen, current) in frozen.faults.iter_mut().zip(&current.faults) {
             let target = current.action.target().cloned();

@@ -156,7 +156,7 @@ impl Running<'_> {
             return Applied::Never;
         };
         let Some(mut resolved) = task.fault.resolve(context, &task.tag).await else {
-            return task.skip(format!("no {}", task.fault.action.describe()));
+            return task.skip(format!("no {}", task.fault.describe()));
         };
         if let Some(why) = self.obstacle(&task.fault.action, &resolved.changed).await {
             return task.skip(why);

@@ -299,6 +299,7 @@ async fn run(fake: Fake, actions: &[Action]) -> (Arc<Fake>, Vec<ExecutedFault>) 
         at_ms: 2_000 * u64::from(id),
         for_ms: 1_000,
         action: action.clone(),
+        topic: None,
     };
     let spec = json!({"kinds": [], "nodes": fake.brokers, "partitions": 1, "main-ms": 60_000});
     let schedule = Schedule {

@@ -1,0 +1,133 @@
+//! Faults without a schedule: the caller injects each one, and says when to heal them.
+
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::halt::Halt;
+use super::{ExecutedFault, Executor, FaultTask, NemesisError, RESOLVE_TIMEOUT, StepKind};
+use crate::effect::NOTHING;
+use crate::fault::{Action, Fault, Resolved};
+use crate::node::NodeId;
+
+/// Nobody knows how long such a fault lasts. This is the length of its lease.
+const LONGEST_MS: u64 = 86_400_000;
+
+/// Faults that last until [`ManualFaults::heal`]. Their steps have the field `"manual": true`.
+pub struct ManualFaults {
+    executor: Executor,
+    start: Instant,
+    foreign: bool,
+    /// Each with the reason if it had no effect.
+    active: Vec<(FaultTask, Resolved, Option<String>)>,
+    healed: Vec<ExecutedFault>,
+    last_id: u32,
+}
+
+impl ManualFaults {
+    /// `start` and `foreign` are as in [`Executor::run_chains`].
+    #[must_use]
+    pub fn new(executor: Executor, start: Instant, foreign: bool) -> Self {
+        Self {
+            executor,
+            start,
+            foreign,
+            active: Vec::new(),
+            healed: Vec::new(),
+            last_id: 0,
+        }
+    }
+
+    /// Applies a fault, and returns its id and its targets once its effect was measured.
+    ///
+    /// # Errors
+    /// Why it had no effect. Whatever was applied of it stays until [`ManualFaults::heal`].
+    pub async fn inject(
+        &mut self,
+        action: Action,
+        topic: Option<String>,
+    ) -> Result<(u32, Vec<NodeId>), String> {
+        let (id, at_ms) = (self.last_id + 1, self.start.elapsed().as_millis() as u64);
+        let fault = Fault {
+            topic,
+            ..Fault::new(id, at_ms, LONGEST_MS, action)
+        };
+        let never = watch::channel(false).1;
+        let halt = Halt {
+            asked: never.clone(),
+            failed: never,
+        };
+        let mut task = self.executor.task(&fault, (self.start, halt), self.foreign);
+        let context = task.context.clone();
+        let Some(mut resolved) = task.resolve(&context).await else {
+            let (what, seconds) = (fault.describe(), RESOLVE_TIMEOUT.as_secs());
+            return Err(format!(
+                "no broker had this role within {seconds} s: {what}"
+            ));
+        };
+        for (other, its, _) in &self.active {
+            let shared = its.changed.iter().find(|it| resolved.changed.contains(it));
+            if let Some(node) = shared.filter(|_| fault.action.excludes(&other.fault.action)) {
+                let id = other.fault.id;
+                return Err(format!("{node:#} still has fault {id}; heal it first"));
+            }
+        }
+        // The caller may heal it before it has caused anything.
+        resolved.about.insert("requires".to_owned(), json!(NOTHING));
+        resolved.about.insert("manual".to_owned(), json!(true));
+        task.take_lease(&resolved).map_err(|it| it.to_string())?;
+        self.last_id = id;
+        let (targets, about) = (resolved.targets.clone(), &resolved.about);
+        task.report(StepKind::Asked, &targets, about, None);
+        let effect = resolved.effect.as_ref();
+        let why = match task.apply(&context, effect).await {
+            Ok(measured) => {
+                task.report(StepKind::Effective, &targets, about, Some(&measured));
+                None
+            }
+            Err(failure) => {
+                let why = task.no_effect(failure).to_string();
+                let mut about = about.clone();
+                about.insert("why".to_owned(), json!(why));
+                task.report(StepKind::Skipped, &targets, &about, None);
+                Some(why)
+            }
+        };
+        self.active.push((task, resolved, why.clone()));
+        why.map_or(Ok((id, targets)), Err)
+    }
+
+    /// Heals all faults, the last one first, and returns their ids once that was measured.
+    ///
+    /// # Errors
+    /// The first fault that could not be healed. The others are healed all the same.
+    pub async fn heal(&mut self) -> Result<Vec<u32>, NemesisError> {
+        let (mut active, mut error) = (std::mem::take(&mut self.active), None);
+        for (task, resolved, _) in active.iter_mut().rev() {
+            match resolved.effect.heal(&task.context).await {
+                Ok(()) => task.report(StepKind::Healed, &resolved.targets, &resolved.about, None),
+                Err(failure) => _ = error.get_or_insert(task.not_healed(failure)),
+            }
+        }
+        // A restarted broker need not respond while another fault cuts it off, and a link cannot be
+        // probed while its broker is starting.
+        active.sort_by_key(|(task, ..)| task.fault.action.kind().is_of_links());
+        let mut ids = Vec::new();
+        for (mut task, resolved, why) in active {
+            let context = task.context.clone();
+            error = error.or(task.finish(&context, &resolved).await.err());
+            ids.push(task.fault.id);
+            self.healed.push(task.executed(resolved.targets, why));
+        }
+        ids.sort_unstable();
+        error.map_or(Ok(ids), Err)
+    }
+
+    /// The faults that have been healed.
+    #[must_use]
+    pub fn executed(&self) -> Vec<ExecutedFault> {
+        let mut all = self.healed.clone();
+        all.sort_by_key(|it| it.fault.id);
+        all
+    }
+}
