@@ -26,7 +26,9 @@ pub const VERIFIABLE: u64 = u64::from_be_bytes(*b"PREFIXED");
 /// The value of such a payload is its prefix times this, plus its number.
 pub const PER_PREFIX: i64 = 1_000_000_000;
 
-fn first_number(text: &[u8]) -> Option<i64> {
+/// The first run of digits in a text.
+#[must_use]
+pub fn first_number(text: &[u8]) -> Option<i64> {
     let mut runs = text.split(|byte| !byte.is_ascii_digit());
     str::from_utf8(runs.find(|it| !it.is_empty())?)
         .ok()?

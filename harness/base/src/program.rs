@@ -94,7 +94,7 @@ impl Program {
     }
 
     /// Starts it with these further environment variables. Blocks, so it is not for tasks.
-    pub fn start(&self, variables: &[(&str, String)]) -> io::Result<Instance> {
+    pub fn start(&self, variables: &[(String, String)]) -> io::Result<Instance> {
         let (mut instance, output) = self.start_piped(&[], variables)?;
         instance.copiers.push(self.log.copy(output));
         Ok(instance)
@@ -104,7 +104,7 @@ impl Program {
     pub fn start_piped(
         &self,
         arguments: &[String],
-        variables: &[(&str, String)],
+        variables: &[(String, String)],
     ) -> io::Result<(Instance, ChildStdout)> {
         let mut command = Command::new("/proc/self/exe");
         command
@@ -214,17 +214,26 @@ impl Log {
         })
     }
 
+    /// Its last lines that are not blank, the last one first.
+    fn last_lines(&self, lines: usize) -> Vec<String> {
+        self.flush();
+        let text = fs::read(&self.state().path).unwrap_or_default();
+        let text = String::from_utf8_lossy(&text);
+        let last = text.lines().rev().filter(|it| !it.trim().is_empty());
+        last.take(lines).map(str::to_owned).collect()
+    }
+
+    #[must_use]
+    pub fn last_line(&self) -> Option<String> {
+        self.last_lines(1).pop()
+    }
+
     /// Names the file, and quotes its last lines for a terminal.
     #[must_use]
     pub fn quote(&self, lines: usize) -> String {
-        self.flush();
         let path = self.state().path.clone();
-        let text = fs::read(&path).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
-        let last = text.lines().rev().filter(|it| !it.trim().is_empty());
-        let last = last
-            .take(lines)
-            .map(|it| format!("\n  {}", visible(&clip(it, 200))));
+        let last = self.last_lines(lines).into_iter();
+        let last = last.map(|it| format!("\n  {}", visible(&clip(&it, 200))));
         match Vec::from_iter(last) {
             last if last.is_empty() => format!("{} is empty", path.display()),
             last => format!(

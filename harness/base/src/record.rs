@@ -4,6 +4,8 @@
 //! consumer can rebuild the whole record from its payload, and a history does not grow. A record
 //! with a null or empty value has that payload in a header.
 
+use std::sync::Arc;
+
 use crate::keys::{self, Keys};
 use crate::payload::{self, Corrupt, Identity};
 use crate::seed::mix;
@@ -27,12 +29,23 @@ pub struct Record<B = Vec<u8>> {
     pub timestamp: Option<i64>,
 }
 
+/// Records that a user has described, such as the inputs of an application.
+pub trait Described: std::fmt::Debug + Send + Sync {
+    /// The record of a message.
+    fn record(&self, value: i64) -> Record;
+
+    /// The message of a record that is exactly what was sent to this partition.
+    fn identify(&self, record: &Record<&[u8]>, partition: i32) -> Option<i64>;
+}
+
 /// How the records of a run are made.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Format {
     /// The keys of a compacted topic.
     pub keys: Option<Keys>,
     pub is_random: bool,
+    /// Takes the place of the harness's own records.
+    pub described: Option<Arc<dyn Described>>,
 }
 
 fn draw(message: Identity, stream: u64) -> u64 {
@@ -60,7 +73,10 @@ fn large(message: Identity) -> Large {
 impl Format {
     /// The record of a message of about `bytes` bytes, which is sent at `now` (Unix ms).
     #[must_use]
-    pub fn record(self, message: Identity, bytes: usize, now: i64) -> Record {
+    pub fn record(&self, message: Identity, bytes: usize, now: i64) -> Record {
+        if let Some(described) = &self.described {
+            return described.record(message.value);
+        }
         if !self.is_random {
             let keys::Parts { key, value, header } = keys::record(self.keys, message, bytes);
             let header = header.map(|it| (keys::HEADER.to_bytes().to_vec(), Some(it)));
@@ -82,7 +98,7 @@ impl Format {
         self.around(message, payload)
     }
 
-    fn around(self, message: Identity, payload: Vec<u8>) -> Record {
+    fn around(&self, message: Identity, payload: Vec<u8>) -> Record {
         let update = self.keys.map(|it| it.update(message));
         let short = || Some(draw(message, 4).to_be_bytes()[..3].to_vec());
         let long = || Some(Vec::from_iter(payload.iter().rev().copied()));
@@ -124,7 +140,7 @@ impl Format {
     }
 
     /// The payload that identifies a record, or what is wrong with the record.
-    pub fn payload_of<'a>(self, record: &Record<&'a [u8]>) -> Result<&'a [u8], &'static str> {
+    pub fn payload_of<'a>(&self, record: &Record<&'a [u8]>) -> Result<&'a [u8], &'static str> {
         let header = |name: &[u8]| record.headers.iter().rfind(|it| it.0 == name)?.1;
         if !self.is_random {
             return keys::payload_of(record.key, record.value, header(keys::HEADER.to_bytes()));
@@ -135,7 +151,16 @@ impl Format {
     }
 
     /// The message of a record that is exactly what was sent. An error names the field.
-    pub fn identify(self, record: &Record<&[u8]>, run: u64, partition: i32) -> Result<i64, String> {
+    pub fn identify(
+        &self,
+        record: &Record<&[u8]>,
+        run: u64,
+        partition: i32,
+    ) -> Result<i64, String> {
+        if let Some(described) = &self.described {
+            let value = described.identify(record, partition);
+            return value.ok_or_else(|| "it is none of the inputs that were sent".to_owned());
+        }
         let payload = self.payload_of(record)?;
         let value = payload::decode(payload, run, partition).map_err(|why| match why {
             Corrupt::Run(other) if other == payload::of_deleted_topic(run) => {
@@ -218,9 +243,10 @@ mod tests {
     const RANDOM: Format = Format {
         keys: None,
         is_random: true,
+        described: None,
     };
 
-    fn records(format: Format) -> impl Iterator<Item = Record> {
+    fn records(format: &Format) -> impl Iterator<Item = Record> {
         (0..300).map(move |value| {
             format.record(
                 Identity {
@@ -242,10 +268,10 @@ mod tests {
             Format { keys, ..RANDOM },
             Format {
                 keys,
-                is_random: false,
+                ..Format::default()
             },
         ] {
-            for (value, mut record) in (0..).zip(records(format)) {
+            for (value, mut record) in (0..).zip(records(&format)) {
                 assert_eq!(format.identify(&record.borrowed(), 7, 1), Ok(value));
                 record.timestamp = None;
                 assert_eq!(format.identify(&record.borrowed(), 7, 1), Ok(value));
@@ -278,7 +304,7 @@ mod tests {
         ];
         for (field, change) in changes {
             let mut changed = 0;
-            for sent in records(RANDOM) {
+            for sent in records(&RANDOM) {
                 let mut got = sent.clone();
                 change(&mut got);
                 let error = RANDOM.identify(&got.borrowed(), 7, 1).err();

@@ -30,7 +30,7 @@ pub enum Event<'a> {
     },
     /// The cluster is up, and these are its `bootstrap.servers`.
     Ready(&'a str),
-    /// The history is complete, and the cluster stays up at these addresses until a signal.
+    /// The run is over, and the cluster stays up at these addresses until a signal.
     StaysUp(&'a str),
     /// A phase begins.
     Phase(&'a str),

@@ -67,6 +67,18 @@ pub fn describe(config: &Config) -> String {
             .iter()
             .map(|group| format!("join group {group}, and commit its offsets")),
     );
+    let mut named = config.workload.application_topics(first).all();
+    named.retain(|it| !it.starts_with(first));
+    if !named.is_empty() {
+        let existing = match config.workload.application.allows_existing {
+            true => "append to those that exist",
+            false => "stop if one exists",
+        };
+        steps.push(format!(
+            "create the topics {}, and remove those at the end; {existing}",
+            named.join(", ")
+        ));
+    }
     steps.extend(
         config
             .workload

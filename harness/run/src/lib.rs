@@ -48,7 +48,7 @@ pub use config::{
 pub use driver::OpenDriver;
 pub use event::{Event, Observer};
 pub use outcome::{MemoryHistory, Outcome, Summary};
-pub use phases::FAILOVER_LIMIT;
+pub use phases::{FAILOVER_LIMIT, Order, Reply};
 pub use replicas::COMPARE_REPLICAS;
 pub use reuse::{Features, ReusedCluster};
 pub use setup::setup;

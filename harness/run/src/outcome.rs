@@ -62,6 +62,8 @@ pub struct Summary {
     pub violations: Vec<ProtocolViolation>,
     /// The topics that the run created.
     pub topics: Vec<String>,
+    /// Those that it created under the names of an application file.
+    pub application_topics: Vec<String>,
     /// The number of acknowledged messages in the first topic.
     pub acknowledged: u64,
     /// The number of leader elections. Only simulations count them.

@@ -6,6 +6,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use async_trait::async_trait;
@@ -14,7 +15,7 @@ use harness_base::folder::Folder;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::payload;
 use harness_base::seed::{self, Use};
-use harness_base::threads::on_thread;
+use harness_base::threads::{lock, on_thread};
 use harness_cluster::artifacts::Artifacts;
 use harness_cluster::runtime::driver::DriverRun;
 use harness_cluster::runtime::{ClusterSpec, RuntimeError};
@@ -41,6 +42,8 @@ use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::source::{ClusterSource, journal_dir};
 use crate::testbed::{self, Testbed, Topic};
 use crate::{footprint, setup};
+
+const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 
 pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::Result<Outcome> {
     let source = ClusterSource::of(config, &schedule.spec.kinds)?;
@@ -121,6 +124,7 @@ pub async fn run_on(
         recorder,
         shutdown,
         sharing,
+        after_the_run: Default::default(),
     };
     let (mut summary, mut cluster) = (Summary::default(), None);
     let work = async {
@@ -144,12 +148,6 @@ pub async fn run_on(
         session.recorder.observe(TESTBED_FAILURE, &why);
         summary.testbed_failures.push(why);
     }
-    session.recorder.enter(FINAL_PHASE);
-    let mut written = Ok(());
-    if let Err(error) = writer.finish() {
-        written = history::append_failure(&path, &summary.settings, &error.to_string());
-        summary.testbed_failures.push(error.to_string());
-    }
     summary.interrupted = session.shutdown.is_requested();
     let stays_up = config.workload.stays_up() && summary.testbed_failures.is_empty();
     if let Some(cluster) = cluster
@@ -157,7 +155,20 @@ pub async fn run_on(
         .filter(|_| stays_up && !summary.interrupted)
     {
         (session.observer)(Event::StaysUp(&cluster.testbed.bootstrap));
-        session.shutdown.reached(Shutdown::Graceful).await;
+        let (orders, end) = (
+            lock(&session.after_the_run).take(),
+            session.shutdown.reached(Shutdown::Graceful),
+        );
+        match orders {
+            Some(orders) => _ = orders.serve(end).await,
+            None => end.await,
+        }
+    }
+    session.recorder.enter(FINAL_PHASE);
+    let mut written = Ok(());
+    if let Err(error) = writer.finish() {
+        written = history::append_failure(&path, &summary.settings, &error.to_string());
+        summary.testbed_failures.push(error.to_string());
     }
     (session.observer)(Event::Checking(&summary.testbed_failures));
     let leave = futures_util::future::OptionFuture::from(cluster.map(|it| it.leave(config.keep)));
@@ -338,6 +349,15 @@ impl<'a> RealRun<'a> {
                 notice!("warning: {error:#}");
             }
             return;
+        }
+        let (named, brokers) = (&summary.application_topics, &self.testbed.brokers);
+        if !named.is_empty()
+            && let Err(error) = brokers.delete_topics(named, REMOVED_WITHIN).await
+        {
+            notice!(
+                "left on the cluster, remove by hand: topics {} ({error})",
+                named.join(", ")
+            );
         }
         let mut created = summary.topics.clone();
         created.retain(|topic| self.config.workload.existing_topic() != Some(topic));

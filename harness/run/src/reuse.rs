@@ -1,7 +1,8 @@
 //! A real cluster that serves one run after another, since starting it can take longer than a run.
 //!
 //! Each run has new topics, and a folder with its own part of the brokers' logs. The cluster is
-//! replaced when the brokers' settings change, and after a run that it did not recover from.
+//! replaced when the brokers' settings change, after a run that it did not recover from, and after
+//! each run of an application.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -174,10 +175,13 @@ impl ReusedCluster {
                     run.inspect(move |_| sharing.leave())
                 });
         let outcome: anyhow::Result<Vec<_>> = tokio.block_on(join_all(each)).into_iter().collect();
-        let is_healthy = outcome.as_ref().is_ok_and(|all| {
-            let topics = Vec::from_iter(all.iter().flat_map(|it| it.summary.topics.clone()));
-            all.iter().all(has_recovered) && tokio.block_on(running.reset(&topics)).is_ok()
-        });
+        // An application's topics, groups and transactional ids have the same names in each run.
+        let is_reusable = config.workload.command().is_none() || config.is_external();
+        let is_healthy = is_reusable
+            && outcome.as_ref().is_ok_and(|all| {
+                let topics = Vec::from_iter(all.iter().flat_map(|it| it.summary.topics.clone()));
+                all.iter().all(has_recovered) && tokio.block_on(running.reset(&topics)).is_ok()
+            });
         for folder in outcome.iter().flatten().filter_map(|it| it.folder.as_ref()) {
             copy_logs(&running.folder, &logs, folder).context("the brokers' logs")?;
             concealed::wipe_logs(folder.path());

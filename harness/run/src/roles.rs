@@ -1,6 +1,6 @@
 //! Finds leaders, controller and coordinators over the Kafka protocol, afresh for each fault.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,8 +27,10 @@ pub struct MetadataRoles {
     /// The other topics that hold data, such as the brokers' own.
     others: BTreeSet<Arc<str>>,
     /// What chains watch: the clients, and the brokers over connections that nobody else waits for.
-    watched: Option<(Clients, Brokers)>,
+    watched: Option<Arc<(Clients, Brokers)>>,
     admin: Option<Box<dyn Admin>>,
+    /// The generated names of an application's topics, by the variables that schedules use.
+    aliases: BTreeMap<String, String>,
 }
 
 impl MetadataRoles {
@@ -43,6 +45,7 @@ impl MetadataRoles {
             others: BTreeSet::new(),
             watched: None,
             admin: None,
+            aliases: BTreeMap::new(),
         }
     }
 
@@ -50,10 +53,10 @@ impl MetadataRoles {
     pub(crate) fn of(self, clients: &Clients, connector: Option<Arc<Connector>>) -> Self {
         let addresses = self.brokers.addresses().map(|(id, at)| (id, at.to_owned()));
         Self {
-            watched: Some((
+            watched: Some(Arc::new((
                 clients.clone(),
                 self.brokers.at(addresses).secured(connector),
-            )),
+            ))),
             stem: clients.stem().clone(),
             partitions: u32::try_from(clients.partitions).ok(),
             ..self
@@ -75,6 +78,10 @@ impl MetadataRoles {
     /// Lets faults change the topic.
     pub(crate) fn administered_by(self, admin: Option<Box<dyn Admin>>) -> Self {
         Self { admin, ..self }
+    }
+
+    pub(crate) fn with_aliases(self, aliases: BTreeMap<String, String>) -> Self {
+        Self { aliases, ..self }
     }
 
     /// Includes these topics in the replica sets.
@@ -128,6 +135,19 @@ impl Roles for MetadataRoles {
         format!("{}-{}", self.topic, self.existing(partition))
     }
 
+    fn of_topic(&self, topic: &str) -> Option<Arc<dyn Roles>> {
+        let topic = self.aliases.get(topic).map_or(topic, String::as_str);
+        let mut others = self.others.clone();
+        others.insert(self.topic.clone());
+        Some(Arc::new(Self {
+            stem: self.stem.clone(),
+            driven: self.driven.clone(),
+            watched: self.watched.clone(),
+            others,
+            ..Self::new(self.brokers.clone(), topic.into())
+        }))
+    }
+
     async fn leader(&self, partition: u32) -> Option<Leadership> {
         let shared = self.ask_driver("leader", Some(partition)).await;
         let view = self.partition(partition).await?;
@@ -143,7 +163,7 @@ impl Roles for MetadataRoles {
     }
 
     async fn partition_state(&self, partition: u32, broker: NodeId) -> Option<PartitionState> {
-        let (_, brokers) = self.watched.as_ref()?;
+        let (_, brokers) = self.watched.as_deref()?;
         let view = brokers.view(broker.0.cast_signed(), Some(&self.topic), WITHIN);
         let number = self.existing(partition).cast_signed();
         Some(state_of(view.await.ok()?.partitions.remove(&number)?))
@@ -154,7 +174,7 @@ impl Roles for MetadataRoles {
     }
 
     fn acknowledged(&self, partition: u32) -> i64 {
-        let offsets = self.watched.iter().flat_map(|(it, _)| it.acknowledged_to());
+        let offsets = self.watched.iter().flat_map(|it| it.0.acknowledged_to());
         offsets
             .into_iter()
             .nth(self.existing(partition) as usize)

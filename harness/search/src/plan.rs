@@ -170,7 +170,7 @@ impl Plan {
                 Some(timing) => timing,
                 None => format!("at {at:.3} s, for {} ms", fault.for_ms),
             };
-            let (kind, what) = (fault.action.kind(), fault.action.describe());
+            let (kind, what) = (fault.action.kind(), fault.describe());
             format!("{}. {kind}: {what} ({timing})", fault.id)
         };
         self.faults.iter().map(line).collect()

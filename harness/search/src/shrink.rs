@@ -25,6 +25,8 @@ pub struct Effort {
     pub confirm: u64,
     /// Whether a seed repeats its run exactly.
     pub is_repeatable: bool,
+    /// Whether a failure may need no fault, but only time. An application has been tried without.
+    pub may_need_time: bool,
 }
 
 impl Effort {
@@ -33,12 +35,19 @@ impl Effort {
         tries: 36,
         confirm: 40,
         is_repeatable: true,
+        may_need_time: true,
     };
     pub const REAL: Self = Self {
         estimate: 0,
         tries: 3,
         confirm: 10,
         is_repeatable: false,
+        may_need_time: true,
+    };
+    pub const APPLICATION: Self = Self {
+        confirm: 3,
+        may_need_time: false,
+        ..Self::REAL
     };
 
     /// Roughly how many runs it takes to shrink this plan.
@@ -81,7 +90,15 @@ pub fn shrink(
         effort,
         experiments,
     };
-    shrinker.accept_one_of(&|_| vec![without_faults.clone()], (effort.tries / 3).max(2));
+    if effort.may_need_time {
+        shrinker.accept_one_of(&|_| vec![without_faults.clone()], (effort.tries / 3).max(2));
+    } else {
+        let brief = |it: Plan| shorter(&it, flags).pop().unwrap_or(it);
+        shrinker.accept_one_of(
+            &|plan| each_episode(plan).into_iter().map(brief).collect(),
+            2,
+        );
+    }
     if effort.is_repeatable {
         // A simulation repeats itself up to the first change, so one run decides each beginning.
         shrinker.accept_one_of(&beginnings, 1);
@@ -146,6 +163,7 @@ impl Shrinker<'_> {
     fn accept_one_of(&mut self, pass: Pass<'_>, tries: u64) -> bool {
         let (mut candidates, mut seed) = (pass(&self.best.plan), self.best.seed);
         candidates.dedup();
+        candidates.retain(|it| self.effort.may_need_time || !it.faults.is_empty());
         candidates.retain(|it| *it != self.best.plan && self.experiments.admits(it));
         let mut trials = Vec::new();
         for _ in 0..tries {
@@ -188,15 +206,20 @@ fn last_episode(plan: &Plan) -> Vec<Plan> {
     vec![plan.without(&earlier.concat())]
 }
 
-/// Each episode alone, and the plan without each episode.
-fn fewer_episodes(plan: &Plan) -> Vec<Plan> {
+/// Each episode alone.
+fn each_episode(plan: &Plan) -> Vec<Plan> {
     let episodes = plan.episodes();
     let all = episodes.concat();
     let only = |kept: &Vec<u32>| {
         let others = all.iter().copied().filter(|id| !kept.contains(id));
         plan.without(&Vec::from_iter(others))
     };
-    let mut candidates = Vec::from_iter(episodes.iter().map(only));
+    episodes.iter().map(only).collect()
+}
+
+/// Those, and the plan without each episode.
+fn fewer_episodes(plan: &Plan) -> Vec<Plan> {
+    let (episodes, mut candidates) = (plan.episodes(), each_episode(plan));
     if episodes.len() > 2 {
         candidates.extend(episodes.iter().map(|ids| plan.without(ids)));
     }

@@ -11,8 +11,9 @@ use crate::search::ShrinkFile;
 pub(super) const PROGRAMS: [&str; 3] = ["exec", "verifiable-producer", "verifiable-consumer"];
 
 /// The settings that decide what a cluster has promised.
-const SETTINGS: [&str; 16] = [
+const SETTINGS: [&str; 17] = [
     "exec",
+    "application",
     "guarantee",
     "verifiable-producer",
     "verifiable-consumer",

@@ -8,6 +8,7 @@ use clap::{Arg, Parser, Subcommand};
 use super::conform::ConformArgs;
 use super::diff::DiffArgs;
 use super::exec::ExecArgs;
+use super::fault::FaultArgs;
 use super::help;
 use super::list::Listing;
 use crate::bench::BenchArgs;
@@ -62,10 +63,15 @@ pub enum Command {
         args: HuntArgs,
         #[command(flatten)]
         flags: HuntFlags,
+        /// An application to search for faults that break it, as in `harness exec`.
+        #[arg(last = true, conflicts_with = crate::options::flags::EXEC.name)]
+        command: Vec<String>,
     },
     /// Run your own application against a cluster under faults.
     #[command(mut_args = super::exec::arrange)]
     Exec(Box<ExecArgs>),
+    /// Inject or heal a fault now, from a test that `harness exec` runs.
+    Fault(FaultArgs),
     /// Tell the incidents of a run, and explain a finding step by step.
     #[command(mut_args = latest_by_default)]
     Explain(Explain),

@@ -7,7 +7,7 @@ use harness_base::program::quoted;
 
 use super::help;
 use crate::options::RunOptions;
-use crate::options::flags::{EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER};
+use crate::options::flags::{APPLICATION, EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER};
 
 const EXAMPLES: &str = "\
 The command gets the brokers' addresses in $KAFKA_BOOTSTRAP_SERVERS. The harness's own clients watch
@@ -15,7 +15,8 @@ the brokers with a lighter workload than the defaults below; `harness config --e
 
 Examples:
   harness exec --nemesis kill --time 120 -- pytest    # your tests, while brokers are killed
-  harness exec --nemesis kill,application-kill --guarantee at-least-once -- python3 service.py
+  harness exec --nemesis kill,application-kill --application orders.toml -- node orders.js
+  harness exec --nemesis none -- pytest               # your tests call `harness fault`
   harness exec                                        # a cluster, until Ctrl-C";
 
 #[derive(Debug, Args)]
@@ -31,15 +32,27 @@ pub struct ExecArgs {
 impl ExecArgs {
     /// The value of `--exec`.
     pub fn line(&self) -> String {
-        let words = || Vec::from_iter(self.command.iter().map(|it| quoted(it))).join(" ");
-        self.run.get(&EXEC).unwrap_or_else(words)
+        self.run
+            .get(&EXEC)
+            .unwrap_or_else(|| line_of(&self.command))
     }
+}
+
+pub fn line_of(words: &[String]) -> String {
+    Vec::from_iter(words.iter().map(|it| quoted(it))).join(" ")
 }
 
 /// `-h` shows the flags about the application here, though not for `run`.
 pub fn arrange(arg: Arg) -> Arg {
     let (name, arg) = (arg.get_id().clone(), help::arrange(arg));
-    if [GUARANTEE.name, IN_ORDER.name, EXIT_WITHIN.name].contains(&name.as_str()) {
+    if [
+        APPLICATION.name,
+        GUARANTEE.name,
+        IN_ORDER.name,
+        EXIT_WITHIN.name,
+    ]
+    .contains(&name.as_str())
+    {
         return arg.hide_short_help(false);
     }
     arg.hide(name == EXEC.name)

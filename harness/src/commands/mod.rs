@@ -8,6 +8,7 @@ mod command;
 mod conform;
 mod diff;
 mod exec;
+mod fault;
 mod help;
 mod list;
 mod pages;
@@ -73,7 +74,8 @@ fn dispatch(command: Command) -> Result<Exit, (Exit, String)> {
         Command::Run(options) => runs::main(&options),
         Command::Exec(_) => unreachable!("`exec` is parsed as `run --exec`"),
         Command::Conform(args) => conform::main(*args)?,
-        Command::Hunt { args, flags } => search::hunt_command(&args, &flags.0)?,
+        Command::Fault(args) => fault::main(args)?,
+        Command::Hunt { args, flags, .. } => search::hunt_command(&args, &flags.0)?,
         Command::Shrink(args) => search::shrink(&args)?,
         Command::Cause(args) => search::cause(&args)?,
         Command::Explain(args) => explain(&args)?,

@@ -59,6 +59,14 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
                 flags::named(it).is_some_and(|it| it.in_hunts == InHunts::Anywhere && has(it))
             });
             all.extend(resolve(name, &[]));
+            if let Command::Hunt { command, .. } = &command
+                && !command.is_empty()
+            {
+                all.insert(
+                    flags::EXEC.name.to_owned(),
+                    given(super::exec::line_of(command)),
+                );
+            }
             return Ok(with(name, &all)?);
         }
         _ if settings::COMMANDS.contains(&name) => {
@@ -86,15 +94,7 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
         });
     }
     if let Some(line) = exec {
-        let (values, switch, origin) = (vec![line], false, Origin::Flag);
-        all.insert(
-            flags::EXEC.name.to_owned(),
-            Setting {
-                values,
-                switch,
-                origin,
-            },
-        );
+        all.insert(flags::EXEC.name.to_owned(), given(line));
     }
     for (flag, setting) in resolve(RUN, &defaults(&all)) {
         all.entry(flag).or_insert(setting);
@@ -105,6 +105,14 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
         (options.drop_inapplicable(origin)).map_err(ParseError::Inapplicable)?;
     }
     Ok(command)
+}
+
+fn given(value: String) -> Setting {
+    Setting {
+        values: vec![value],
+        switch: false,
+        origin: Origin::Flag,
+    }
 }
 
 /// The defaults that the workload and the user's programs bring.

@@ -94,13 +94,18 @@ impl RunOptions {
             "group-protocol" if !self.has_group() && self.protocols().processors() == 0 => {
                 "it needs a consumer group (--members, --sub-via subscribe or --processors)"
             }
+            "application" if !has_command && !self.protocols().stays_up() => {
+                "it needs an application: harness exec ... -- COMMAND"
+            }
             "guarantee" | "exit-within" if !has_command => {
                 "it needs an application: harness exec ... -- COMMAND"
             }
             "exit-within" if has_pipeline => {
                 "the application of a pipeline runs until it is stopped"
             }
-            "in-order" | "input-rate" if !has_pipeline => "it needs --guarantee",
+            "in-order" | "input-rate" if !has_pipeline => {
+                "it needs --guarantee, or an application file with [input] or [output]"
+            }
             "size" if self.protocols().has_verifiable_clients() => {
                 "verifiable clients have payloads of a few bytes"
             }

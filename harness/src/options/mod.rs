@@ -37,7 +37,7 @@ pub use harness_cluster::target::{DurabilityName, Setting, Target};
 pub use harness_workload::workloads::{SubVia, Workload};
 pub(crate) use odd_list::ODDITIES;
 pub use odd_list::OddList;
-pub(crate) use programs::{defaults_of_programs, remember_secrets};
+pub(crate) use programs::{add_defaults_of_programs, defaults_of_programs, remember_secrets};
 pub use run_options::RunOptions;
 pub(crate) use schedule::chains_of;
 pub use schedule::{schedule_of, schedule_spec};

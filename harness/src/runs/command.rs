@@ -19,7 +19,7 @@ use crate::options::{Choice, Form, RunOptions, RuntimeName, chains_of, flags, sc
 #[must_use]
 pub fn main(args: &RunOptions) -> Exit {
     // The defaults and the schedule's targets depend on the target file.
-    if let Err(error) = args.read_target() {
+    if let Err(error) = args.read_target().and(args.read_application()) {
         to_stderr!("error: {error}");
         return Exit::BadInput;
     }

@@ -56,7 +56,7 @@ impl Progress {
     #[must_use]
     pub fn new(wanted: u64, main: Duration, schedule: &Schedule) -> Self {
         let words = |fault: &Fault| {
-            let (name, what) = (wording::fault_name(fault), fault.action.describe());
+            let (name, what) = (wording::fault_name(fault), fault.describe());
             (fault.id, fault.at_ms, format!("{name}: {what}"))
         };
         let now = Instant::now();

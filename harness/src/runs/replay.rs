@@ -144,6 +144,7 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
 fn resolve_path(word: &str, directory: &Path) -> String {
     let of_files = [
         "--client-config-file",
+        "--application",
         "--target",
         "--driver",
         "--compose",

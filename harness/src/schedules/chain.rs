@@ -82,7 +82,12 @@ pub(super) fn check(
 ) -> Result<(), SourceError> {
     for entry in entries {
         let (action, last) = (&entry.fault.action, limits.partitions.saturating_sub(1));
-        let what = match entry.chain.map(|(index, _)| chains[index].partition) {
+        let index = entry.chain.map(|it| it.0);
+        let first = entries.iter().find(|it| it.chain.map(|it| it.0) == index);
+        let what = match index.map(|it| chains[it].partition) {
+            Some(_) if first.is_some_and(|it| it.fault.topic != entry.fault.topic) => {
+                "a chain watches one topic, so give all its faults the same `topic`".to_owned()
+            }
             None if matches!(action.target(), Some(Target::Replica { .. })) => {
                 "the role `replica` exists only in a [[chain]]".to_owned()
             }

@@ -24,6 +24,8 @@ const OPTIONAL: [&str; 1] = ["only"];
 /// The same for wire faults, which may apply to every broker and every partition.
 const OPTIONAL_FOR_WIRE: [&str; 4] = ["only", "target", "partition", "request"];
 const OPTIONAL_FOR_HTTP: [&str; 3] = ["target", "method", "path"];
+/// The topic whose partition a fault names: in its target, or beside its `partition`.
+const TOPIC: &str = "topic";
 /// One day. A longer time is probably in the wrong unit.
 const LONGEST_MS: u64 = 86_400_000;
 
@@ -53,8 +55,10 @@ pub(super) fn read(
         return Err(text.error_at(length, "a fault must last at least a millisecond"));
     }
     let action = reader.action()?;
+    let mut fault = Fault::new(0, at_ms, for_ms, action);
+    fault.topic = reader.topic(&fault.action)?;
     Ok(Entry {
-        fault: Fault::new(0, at_ms, for_ms, action),
+        fault,
         target: reader.target(),
         whole: reader.whole,
         length,
@@ -115,7 +119,7 @@ impl Reader<'_, '_> {
         };
         for key in self.table.keys() {
             let name: &str = key.get_ref();
-            if self.times.contains(&name) {
+            if self.times.contains(&name) || name == TOPIC {
                 continue;
             }
             let mut absurd = fields.clone();
@@ -132,6 +136,36 @@ impl Reader<'_, '_> {
             return Err(self.text.error_at(at, what));
         }
         Ok(action)
+    }
+
+    fn topic(&self, action: &Action) -> Result<Option<String>, SourceError> {
+        let target = self
+            .table
+            .get("target")
+            .and_then(|it| it.get_ref().as_table());
+        // Other fields of a target have always been ignored, but this one would hit another broker.
+        let mut keys = target.into_iter().flat_map(DeTable::keys);
+        if let Some(key) =
+            keys.find(|it| it.get_ref() != TOPIC && nearest(it.get_ref(), [TOPIC]).is_some())
+        {
+            return Err(self
+                .text
+                .unknown(key.span(), "field of a target", key.get_ref(), [TOPIC]));
+        }
+        let Some(value) = target
+            .and_then(|it| it.get(TOPIC))
+            .or(self.table.get(TOPIC))
+        else {
+            return Ok(None);
+        };
+        let why = match value.get_ref().as_str() {
+            None | Some("") => "`topic` must be a name in quotes",
+            _ if action.kind() == FaultKind::Reassign => {
+                "only the run's own topic is ever moved; remove `topic`"
+            }
+            Some(name) => return Ok(Some(name.to_owned())),
+        };
+        Err(self.text.error_at(value.span(), why))
     }
 
     fn unknown(&self, key: &Spanned<DeString<'_>>, action: &Action) -> SourceError {

@@ -191,11 +191,7 @@ pub fn to_toml(
         if let Some((chain, _)) = chained.filter(|(it, _)| it.faults[0].fault == id) {
             line(chain::header(chain, fault.at_ms));
         }
-        line(format!(
-            "\n# {id}: {}: {}",
-            action.kind(),
-            action.describe()
-        ));
+        line(format!("\n# {id}: {}: {}", action.kind(), fault.describe()));
         line(match chained {
             Some((_, timing)) => chain::fault_header(timing),
             None => format!("[[fault]]\nat-ms = {}", fault.at_ms),
@@ -214,6 +210,12 @@ fn fields(fault: &Fault) -> Vec<(String, toml::Value)> {
     let Json::Object(mut fields) = written else {
         unreachable!("an action has fields");
     };
+    if let Some(topic) = &fault.topic {
+        match fields.get_mut("target").and_then(Json::as_object_mut) {
+            Some(target) => target.insert("topic".to_owned(), topic.clone().into()),
+            None => fields.insert("topic".to_owned(), topic.clone().into()),
+        };
+    }
     let kind = fields.remove("kind").map(|kind| ("kind".to_owned(), kind));
     let all = kind.into_iter().chain(fields);
     let toml = |value: Json| toml::Value::try_from(value).expect("it has no null in it");

@@ -238,3 +238,26 @@ fn an_http_fault_with_a_wrong_field_is_refused_at_its_line() {
         assert_error(message(&format!("{fault}{fields}")), 6, text);
     }
 }
+
+#[test]
+fn a_role_can_name_a_topic() {
+    let fault = "[[fault]]\nat-ms = 1\nfor-ms = 1\n";
+    let kill = |field| {
+        format!(
+            "{fault}kind = 'kill'\ntarget = {{ role = 'leader', partition = 0, {field} = 'orders' }}"
+        )
+    };
+    let followers = format!("{fault}kind = 'kill-followers'\npartition = 0\ntopic = 'orders'");
+    for text in [kill("topic"), followers] {
+        let faults = parse(&text).expect("it is valid").faults();
+        assert_eq!(faults[0].topic.as_deref(), Some("orders"));
+        let schedule = Schedule::new(1, spec(Vec::new()), faults);
+        assert_eq!(
+            parse(&to_toml(&schedule, &[], &[]))
+                .expect("it is read back")
+                .faults(),
+            schedule.faults
+        );
+    }
+    assert_error(message(&kill("topik")), 5, "did you mean `topic`?");
+}

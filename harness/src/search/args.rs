@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Arg, Args};
-use harness_base::flag::{Definition, InHunts, Scope, Settings};
+use harness_base::flag::{Definition, InHunts, Scope, Section, Settings};
 
 use crate::options::flags;
 
@@ -70,6 +70,7 @@ fn arrange(flag: &Definition, arg: Arg) -> Arg {
     let arg = arg.help_heading(match flag.scope {
         Scope::Invocation => "The job",
         Scope::Cluster => "The cluster",
+        Scope::Run if flag.section == Section::Application => "An application, after --",
         Scope::Run => "Settings that are drawn unless given",
     });
     let help = match flag.name {
@@ -77,6 +78,7 @@ fn arrange(flag: &Definition, arg: Arg) -> Arg {
         "shard" => "Run the K-th of every N seeds (3/16, auto or auto/16); needs --seed",
         "nemesis" => "The fault kinds to draw from [default: all that the cluster must survive]",
         "json" => "One JSON object on standard output",
+        "exec" => return arg.hide(true),
         _ => return arg,
     };
     arg.help(help)

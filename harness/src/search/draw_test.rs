@@ -262,3 +262,47 @@ fn half_of_the_plans_aim_at_services_and_only_a_durable_one_can_lose_data() {
     assert!(calm.count() < 100);
     assert_eq!(drawn.iter().filter(|it| it.starts_with("http-")).count(), 5);
 }
+
+#[test]
+fn any_two_plans_for_an_application_refuse_its_writes_depose_its_leader_and_kill_it() {
+    use harness_search::draw::application::{Application, KINDS};
+    let (mut cluster, mut application) = (Capabilities::default(), Application::default());
+    application.outputs = vec!["out".to_owned()];
+    application.topics = vec!["out".to_owned(), "in".to_owned()];
+    (application.consumes, application.produces) = (true, true);
+    (cluster.kinds, cluster.application) = (KINDS.to_vec(), Some(application));
+    let plans = plans(&cluster);
+    for pair in plans.windows(2) {
+        let has = |kind| pair.iter().any(|it| it.kinds().contains(&kind));
+        assert!(
+            [
+                FaultKind::ErrorCode,
+                FaultKind::Partition,
+                FaultKind::ApplicationKill
+            ]
+            .into_iter()
+            .all(has)
+        );
+        let aimed = pair[0]
+            .faults
+            .iter()
+            .filter(|it| it.action.names_a_partition());
+        assert!(
+            aimed.into_iter().all(|it| it.topic.is_some()),
+            "{:?}",
+            pair[0]
+        );
+        let schedule = nemesis_core::Schedule::new(
+            0,
+            nemesis_core::ScheduleSpec::new(Vec::new(), 3, 6, 0),
+            pair[0].faults.clone(),
+        );
+        let text = crate::schedules::to_toml(&schedule, &pair[0].chains, &[]);
+        let file = crate::schedules::ScheduleFile::parse("plan", text).expect("it is read back");
+        assert_eq!(file.faults(), pair[0].faults);
+    }
+    assert_eq!(
+        BTreeSet::from_iter(plans.iter().flat_map(Plan::kinds)).len(),
+        KINDS.len()
+    );
+}

@@ -44,7 +44,9 @@ impl Subject {
     pub fn open(mut given: Settings, out: &Path, kinds: &[FaultKind]) -> Result<Self, Refusal> {
         let usage = |why| (Exit::Usage, why);
         let unsized_args = RunOptions::new(given.clone());
-        let target = unsized_args.read_target();
+        let target = unsized_args
+            .read_target()
+            .and(unsized_args.read_application());
         target.map_err(|error| (Exit::BadInput, error.to_string()))?;
         let mut args = unsized_args.sized();
         args.set_nemesis(kinds.to_vec(), Choice::Named);

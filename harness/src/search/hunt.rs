@@ -1,5 +1,6 @@
 //! `harness hunt`: runs drawn plans until its time is up, and stores and shrinks what fails.
 
+mod application;
 mod clients;
 mod conformance;
 mod machine;
@@ -31,7 +32,9 @@ use super::findings::{self, Group};
 use super::record::Record;
 use super::{Refusal, infrastructure, shrink, survey};
 use crate::options::settings::Origin;
-use crate::options::{Choice, NemesisList, RunOptions, RuntimeName, flags};
+use crate::options::{
+    Choice, NemesisList, RunOptions, RuntimeName, add_defaults_of_programs, flags,
+};
 pub(crate) use summary::Summary;
 
 /// A hunt gives up after this many runs in a row whose test bed failed.
@@ -74,19 +77,33 @@ pub(crate) fn hunt(
     is_verbose: bool,
 ) -> Result<(Summary, Record), Refusal> {
     let (began, usage) = (Instant::now(), |why| (Exit::Usage, why));
+    let has_application = settings.get(&flags::EXEC).is_some_and(|it| !it.is_empty());
+    let mut named = settings.clone();
+    if has_application {
+        let file = RunOptions::new(named.clone()).read_application();
+        file.map_err(|error| (Exit::BadInput, error.to_string()))?;
+        add_defaults_of_programs(&mut settings).map_err(usage)?;
+    }
     let mut job = RunOptions::new(settings.clone()).sized();
-    job.drop_inapplicable(|_| Some(Origin::Flag))
-        .map_err(usage)?;
+    let origin = |flag: &str| {
+        named
+            .iter()
+            .any(|it| it.flag.name == flag)
+            .then_some(Origin::Flag)
+    };
+    job.drop_inapplicable(origin).map_err(usage)?;
+    named.retain(|it| it.flag.scope != Scope::Invocation);
     settings.retain(|it| it.flag.scope != Scope::Invocation);
     let shard = crate::runs::shard_of(&job).map_err(usage)?;
     let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
     let accepted = accepted
         .map_err(|why| (Exit::BadInput, why))?
         .unwrap_or_default();
-    let can_share = job.runtime() != RuntimeName::Sim && !job.is_given(&flags::TOPIC);
+    let can_share =
+        job.runtime() != RuntimeName::Sim && !job.is_given(&flags::TOPIC) && !has_application;
     if args.workloads_per_run > Some(1) && !can_share {
         return Err(usage(
-            "--workloads-per-run needs a real cluster, and no --topic; leave it out".to_owned(),
+            "--workloads-per-run needs a real cluster, and neither --topic nor a command; leave it out".to_owned(),
         ));
     }
     let (mut executor, mut capabilities) = open(&job, settings.clone())?;
@@ -98,7 +115,7 @@ pub(crate) fn hunt(
     let time = format!("{}s", args.time.as_secs().max(1));
     let record = Record::begin(
         job.get(&flags::OUT),
-        command(args, &settings),
+        command(args, &named),
         &time,
         (first, shard),
     );
@@ -151,7 +168,11 @@ fn open(job: &RunOptions, mut shared: Settings) -> Result<(Executor, Capabilitie
     }
     shared.retain(|it| !it.is(&flags::NEMESIS));
     // Drawing it would cost a real cluster a restart, and no log would age without it.
-    if job.runtime() != RuntimeName::Sim && !job.aging_settings().is_empty() {
+    let application = application::of(job);
+    if application.is_none()
+        && job.runtime() != RuntimeName::Sim
+        && !job.aging_settings().is_empty()
+    {
         shared.set(&flags::FAST_AGING, true);
     }
     let subject = Subject::open(
@@ -160,9 +181,14 @@ fn open(job: &RunOptions, mut shared: Settings) -> Result<(Executor, Capabilitie
         named.as_deref().unwrap_or_default(),
     )?;
     subject.args.validate().map_err(|why| (Exit::Usage, why))?;
-    let kinds = named.map_or_else(|| survey::kinds(&subject), Ok)?;
+    let kinds = match named {
+        Some(named) => named,
+        None if application.is_some() => application::kinds(job, &survey::kinds(&subject)?),
+        None => survey::kinds(&subject)?,
+    };
     let mut executor = Executor::new(subject, kinds.clone()).map_err(infrastructure)?;
-    let capabilities = survey::capabilities(&mut executor, kinds)?;
+    let mut capabilities = survey::capabilities(&mut executor, kinds)?;
+    capabilities.application = application;
     Ok((executor, capabilities))
 }
 
@@ -216,7 +242,9 @@ impl Hunt<'_> {
         let args = &executor.subject.args;
         let mut are_cases_due =
             !self.args.no_conform && !args.is_given(&flags::TOPIC) && args.odd().is_empty();
-        if !self.capabilities.is_simulated {
+        if self.capabilities.application.is_some() {
+            are_cases_due = false;
+        } else if !self.capabilities.is_simulated {
             if std::mem::take(&mut are_cases_due) {
                 let began = Instant::now();
                 let cases = self.conform(executor, first)?;
@@ -418,7 +446,8 @@ impl Hunt<'_> {
             .find(|it| it.covers(&new, &published, &plan));
         let is_first = !new.is_empty() && known.map(|group| group.runs += 1).is_none();
         let mut place = None;
-        if is_first || is_broken && self.summary.of(verdict) <= BROKEN_STORED {
+        let is_hopeless = application::is_hopeless(&ran) && !self.has_checked_application();
+        if is_first || is_hopeless || is_broken && self.summary.of(verdict) <= BROKEN_STORED {
             let folder = Folder::create(&subject.args.get(&flags::OUT), ran.trial.seed)?;
             let stored = ran.store(folder.path())?;
             place = Some((folder.path().to_owned(), stored.replay.clone()));
@@ -461,6 +490,10 @@ impl Hunt<'_> {
         }
         self.show_progress(&ran);
         self.record.add(&ran, place, (excuse, reasons))?;
+        if is_hopeless {
+            self.summary.hopeless = Some(verdict);
+            anyhow::bail!("{}", ran.outcome.verdict.sentence);
+        }
         self.broken_in_a_row = if is_broken {
             self.broken_in_a_row + 1
         } else {
@@ -474,12 +507,21 @@ impl Hunt<'_> {
         Ok(())
     }
 
+    fn has_checked_application(&self) -> bool {
+        self.summary.of(Conclusion::Valid) > 0 || !self.summary.groups.is_empty()
+    }
+
     /// A line for each real run, and about twenty lines for a simulated hunt.
     fn show_progress(&mut self, ran: &Ran) {
         if !self.capabilities.is_simulated {
             let (number, word) = (self.summary.runs, ran.outcome.verdict.verdict.word());
             let (seed, faults) = (ran.trial.seed, ran.args.nemesis());
             self.say(&format!("run {number} (seed {seed}; {faults}): {word}"));
+            if self.summary.application.is_some()
+                && ran.outcome.verdict.verdict == Conclusion::Unknown
+            {
+                self.say(&ran.outcome.verdict.sentence);
+            }
         } else if self.progress_due.is_some_and(|due| due <= Instant::now()) {
             self.say(&self.summary.progress());
             let period =
@@ -495,7 +537,9 @@ impl Hunt<'_> {
         deadline: Instant,
     ) -> anyhow::Result<()> {
         let left = deadline.saturating_duration_since(Instant::now());
-        let share = if self.args.fail_fast { 1 } else { SHRINK_SHARE };
+        // Runs of an application are slow, and its first bug is the one to mend.
+        let takes_all = self.args.fail_fast || self.capabilities.application.is_some();
+        let share = if takes_all { 1 } else { SHRINK_SHARE };
         let time = (left / share).min(shrink::usual_time(self.capabilities.is_simulated));
         let (Some(group), false) = (
             self.summary.groups.get_mut(group),
@@ -534,11 +578,17 @@ impl Summary {
     fn exit(&self) -> Exit {
         let worst = self.groups.iter().map(|group| group.verdict).min();
         let conclusive = self.of(Conclusion::Valid) + self.accepted_runs;
-        match worst {
+        match worst.or(self.hopeless) {
             Some(verdict) => exit_of(verdict),
             None if self.error.is_some() => Exit::Infrastructure,
             None if self.of(Conclusion::Infrastructure) * 2 > self.runs => Exit::Infrastructure,
             None if self.interrupted || self.runs == 0 => Exit::Unknown,
+            None if conclusive == 0
+                && self.of(Conclusion::Unknown) == self.runs
+                && self.application.is_some() =>
+            {
+                Exit::Unknown
+            }
             None if conclusive == 0 => Exit::Vacuous,
             None => Exit::Valid,
         }

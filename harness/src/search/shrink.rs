@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use checker::command_line::print;
+use checker_analysis::Kind;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::invocation::called;
@@ -21,6 +22,18 @@ use crate::options::flags;
 
 pub fn usual_time(is_simulated: bool) -> Duration {
     Duration::from_secs(if is_simulated { 60 } else { 1_800 })
+}
+
+fn effort(executor: &Executor, trial: &Trial, anomaly: &str) -> Effort {
+    let settings = [&executor.subject.given, &trial.plan.settings];
+    let has_pipeline = settings.iter().any(|it| it.is_given(&flags::GUARANTEE));
+    match () {
+        () if executor.subject.is_simulated() => Effort::SIMULATED,
+        () if has_pipeline && Kind::named(anomaly).is_some_and(Kind::is_of_application) => {
+            Effort::APPLICATION
+        }
+        () => Effort::REAL,
+    }
 }
 
 pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
@@ -68,7 +81,7 @@ pub fn shrink_run(
     let is_simulated = executor.subject.is_simulated();
     let time = time.unwrap_or(usual_time(is_simulated));
     if is_verbose && !is_simulated {
-        let runs = Effort::REAL.runs_for(&trial.plan);
+        let runs = effort(&executor, &trial, &anomaly).runs_for(&trial.plan);
         to_stderr!(
             "shrinking takes about {runs} runs of {}, or {}; it stops after {} (--for), and \
              Ctrl-C keeps the best plan so far",
@@ -97,6 +110,7 @@ pub fn shrink(
     is_verbose: bool,
 ) -> anyhow::Result<(ShrinkFile, Plan)> {
     let (folder, is_simulated) = (Folder::open(dir)?, executor.subject.is_simulated());
+    let effort = effort(executor, &trial, anomaly);
     let earlier = ShrinkFile::read(dir).filter(|it| it.anomaly == anomaly);
     if earlier.is_none() && dir.join(SHRUNK).exists() {
         // It shows another anomaly.
@@ -146,11 +160,6 @@ pub fn shrink(
         (time, is_verbose),
         &mut on_accept,
     );
-    let effort = if is_simulated {
-        Effort::SIMULATED
-    } else {
-        Effort::REAL
-    };
     let shrunk = harness_search::shrink::shrink(trial, flags::ALL, effort, &mut investigation);
     let (runs, seconds) = (investigation.runs, investigation.elapsed().as_secs_f64());
     let error = investigation.error.take();

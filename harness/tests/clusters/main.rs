@@ -2,6 +2,7 @@
 //! and secured ones), of the broker's image, and of the clients on mock clusters. They share one
 //! program so that they wait concurrently.
 
+mod applications;
 mod changes;
 mod compose;
 mod compose_faults;

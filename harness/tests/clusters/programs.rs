@@ -235,13 +235,13 @@ fn a_command_that_cannot_work_gets_a_verdict_that_says_why() {
         (
             &pipeline,
             &["true"],
-            1,
-            "exited with code 0 before it was stopped",
+            5,
+            "exited with code 0 before the first fault",
         ),
         (
             &pipeline,
             &["sleep", "600"],
-            4,
+            5,
             "wrote nothing to $OUTPUT_TOPIC",
         ),
         (
@@ -280,6 +280,7 @@ fn a_command_that_floods_and_leaves_children_has_a_bounded_log_and_no_survivor()
         &["sh", "-c", &script, file.to_str().unwrap()],
     );
     assert_exit(&output, 0, "Valid: the command exited with code 0");
+    assert_exit(&output, 0, "the application's records were not checked");
     assert_eq!(survivors(&file), 0);
     let log = stored_text(dir.path(), "application.log");
     assert!(log.len() < 5 << 20 && log.contains("bytes of output are left out"));
@@ -343,7 +344,7 @@ fn an_acknowledgement_without_an_offset_counts_beside_an_error() {
 
 #[needs(confluent_kafka)]
 #[test]
-fn outputs_that_all_name_one_input_are_quoted_and_not_called_lost() {
+fn outputs_that_all_name_one_input_are_quoted_as_a_wrong_set_up() {
     let script = r#"
 import os, time, confluent_kafka
 producer = confluent_kafka.Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
@@ -356,11 +357,6 @@ time.sleep(600)"#;
         format!("{QUICK} --brokers 1 --guarantee exactly-once"),
     );
     let output = run(&flags, dir.path(), &[&python(), "-c", script]);
-    assert_exit(
-        &output,
-        1,
-        r#"name input 32 by their first integer, as in {"type":"int32""#,
-    );
-    let verdict = stored(dir.path(), "verdict.json");
-    assert_eq!(verdict["anomalies"].as_object().unwrap().len(), 1);
+    assert_exit(&output, 5, r#"`{"type":"int32","payload":"#);
+    assert_eq!(stored(dir.path(), "verdict.json")["anomalies"], json!({}));
 }

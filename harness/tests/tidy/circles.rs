@@ -26,7 +26,8 @@ fn paths(text: &str) -> Vec<String> {
         }
     }
     all.push(path);
-    all.retain(|path| !path.is_empty());
+    // A trailing comma in a `use` tree leaves its prefix alone.
+    all.retain(|path| !path.is_empty() && !path.ends_with('/'));
     all
 }
 

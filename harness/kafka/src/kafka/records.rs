@@ -177,8 +177,8 @@ mod tests {
 
     fn encoded(codec: Codec) -> (Vec<Record>, Bytes) {
         let format = Format {
-            keys: None,
             is_random: true,
+            ..Format::default()
         };
         let record = |value| {
             format.record(

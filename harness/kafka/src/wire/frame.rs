@@ -112,10 +112,14 @@ impl RequestHead {
 
     /// The workload client that sent the request, by its `client.id`.
     pub fn client(self, frame: &[u8]) -> Option<Client> {
+        self.client_id(frame)?.parse().ok()
+    }
+
+    pub fn client_id(self, frame: &[u8]) -> Option<&str> {
         let length = frame.get(8..10)?;
         let length = i16::from_be_bytes([length[0], length[1]]);
         let name = frame.get(10..)?.get(..usize::try_from(length).ok()?)?;
-        std::str::from_utf8(name).ok()?.parse().ok()
+        std::str::from_utf8(name).ok()
     }
 
     /// The offset of the request body; `None` if the header cannot be parsed.

@@ -44,6 +44,9 @@ pub use proxy::{KafkaProxies, KafkaProxy};
 use frame::RequestHead;
 use metadata_cache::MetadataCache;
 
+/// The `client.id` whose requests no fault affects.
+pub const SPARED_CLIENT: &str = "harness-input";
+
 struct Active {
     tag: String,
     fault: WireFault,
@@ -211,7 +214,7 @@ impl Wire {
     /// Decides what to do with a new request.
     fn action(&self, head: RequestHead, frame: &Bytes) -> Action {
         let mut state = self.state();
-        if state.active.is_empty() {
+        if state.active.is_empty() || head.client_id(frame) == Some(SPARED_CLIENT) {
             return Action::Pass;
         }
         let State { active, rng, .. } = &mut *state;

@@ -103,31 +103,41 @@ impl Run<'_> {
             .await
     }
 
-    /// Starts the schedule, whose times count from `start`.
-    pub(super) fn start_nemesis(
+    /// An executor for the topic of `clients`, and for those of runs that share its faults.
+    pub(super) fn executor(
         &self,
         clients: &Clients,
-        start: Instant,
-        secondaries: Vec<Secondary>,
-    ) -> Nemesis {
-        let (session, testbed, backend) = (self.session, self.testbed, self.backend);
-        let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone());
-        let of_others = secondaries.iter().flat_map(|it| it.topics.clone());
-        let roles = roles.with_topics(of_others.chain(self.topics_in_use()).collect());
-        let roles = roles.of(clients, testbed.client_access.access.connector.clone());
-        let settings = session.config_event.recorded();
+        of_others: Vec<Arc<str>>,
+        steps: Arc<dyn nemesis_core::Observer>,
+    ) -> Executor {
+        let (testbed, backend, spec) = (self.testbed, self.backend, &self.config.workload);
+        let of_application = spec.application_topics(clients.stem()).all();
+        let aliases = spec
+            .application_topics_in_schedules()
+            .all()
+            .into_iter()
+            .zip(of_application.clone());
+        let topics = of_others.into_iter().chain(self.topics_in_use());
+        let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone())
+            .with_topics(
+                topics
+                    .chain(of_application.into_iter().map(Arc::from))
+                    .collect(),
+            )
+            .with_aliases(aliases.collect())
+            .of(clients, testbed.client_access.access.connector.clone());
+        let settings = self.session.config_event.recorded();
         let admin = TopicAdmin::new(
             testbed.direct.clone(),
             clients.clone(),
             settings,
-            self.config.workload.recovery_limit,
+            spec.recovery_limit,
         );
-        let is_own = self.config.workload.existing_topic().is_none();
-        let roles = roles.administered_by(is_own.then(|| Box::new(admin) as _));
-        let failover = FailoverWatch::new(self.config, settings);
-        let failover = Arc::new(Mutex::new(failover));
-        let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
-        let steps = StepRecorder(recorder, observer, failover.clone(), secondaries);
+        let roles = roles.administered_by(
+            spec.existing_topic()
+                .is_none()
+                .then(|| Box::new(admin) as _),
+        );
         let mut slots = clients.places.clone();
         if let Some(application) = self.activities.iter().find_map(|it| it.application()) {
             slots
@@ -137,11 +147,34 @@ impl Run<'_> {
         let mut executor = Executor::new(
             (backend.cluster().or(testbed.proxied.clone())).unwrap_or_else(|| Arc::new(NoCluster)),
             Arc::new(roles.driven(testbed.driven.clone())),
-            Arc::new(steps),
+            steps,
             // Faults of clients and simulations end with this process.
             (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),
         );
         executor.clients = slots.map(|it| it as Arc<dyn ClientControl>);
+        executor
+    }
+
+    /// Records each step of a fault in this run alone.
+    pub(super) fn step_recorder(&self) -> Arc<dyn nemesis_core::Observer> {
+        let (recorder, observer) = (self.session.recorder.clone(), self.session.observer.clone());
+        Arc::new(StepRecorder(recorder, observer, Arc::default(), Vec::new()))
+    }
+
+    /// Starts the schedule, whose times count from `start`.
+    pub(super) fn start_nemesis(
+        &self,
+        clients: &Clients,
+        start: Instant,
+        secondaries: Vec<Secondary>,
+    ) -> Nemesis {
+        let (session, backend) = (self.session, self.backend);
+        let of_others = Vec::from_iter(secondaries.iter().flat_map(|it| it.topics.clone()));
+        let failover = FailoverWatch::new(self.config, session.config_event.recorded());
+        let failover = Arc::new(Mutex::new(failover));
+        let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
+        let steps = StepRecorder(recorder, observer, failover.clone(), secondaries);
+        let executor = self.executor(clients, of_others, Arc::new(steps));
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
         let (chains, foreign) = (
@@ -199,7 +232,7 @@ impl Run<'_> {
     }
 
     /// Records a failure of the nemesis as the broker's or the test bed's.
-    async fn attribute(&mut self, error: &NemesisError, faults: &[ExecutedFault]) {
+    pub(super) async fn attribute(&mut self, error: &NemesisError, faults: &[ExecutedFault]) {
         // A driver cannot distinguish an exit from a link that is still cut, or from a command that
         // kills, unless it found the broker down before its command.
         let found_down = self.testbed.driven.iter().any(|it| it.found_down());

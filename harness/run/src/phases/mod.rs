@@ -11,9 +11,11 @@ mod failures;
 mod faults;
 mod final_reads;
 mod main_phase;
+mod manual;
 mod protocols;
 mod replicas;
 
+use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -40,6 +42,8 @@ use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::testbed::{SettingsRefused, Testbed};
 
 pub use failover::FAILOVER_LIMIT;
+pub(crate) use manual::Orders;
+pub use manual::{Order, Reply};
 
 /// How often the loop polls a condition.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -56,6 +60,8 @@ pub(crate) struct Session<'a> {
     pub config_event: ConfigEvent,
     pub shutdown: ShutdownSignal,
     pub sharing: Sharing,
+    /// What serves `harness fault` while the cluster stays up after the run.
+    pub after_the_run: Mutex<Option<Orders>>,
 }
 
 impl Session<'_> {
@@ -102,6 +108,7 @@ impl Session<'_> {
             crashes: Vec::new(),
             unavailable: false,
             nothing_to_read: false,
+            socket: None,
         };
         backend.add_activities(&mut run.activities);
         if let Err(error) = run.phases(began).await {
@@ -164,6 +171,8 @@ struct Run<'a> {
     unavailable: bool,
     /// Final reads are pointless: no message was acknowledged, or no broker serves them.
     nothing_to_read: bool,
+    /// Where `harness fault` waits for the main phase.
+    socket: Option<manual::Socket>,
 }
 
 impl Run<'_> {
@@ -208,6 +217,7 @@ impl Run<'_> {
 
     /// The phases in which clients run. Returns the topics to audit, if there is to be an audit.
     async fn test(&mut self, workload: &Context) -> anyhow::Result<Option<crate::audit::Topics>> {
+        self.socket = self.open_socket();
         self.reach(Stage::Setup, workload).await?;
         match self.config.workload.workload {
             Workload::LargeBatch => self.large_batches(workload).await?,
@@ -234,7 +244,8 @@ impl Run<'_> {
     /// Creates the topics, and begins the history with the settings in force.
     async fn create_topics(&mut self) -> anyhow::Result<Context> {
         let (mut config, session) = (self.config.clone(), self.session);
-        let lacking = self.leave_out_what_is_lacking(&mut config).await?;
+        let mut lacking = self.leave_out_what_is_lacking(&mut config).await?;
+        let mut application_topics = Vec::new();
         let (config, spec) = (&config, self.settle_protocols(&config).await?);
         let (mut replicas, mut accepted) = Default::default();
         for name in self.backend.claim_topics()? {
@@ -254,13 +265,33 @@ impl Run<'_> {
             if let Some(version) = spec.transaction_version() {
                 settings[workloads::TRANSACTION_VERSION.name] = json!(version.level());
             }
-            if let Some(names) = spec.pipeline_topics(&topic.name) {
-                for name in &names {
-                    self.testbed
-                        .provide_topic(name, config, &session.shutdown)
-                        .await?;
+            let stem = topic
+                .shared
+                .as_ref()
+                .map_or(&topic.name, |it| &it.stem)
+                .clone();
+            let of_application = spec.application_topics(&stem);
+            if let Some(input) = &of_application.input {
+                settings[INPUT_TOPIC] = json!(input);
+            }
+            for name in of_application.all() {
+                let provided = self.testbed.provide_application_topic(
+                    (&name, &stem),
+                    config,
+                    &session.shutdown,
+                );
+                let provided = provided.await?;
+                if provided.shared.is_none() && !name.starts_with(&*stem) {
+                    self.summary.application_topics.push(name);
                 }
-                settings[INPUT_TOPIC] = json!(names[0]);
+                lacking.extend(
+                    provided
+                        .notes
+                        .iter()
+                        .filter(|it| !topic.notes.contains(it))
+                        .cloned(),
+                );
+                application_topics.push(provided);
             }
             let notes = self.backend.query_settings(&mut settings, &topic).await;
             session.config_event.record(settings);
@@ -281,7 +312,10 @@ impl Run<'_> {
         let (brokers, shutdown) = (self.testbed.brokers.clone(), session.shutdown.clone());
         let interrupted = move || shutdown.is_requested();
         let output = self.topics.get(OUTPUT).filter(|_| spec.processors() > 0);
-        let context = Context::new(&spec, config.seed, clients, brokers, interrupted);
+        let mut context = Context::new(&spec, config.seed, clients, brokers, interrupted);
+        for topic in application_topics {
+            context.add_application_topic(&topic.name, topic.partitions, topic.shared);
+        }
         Ok(context
             .with_output(output.cloned())
             .created_with(replicas, accepted)

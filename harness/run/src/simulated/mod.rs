@@ -79,6 +79,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
             config_event: ConfigEvent::new(recorder.clone(), settings.clone()),
             recorder,
             shutdown: ShutdownSignal::default(),
+            after_the_run: Default::default(),
             sharing: Default::default(),
         };
         session.config_event.recorded();

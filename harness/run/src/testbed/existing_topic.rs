@@ -1,4 +1,5 @@
-//! Opens the topic that `--topic` names: checks that a run can use it, and finds where it ends.
+//! Opens the topic that `--topic` or an application file names: checks that a run can use it, and
+//! finds where it ends.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -74,7 +75,7 @@ impl Testbed {
         }
     }
 
-    async fn high_watermarks(&self, topic: &Topic) -> anyhow::Result<Vec<i64>> {
+    pub(super) async fn high_watermarks(&self, topic: &Topic) -> anyhow::Result<Vec<i64>> {
         let deadline = Instant::now() + SERVED_WITHIN;
         let mut ends = BTreeMap::new();
         loop {

@@ -1,6 +1,7 @@
 //! The cluster under test: either managed by one of the runtimes, or external.
 
 mod access;
+mod application_topics;
 mod broker_args;
 mod existing_topic;
 mod readiness;

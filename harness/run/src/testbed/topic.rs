@@ -70,15 +70,26 @@ impl Testbed {
         }
         match config.workload.existing_topic() {
             Some(existing) => self.open_topic(existing, name, config).await,
-            // A quota can delay the creation for minutes.
-            None if config.is_external() => tokio::select! {
-                biased;
-                topic = self.create_topic(name, config) => topic,
-                () = shutdown.reached(Shutdown::Graceful) => {
-                    bail!("the run was interrupted before topic {name} was ready")
-                }
-            },
-            None => self.create_topic(name, config).await,
+            None => self.provide_new_topic(name, config, shutdown).await,
+        }
+    }
+
+    pub(super) async fn provide_new_topic(
+        &self,
+        name: &str,
+        config: &Config,
+        shutdown: &ShutdownSignal,
+    ) -> anyhow::Result<Topic> {
+        if !config.is_external() {
+            return self.create_topic(name, config).await;
+        }
+        // A quota can delay the creation for minutes.
+        tokio::select! {
+            biased;
+            topic = self.create_topic(name, config) => topic,
+            () = shutdown.reached(Shutdown::Graceful) => {
+                bail!("the run was interrupted before topic {name} was ready")
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Draws a plan from a seed. Each plan leaves out most fault kinds and client features, which finds
 //! more than using all at once (Groce et al., "Swarm Testing", ISSTA 2012).
 
+pub mod application;
 mod chains;
 mod faults;
 mod services;
@@ -48,6 +49,8 @@ pub struct Capabilities {
     pub refused: Vec<(&'static str, String)>,
     /// The number of further workloads under each plan's faults.
     pub secondaries: u64,
+    /// The application under test. Its plans draw no settings.
+    pub application: Option<application::Application>,
 }
 
 /// The numbered streams of random numbers of one seed.
@@ -94,6 +97,11 @@ pub fn draw_trial(
 ) -> Result<Trial, String> {
     let cluster_of = |seed| seed / cluster.seeds_per_cluster.max(1);
     let mut of_run = Streams(seed, BTreeMap::new());
+    if let Some(application) = &cluster.application {
+        let facts = validator.facts(&Settings::default())?;
+        let plan = application::draw(seed, of_run.get(0).clone(), (cluster, &facts), application);
+        return validator.validate(&plan).map(|()| Trial::new(plan, seed));
+    }
     let mut of_cluster = Streams(cluster_of(seed), BTreeMap::new());
     let has = |wanted: fn(FaultKind) -> bool| u32::from(cluster.kinds.iter().any(|it| wanted(*it)));
     // A real run is too expensive for the themes that rarely find anything, and far cheaper if it

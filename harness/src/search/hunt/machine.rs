@@ -33,7 +33,7 @@ fn of_load(loadavg: &str, cores: usize) -> Option<String> {
         format!(
             "warning: the machine is overloaded (load average {load:.0} on {cores} cores), so \
              there are fewer runs, and a real broker may stall through no fault of its own; stop \
-             other work, or lower --workloads-per-run"
+             other work, or lower --workloads-per-run or --input-rate"
         )
     })
 }

@@ -16,6 +16,7 @@ use harness_search::situations;
 use serde::Serialize;
 
 use super::clients::{Clients, write_counts};
+use crate::options::flags;
 use crate::search::accepted::{self, Accepted};
 use crate::search::args::shown_time;
 use crate::search::executor::Ran;
@@ -45,6 +46,12 @@ pub(crate) struct Summary {
     /// The sentence of its conformance run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub conformance: Option<String>,
+    /// What was checked of an application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
+    /// The verdict of a run which showed that the application cannot be checked.
+    #[serde(skip)]
+    pub hopeless: Option<Conclusion>,
     /// What was measured on a real cluster.
     pub speed: Option<Speed>,
     pub interrupted: bool,
@@ -56,12 +63,19 @@ pub(crate) struct Summary {
 impl Summary {
     pub(super) fn new(seed: u64, accepted: &Accepted, cluster: &Capabilities) -> Self {
         let has_reassignments = cluster.kinds.contains(&nemesis_core::FaultKind::Reassign);
+        let held_to = |_| match cluster.given.get(&flags::GUARANTEE) {
+            Some(guarantee) => format!("The application was held to {guarantee} delivery."),
+            None => "Only the command's exit code counted: the application's records were not \
+                     checked."
+                .to_owned(),
+        };
         Self {
             seed,
             accepted: accepted.reasons().map(|it| (it.to_owned(), 0)).collect(),
             situations: situations::all(!cluster.services.is_empty(), has_reassignments)
                 .map(|name| (name, 0))
                 .collect(),
+            application: cluster.application.as_ref().map(held_to),
             ..Self::default()
         }
     }
@@ -109,13 +123,17 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "Situations, and the runs that reached them:")?;
-        write_counts(
-            f,
-            situations::all(true, true)
-                .filter_map(|name| Some((name, *self.situations.get(name)?))),
-        )?;
-        write!(f, "{}", self.clients)?;
+        if let Some(sentence) = &self.application {
+            writeln!(f, "{sentence}")?;
+        } else {
+            writeln!(f, "Situations, and the runs that reached them:")?;
+            let all = situations::all(true, true);
+            write_counts(
+                f,
+                all.filter_map(|name| Some((name, *self.situations.get(name)?))),
+            )?;
+            write!(f, "{}", self.clients)?;
+        }
         if let Some(sentence) = &self.conformance {
             writeln!(f, "Conformance was checked. {sentence}")?;
         }

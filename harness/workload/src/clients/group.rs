@@ -188,7 +188,7 @@ impl GroupReader {
             match event.kind() {
                 RD_KAFKA_EVENT_FETCH => {
                     let records = event.messages().into_iter();
-                    records.for_each(|record| received.take(record, (self.run, self.format)));
+                    records.for_each(|record| received.take(record, (self.run, &self.format)));
                 }
                 RD_KAFKA_EVENT_ERROR => note(&event, &mut received),
                 RD_KAFKA_EVENT_REBALANCE => {

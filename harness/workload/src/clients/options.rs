@@ -8,6 +8,7 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use harness_base::history::Recorder;
+use harness_base::record::Described;
 use harness_base::threads::lock;
 
 /// What a consumer does when its offset is out of range (`auto.offset.reset`).
@@ -23,7 +24,7 @@ pub enum OffsetReset {
     Latest,
 }
 
-/// Options of our own clients. Only `pipeline` applies to librdkafka too.
+/// Options of our own clients. Only `pipeline` and `records` apply to librdkafka too.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClientOptions {
     /// After this long without a response, a producer reconnects and retries (`socket.timeout.ms`).
@@ -38,6 +39,9 @@ pub struct ClientOptions {
     /// Where the clients report protocol violations.
     #[serde(skip)]
     pub breaches: ProtocolViolations,
+    /// The records to send and to expect, unless they are the harness's own.
+    #[serde(skip)]
+    pub records: Option<Arc<dyn Described>>,
 }
 
 impl Default for ClientOptions {
@@ -49,6 +53,7 @@ impl Default for ClientOptions {
             seeks_by_time: false,
             fetch_wait: Duration::from_millis(200),
             breaches: ProtocolViolations::default(),
+            records: None,
         }
     }
 }

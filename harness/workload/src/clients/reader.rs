@@ -29,7 +29,7 @@ use super::outcome::{code_name, code_text};
 use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
 use harness_base::history::Polled;
 use harness_base::payload;
-use harness_base::record::Format;
+use harness_base::record::{Format, Record};
 
 /// Records taken from librdkafka at once.
 const BATCH: usize = 1000;
@@ -91,7 +91,7 @@ pub struct Received {
 
 impl Received {
     /// Adds a record, decoding its payload for `run`.
-    pub(super) fn take(&mut self, message: Message<'_>, (run, format): (u64, Format)) {
+    pub(super) fn take(&mut self, message: Message<'_>, (run, format): (u64, &Format)) {
         let (record, partition) = (message.record(), message.partition());
         let payload = format.payload_of(&record).unwrap_or_default();
         self.bytes += payload.len() as u64;
@@ -199,10 +199,38 @@ impl LogReader {
 
     /// Returns as soon as something was delivered, at the latest after `within`.
     pub fn poll(&mut self, within: Duration) -> Received {
+        let format = (self.run, &self.format);
+        self.poll_with(within, |message, received| received.take(message, format))
+    }
+
+    /// Like [`LogReader::poll`], but passes on each record as it is, with its partition and offset.
+    pub(crate) fn poll_records(
+        &self,
+        within: Duration,
+        mut each: impl FnMut(i32, i64, &Record<&[u8]>),
+    ) -> Received {
+        self.poll_with(within, |it, _| {
+            each(it.partition(), it.offset(), &it.record())
+        })
+    }
+
+    fn poll_with(
+        &self,
+        within: Duration,
+        mut take: impl FnMut(Message<'_>, &mut Received),
+    ) -> Received {
         let messages = NativeMessages::take(self.queue, within);
         let mut received = Received::default();
         for message in messages.iter() {
-            self.sort_in(message, &mut received);
+            let (partition, offset) = (message.partition(), message.offset());
+            match message.error() {
+                None => take(message, &mut received),
+                Some(RDKafkaErrorCode::PartitionEOF) => received.ends.push((partition, offset)),
+                Some(code) => {
+                    let partition = (partition >= 0).then_some(partition);
+                    received.problems.push(ReadProblem::of(partition, code));
+                }
+            }
         }
         // Serves librdkafka's own events; errors of single brokers are not fatal.
         while let Some(event) = self.consumer.poll(Duration::ZERO) {
@@ -213,28 +241,9 @@ impl LogReader {
         received
     }
 
-    /// The value of the next record, as text.
-    pub(crate) fn next_text(self, within: Duration) -> Option<String> {
-        let messages = NativeMessages::take(self.queue, within);
-        let record = messages.iter().find(|it| it.error().is_none())?;
-        Some(String::from_utf8_lossy(record.value()?).into_owned())
-    }
-
     /// The longest time for which a broker throttled it since the last call.
     pub(super) fn take_throttle_time(&self) -> Option<Duration> {
         self.consumer.context().take()
-    }
-
-    fn sort_in(&self, message: Message<'_>, received: &mut Received) {
-        let (partition, offset) = (message.partition(), message.offset());
-        match message.error() {
-            None => received.take(message, (self.run, self.format)),
-            Some(RDKafkaErrorCode::PartitionEOF) => received.ends.push((partition, offset)),
-            Some(code) => {
-                let partition = (partition >= 0).then_some(partition);
-                received.problems.push(ReadProblem::of(partition, code));
-            }
-        }
     }
 }
 

@@ -162,6 +162,7 @@ impl ClientSettings {
         Format {
             keys: self.record_keys(),
             is_random: self.tuning_of(RANDOM_RECORDS).is_some(),
+            described: self.manners.records.clone(),
         }
     }
 

@@ -19,6 +19,8 @@ pub enum Stage {
     Setup,
     /// Producers and consumers run, and the faults are about to begin.
     Start,
+    /// The producers have stopped, and `harness fault` still works. Other runs skip this stage.
+    ManualFaults,
     /// The faults are healed, and the producers have stopped.
     Stop,
     /// The cluster has recovered, and the consumers still run.

@@ -1,18 +1,22 @@
 //! `harness exec`: a user's command runs beside the workload, which watches the brokers for it.
 //!
-//! Without `--guarantee` the command is expected to end, and the faults end with it. With that flag
-//! it is a service, whose [`pipeline`] is fed and read until it has caught up after the faults.
+//! Without a guarantee the command is expected to end, and the faults end with it. With one it is a
+//! service, whose [`pipeline`] is fed and read until it has caught up after the faults.
 
+mod commands;
 mod pipeline;
 mod process;
+mod progress;
+mod traffic;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
 use checker_history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
-use harness_base::flag::{Flag, Optional, Shrink};
+use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_kafka::secure::claim::Names;
 use nemesis_core::ApplicationControl;
 use tokio::time::{Instant, sleep};
@@ -20,35 +24,52 @@ use tokio::time::{Instant, sleep};
 use super::spec::one_of;
 use super::spec::parse_command;
 use super::{Activity, Context, Stage, WorkloadSpec};
-use pipeline::{CLIENT_TIMEOUTS, Pipeline};
-use process::Application;
+use commands::Command;
+use pipeline::{Pipeline, Unchecked};
+use process::{Application, Ends};
 
 harness_base::flags! {
     Application;
 
     /// Run this application against the cluster during the faults, as `harness exec -- COMMAND`
     /// does.
-    EXEC: Optional<String> = Flag::text("exec", "COMMAND", parse_command).shrunk(Shrink::Keep);
+    EXEC: Optional<String> = Flag::text(history::COMMAND, "COMMAND", parse_command)
+        .shrunk(Shrink::Keep)
+        .in_hunts(InHunts::CommandLine);
+
+    /// A file that describes the application: its topics, its inputs, and where its outputs have
+    /// their ids. See docs/application-files.md.
+    APPLICATION: Optional<PathBuf> =
+        Flag::path("application", "FILE").shrunk(Shrink::Keep).in_hunts(InHunts::Anywhere);
 
     /// Check the application as a pipeline: each number in $INPUT_TOPIC must reach $OUTPUT_TOPIC
-    /// at-least-once or exactly-once.
+    /// at-least-once or exactly-once [default: that of --application].
     GUARANTEE: Optional<String> =
         Flag::text(history::GUARANTEE, "NAME", |text| one_of(text, &[AT_LEAST_ONCE, EXACTLY_ONCE]))
-            .shrunk(Shrink::Keep);
+            .shrunk(Shrink::Keep)
+            .in_hunts(InHunts::CommandLine);
 
     /// The pipeline must also keep the order of each input partition.
-    IN_ORDER: Flag<bool> = Flag::switch(history::IN_ORDER).shrunk(Shrink::Keep);
+    IN_ORDER: Flag<bool> =
+        Flag::switch(history::IN_ORDER).shrunk(Shrink::Keep).in_hunts(InHunts::CommandLine);
 
     /// Records per second that the pipeline is fed.
-    INPUT_RATE: Flag<u32> = Flag::number("input-rate", "N", 0, 10_000).default("200");
+    INPUT_RATE: Flag<u32> =
+        Flag::number("input-rate", "N", 0, 10_000).default("200").in_hunts(InHunts::CommandLine);
 
     /// Seconds that the command may go on after the faults; 0 for a service, which must keep
     /// running and is then stopped.
-    EXIT_WITHIN: Flag<u32> =
-        Flag::number("exit-within", "N", 0, 86_400).default("300").shrunk(Shrink::Keep);
+    EXIT_WITHIN: Flag<u32> = Flag::number("exit-within", "N", 0, 86_400)
+        .default("300")
+        .shrunk(Shrink::Keep)
+        .in_hunts(InHunts::CommandLine);
 }
 
-const NOTICE_EVERY: Duration = Duration::from_secs(5);
+/// In the run's folder, the socket through which `harness fault` reaches it.
+pub const NEMESIS_SOCKET: &str = "nemesis.sock";
+/// The variable that gives an application the path of that socket.
+pub const NEMESIS_VARIABLE: &str = "NEMESIS_SOCKET";
+
 const POLL: Duration = Duration::from_millis(50);
 
 impl WorkloadSpec {
@@ -64,16 +85,60 @@ impl WorkloadSpec {
         self.flags.text(&EXEC) == Some("")
     }
 
-    /// The input and the output topic of the pipeline, if the run checks one. `stem` is the main
-    /// topic.
+    /// The application's topics. `stem` is the main topic.
     #[must_use]
-    pub fn pipeline_topics(&self, stem: &str) -> Option<[String; 2]> {
-        self.flags.text(&GUARANTEE).map(|_| topics_of(stem))
+    pub fn application_topics(&self, stem: &str) -> Topics {
+        let (file, has_pipeline) = (&self.application, self.flags.text(&GUARANTEE).is_some());
+        let mut topics = Topics {
+            others: file.other_topics.clone(),
+            ..Topics::default()
+        };
+        if has_pipeline && file.input.list.is_none() {
+            topics.input = Some(file.input.topic.clone().unwrap_or(format!("{stem}.input")));
+        }
+        if has_pipeline && file.output.list.is_none() {
+            topics.outputs = match &file.output.topics[..] {
+                [] => vec![format!("{stem}.output")],
+                named => named.to_vec(),
+            };
+        }
+        topics
+    }
+
+    /// The same as a schedule names them: generated names by their variables.
+    #[must_use]
+    pub fn application_topics_in_schedules(&self) -> Topics {
+        let mut topics = self.application_topics("$");
+        for name in topics.input.iter_mut().chain(&mut topics.outputs) {
+            if let Some(side) = name.strip_prefix("$.") {
+                *name = format!("${}_TOPIC", side.to_uppercase());
+            }
+        }
+        topics
     }
 }
 
-fn topics_of(stem: &str) -> [String; 2] {
-    ["input", "output"].map(|name| format!("{stem}.{name}"))
+/// The topics of an application.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Topics {
+    /// A source has none.
+    pub input: Option<String>,
+    /// Nor has a sink.
+    pub outputs: Vec<String>,
+    pub others: Vec<String>,
+}
+
+impl Topics {
+    /// Each of them once, the outputs first.
+    #[must_use]
+    pub fn all(&self) -> Vec<String> {
+        let mut all: Vec<String> = Vec::new();
+        for name in self.outputs.iter().chain(&self.input).chain(&self.others) {
+            all.extend((!all.contains(name)).then(|| name.clone()));
+        }
+        all
+    }
 }
 
 fn group_of(stem: &str) -> String {
@@ -81,149 +146,201 @@ fn group_of(stem: &str) -> String {
 }
 
 pub(super) struct Exec {
-    has_pipeline: bool,
+    spec: WorkloadSpec,
     application: Option<Arc<Application>>,
     pipeline: Option<Pipeline>,
+    /// Nothing more can be learnt about it.
+    is_unchecked: bool,
 }
 
 impl Exec {
     pub fn new(spec: &WorkloadSpec) -> Self {
         Self {
-            has_pipeline: spec.flags.text(&GUARANTEE).is_some(),
+            spec: spec.clone(),
             application: None,
             pipeline: None,
+            is_unchecked: false,
         }
     }
 
-    async fn start(&mut self, context: &Context) -> anyhow::Result<()> {
-        let (spec, clients) = (&context.spec, &context.clients);
-        let mut variables = vec![
+    /// Prepares the application's state, and returns its environment and its `list` command.
+    async fn prepare(
+        context: &Context,
+        topics: &Topics,
+    ) -> anyhow::Result<(Vec<(String, String)>, Option<Command>)> {
+        let (file, clients) = (&context.spec.application, &context.clients);
+        let (bootstrap, group) = (&clients.settings.bootstrap, group_of(clients.stem()));
+        let absolute = |name| std::path::absolute(context.file(name)?);
+        let dir = absolute("application")?;
+        if file.is_given() {
+            std::fs::create_dir_all(&dir)
+                .with_context(|| format!("{} cannot be created", dir.display()))?;
+        }
+        // A test can then call `harness fault` without installing it.
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let own = std::env::current_exe()
+            .ok()
+            .and_then(|it| Some(it.parent()?.to_owned()));
+        let path = std::env::join_paths(std::env::split_paths(&path).chain(own)).ok();
+        let variables = [
+            ("KAFKA_BOOTSTRAP_SERVERS", Some(bootstrap.clone())),
+            ("GROUP_ID", Some(group.clone())),
+            ("INPUT_TOPIC", topics.input.clone()),
+            ("OUTPUT_TOPIC", topics.outputs.first().cloned()),
             (
-                "KAFKA_BOOTSTRAP_SERVERS",
-                clients.settings.bootstrap.clone(),
+                NEMESIS_VARIABLE,
+                Some(absolute(NEMESIS_SOCKET)?.to_string_lossy().into_owned()),
             ),
-            ("GROUP_ID", group_of(clients.stem())),
+            ("PATH", path.and_then(|it| it.into_string().ok())),
         ];
-        let topics = spec.pipeline_topics(clients.stem());
-        variables.extend(
-            ["INPUT_TOPIC", "OUTPUT_TOPIC"]
+        let mut variables = Vec::from_iter(
+            variables
                 .into_iter()
-                .zip(topics.clone().into_iter().flatten()),
+                .filter_map(|(name, it)| Some((name.to_owned(), it?))),
         );
-        let is_service = self.has_pipeline || spec.flags.get(&EXIT_WITHIN) == 0;
-        let started = Application::start(context, variables, is_service).await;
-        let application = started.context("the application cannot be started")?;
-        self.application = Some(application.clone());
-        let Some(topics) = topics else {
-            return Ok(());
+        let of_run = file.variables(bootstrap, &group, &dir);
+        variables.extend(file.environment(&of_run)?);
+        let command = |key, script: Option<&harness_base::template::Template>| {
+            let script = script
+                .map(|it| it.render(&file.source(), &of_run, true))
+                .transpose()?;
+            anyhow::Ok(
+                script
+                    .map(|it| Command::new(context, key, &it, &variables))
+                    .transpose()?,
+            )
         };
-        let pipeline = Pipeline::start(clients, topics, spec.flags.get(&INPUT_RATE), &application);
-        let pipeline = self.pipeline.insert(pipeline);
-        notice!("waiting for the application's first output");
-        // A fault proves nothing while the application is still starting.
-        let (limit, began) = (spec.recovery_limit, Instant::now());
-        if !wait(
-            context,
-            &application,
-            || pipeline.has_output(),
-            || began.elapsed() >= limit,
-        )
-        .await
-        {
-            let what = format!("the application wrote nothing to $OUTPUT_TOPIC within {limit:?}");
-            application.give_up(
-                history::APPLICATION_STALLED,
-                &what,
-                "--recovery-limit gives it longer",
-            );
+        if let Some(setup) = command("setup", file.setup.as_ref())? {
+            setup.run(context).await.map_err(|why| anyhow!("{why}"))?;
+        }
+        let list = command(
+            "list",
+            file.input.list.as_ref().or(file.output.list.as_ref()),
+        )?;
+        Ok((variables, list))
+    }
+
+    async fn start(&mut self, context: &Context) -> Result<(), Unchecked> {
+        let (spec, wrong) = (&context.spec, |error| {
+            Unchecked::WrongSetUp(format!("{error:#}"))
+        });
+        let topics = spec.application_topics(context.clients.stem());
+        let (variables, list) = Self::prepare(context, &topics).await.map_err(wrong)?;
+        let has_pipeline = spec.flags.text(&GUARANTEE).is_some();
+        if has_pipeline {
+            self.pipeline = Some(Pipeline::new(context, &topics, list).await?);
+        }
+        let ends = match () {
+            () if has_pipeline && topics.input.is_none() => Ends::EitherWay,
+            () if has_pipeline || spec.flags.get(&EXIT_WITHIN) == 0 => Ends::Never,
+            () => Ends::ByItself,
+        };
+        let started = Application::start(context, variables, ends, has_pipeline).await;
+        let application = started
+            .context("the application cannot be started")
+            .map_err(wrong)?;
+        self.application = Some(application.clone());
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.start(context, &application);
+            notice!("waiting for the application's first outputs");
+            pipeline.try_out(context, &application).await?;
+            application.end_trial();
         }
         Ok(())
     }
 
-    /// Waits until the pipeline has caught up, or the command has ended.
-    async fn await_result(&mut self, context: &Context, application: &Application) {
-        let (spec, began) = (&context.spec, Instant::now());
-        if let Some(pipeline) = &mut self.pipeline {
-            pipeline.stop_input().await;
-            let is_late = || {
-                // Once the last inputs are through, it waits for no rebalance or transaction.
-                let extra = CLIENT_TIMEOUTS * u32::from(!pipeline.has_reached_the_end());
-                pipeline.silence().min(began.elapsed()) >= spec.recovery_limit + extra
-            };
-            while !is_late() {
-                let due = Instant::now() + NOTICE_EVERY;
-                let is_due = || is_late() || Instant::now() >= due;
-                if wait(context, application, || pipeline.has_caught_up(), is_due).await {
-                    break;
-                }
-                notice!("waiting for the application: {}", pipeline.describe());
+    /// Records why the application's records are not checked, and stops it.
+    async fn leave_unchecked(&mut self, context: &Context, why: &str) {
+        self.is_unchecked = true;
+        context
+            .clients
+            .recorder
+            .observe(history::APPLICATION_UNCHECKED, why);
+        if let Some(application) = &self.application {
+            if !application.has_ended() {
+                notice!("{}", application.quote_log());
             }
+            application.finish().await;
+        }
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.finish(context, false).await;
+        }
+    }
+
+    /// Waits until a command that is expected to end has ended.
+    async fn await_exit(context: &Context, application: &Application) {
+        let limit = Duration::from_secs(context.spec.flags.get(&EXIT_WITHIN).into());
+        if limit.is_zero() || application.has_ended() {
             return;
         }
-        let limit = Duration::from_secs(spec.flags.get(&EXIT_WITHIN).into());
-        if !limit.is_zero() && !application.has_ended() {
-            notice!("the faults are over; waiting up to {limit:?} for the command (--exit-within)");
-            if !wait(context, application, || false, || began.elapsed() >= limit).await {
-                let (what, hint) = (
+        notice!("the main phase is over; waiting up to {limit:?} for the command (--exit-within)");
+        let deadline = Instant::now() + limit;
+        while !application.has_ended() && !context.is_interrupted() {
+            if Instant::now() >= deadline {
+                let hint = "for a service, use --exit-within 0";
+                application.give_up(
+                    history::APPLICATION_STALLED,
                     "the command did not end in time",
-                    "for a service, use --exit-within 0",
+                    hint,
                 );
-                application.give_up(history::APPLICATION_STALLED, what, hint);
             }
+            sleep(POLL).await;
         }
     }
-}
-
-/// Waits until `is_done`, or until there is nothing to wait for. Returns false if `is_late` first.
-async fn wait(
-    context: &Context,
-    application: &Application,
-    is_done: impl Fn() -> bool,
-    is_late: impl Fn() -> bool,
-) -> bool {
-    while !is_done() && !application.has_ended() && !context.is_interrupted() {
-        if is_late() {
-            return false;
-        }
-        sleep(POLL).await;
-    }
-    true
 }
 
 #[async_trait]
 impl Activity for Exec {
     async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        if stage == Stage::Setup {
+            match self.start(context).await {
+                Ok(()) => {}
+                Err(Unchecked::NoList(why)) => self.leave_unchecked(context, &why).await,
+                Err(Unchecked::WrongSetUp(why)) => {
+                    let why = format!("its set-up is wrong: {why}");
+                    self.leave_unchecked(context, &why).await;
+                    return Err(anyhow!("the application was not tested, because {why}"));
+                }
+            }
+        }
         let Some(application) = self.application.clone() else {
-            return self.start(context).await.map(|()| None);
+            return Ok(None);
         };
         match (stage, &mut self.pipeline) {
-            (Stage::Recovered, _) => {
-                self.await_result(context, &application).await;
-                application.note_waited(!context.is_interrupted());
+            (Stage::ReadBack, Some(pipeline)) => pipeline.read_input_back(context).await,
+            _ if self.is_unchecked => {}
+            (Stage::ManualFaults | Stage::Recovered, None) => {
+                Self::await_exit(context, &application).await
             }
+            (Stage::Recovered, Some(pipeline)) => match pipeline
+                .catch_up(context, &application)
+                .await
+            {
+                Err(why) if !application.has_failed() => self.leave_unchecked(context, &why).await,
+                _ => application.note_waited(!context.is_interrupted()),
+            },
             (Stage::Finish, pipeline) => {
                 let had_its_time = application.finish().await;
                 if let Some(pipeline) = pipeline {
-                    let is_stable = had_its_time && pipeline.await_transactions(context).await;
-                    pipeline
-                        .finish(is_stable.then_some(context.spec.recovery_limit))
-                        .await;
+                    pipeline.finish(context, had_its_time).await;
                 }
             }
-            (Stage::ReadBack, Some(pipeline)) => pipeline.read_input_back(context).await,
             _ => {}
         }
         Ok(None)
     }
 
     fn may_create(&self, topic: &str) -> Names {
-        let topics = topics_of(topic).into_iter().filter(|_| self.has_pipeline);
-        let (topics, groups) = (topics.collect(), vec![group_of(topic)]);
-        Names { topics, groups }
+        let mut topics = self.spec.application_topics(topic).all();
+        topics.retain(|it| it.starts_with(topic));
+        Names {
+            topics,
+            groups: vec![group_of(topic)],
+        }
     }
 
     fn ends_main_phase(&self) -> bool {
-        self.application.iter().any(|it| it.has_ended())
+        self.is_unchecked || self.application.iter().any(|it| it.has_ended())
     }
 
     fn application(&self) -> Option<Arc<dyn ApplicationControl>> {

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::clients::Library;
 use crate::sampler::Sampler;
+use crate::traffic::shared::SharedTopic;
 use crate::traffic::{Clients, consumers, members, producers, transactions};
 
 /// What the clients and activities of one topic share.
@@ -34,6 +35,8 @@ pub struct Context {
     pub(super) output: Option<Clients>,
     /// The replication factor and the settings with which the topic was created.
     pub(super) created_with: (i16, Vec<(String, String)>),
+    /// The clients of the application's topics.
+    of_application: Vec<Clients>,
     folder: Option<PathBuf>,
     interrupted: Box<dyn Fn() -> bool + Send + Sync>,
 }
@@ -79,6 +82,7 @@ impl Context {
             brokers,
             output: None,
             created_with: (1, Vec::new()),
+            of_application: Vec::new(),
             folder: None,
             interrupted: Box::new(interrupted),
         }
@@ -97,6 +101,22 @@ impl Context {
             created_with: (replicas, settings),
             ..self
         }
+    }
+
+    /// Adds a topic of the user's application, which is `shared` if it existed before the run.
+    pub fn add_application_topic(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        shared: Option<SharedTopic>,
+    ) {
+        let clients = self.clients.on_partitions(name, partitions);
+        self.of_application.push(clients.sharing(shared));
+    }
+
+    pub(super) fn on_application_topic(&self, name: &str) -> Clients {
+        let added = self.of_application.iter().find(|it| *it.topic == *name);
+        added.map_or_else(|| self.clients.on_topic(name.into()), Clients::clone)
     }
 
     /// Sets the run's folder, where a user's programs get their logs.

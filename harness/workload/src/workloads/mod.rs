@@ -6,6 +6,7 @@
 mod activity;
 mod administration;
 mod application;
+mod application_file;
 mod builtin;
 mod compaction;
 mod consuming;
@@ -31,7 +32,11 @@ use serde::{Deserialize, Serialize};
 
 pub use activity::{Activity, Stage};
 pub use administration::ADMINISTER;
-pub use application::{EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER, INPUT_RATE};
+pub use application::{
+    APPLICATION, EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER, INPUT_RATE, NEMESIS_SOCKET,
+    NEMESIS_VARIABLE, Topics as ApplicationTopics,
+};
+pub use application_file::ApplicationFile;
 pub use builtin::{CHANGE_TOPICS, activities};
 pub use compaction::COMPACTION;
 pub use context::{Context, Workers};

@@ -1,6 +1,7 @@
 //! The resolved settings of a workload, and the plans of its producers.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -8,7 +9,7 @@ use harness_base::flag::{Flag, Flags, Optional};
 use harness_base::program;
 use serde::{Deserialize, Serialize};
 
-use super::Workload;
+use super::{ApplicationFile, Workload};
 use crate::clients::Acks;
 use crate::traffic::pace::Pace;
 use crate::traffic::plan::{Plan, PlanSpec};
@@ -87,6 +88,9 @@ pub struct WorkloadSpec {
     pub recovery_limit: Duration,
     /// The flags that have no field.
     pub flags: Flags,
+    /// The file of `--application`, or an empty one.
+    #[serde(skip)]
+    pub application: Arc<ApplicationFile>,
 }
 
 impl Default for WorkloadSpec {
@@ -112,6 +116,7 @@ impl Default for WorkloadSpec {
             delivery_timeout: Duration::from_secs(30),
             recovery_limit: Duration::from_secs(30),
             flags: Flags::default(),
+            application: Arc::default(),
         }
     }
 }

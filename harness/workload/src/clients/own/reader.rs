@@ -367,7 +367,7 @@ impl OwnReader {
         position.last_success = (Instant::now(), None);
         let before = position.next;
         let seeks = self.options.seeks_by_time;
-        if !deliver(position, data, (run, self.format, seeks), received) {
+        if !deliver(position, data, (run, &self.format, seeks), received) {
             self.end(partition, Code::BadMessage, received);
             return;
         }
@@ -408,7 +408,7 @@ impl OwnReader {
 fn deliver(
     position: &mut Position,
     data: PartitionData,
-    (run, format, seeks): (u64, Format, bool),
+    (run, format, seeks): (u64, &Format, bool),
     received: &mut Received,
 ) -> bool {
     let partition = data.partition_index;

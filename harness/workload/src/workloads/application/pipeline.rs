@@ -1,146 +1,404 @@
-//! Feeds the application's input topic with numbers, and records what its output topic holds.
+//! The check of a pipeline, from the trial before the first fault to the end of its output.
 //!
-//! The input has ordinary sends, polls and final reads, so the checker knows which inputs the
-//! brokers kept. No recorded client sends the outputs, so they are observations instead of polls.
+//! Its inputs are records that the harness sends, or the ids that a source lists. Its outputs are
+//! the records of topics, or the ids that a sink lists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use checker_base::text::{clip, plural};
 use checker_history::application::{
-    APPLICATION_FAILED, APPLICATION_STALLED, END_OF_OUTPUT, OUTPUT, SAME_INPUT_MAX,
+    APPLICATION_FAILED, APPLICATION_STALLED, APPLICATION_UNCHECKED, END_OF_OUTPUT, LISTING,
+    NOT_DUE, SAME_INPUT_MAX, SENT,
 };
-use harness_base::history::{Kind, Polled};
 use harness_base::payload::NUMBERED;
-use serde_json::{Value as Json, json};
+use harness_base::threads::{lock, on_thread};
+use harness_kafka::wire::SPARED_CLIENT;
+use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use super::commands::{Command, Failure, RETRY};
 use super::process::Application;
-use crate::clients::{LogReader, Outgoing, Reader, run_concurrently};
-use crate::traffic::consumers::{self, POLL};
+use super::progress::{OUTPUTS_PER_INPUT, Progress};
+use super::traffic::{self, BACKOFF, Follower};
+use super::{INPUT_RATE, POLL, Topics};
+use crate::clients::{Library, run_concurrently};
 use crate::traffic::drain::{Waits, drain_sampled};
-use crate::traffic::{Clients, producers};
+use crate::traffic::{Clients, consumers};
+use crate::workloads::ApplicationFile;
 use crate::workloads::Context;
+use crate::workloads::application_file::ids::{number_in, quoted};
+use crate::workloads::application_file::inputs::Inputs;
 
-/// Small batches give the application work in progress whenever a fault strikes.
-const BATCHES_PER_SECOND: u32 = 20;
-const BACKOFF: Duration = Duration::from_millis(250);
 /// A killed consumer keeps its partitions for 45 s by default, and a transaction stays open for 60.
-pub(super) const CLIENT_TIMEOUTS: Duration = Duration::from_secs(60);
+const CLIENT_TIMEOUTS: Duration = Duration::from_secs(60);
 const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
 const READ_WITHIN: Duration = Duration::from_secs(15);
-/// Replays explain this many outputs per input at most. More would fill the disks.
-const OUTPUTS_PER_INPUT: usize = 20;
-const OUTPUTS_AT_LEAST: usize = 50_000;
+const NOTICE_EVERY: Duration = Duration::from_secs(5);
+/// In an existing topic, ids begin this many times above its end, and so above all earlier runs'
+/// unless nine of ten sends failed.
+const ID_SPACING: i64 = 10;
 
-/// How far the application has come. It decides how long to wait, and never the verdict.
-struct Progress {
-    sent: usize,
-    /// The numbers that were sent, and have no output yet.
-    pending: BTreeSet<i64>,
-    /// By partition, the last acknowledged number.
-    last: BTreeMap<i32, i64>,
-    read: BTreeSet<(i32, i64, Option<i64>)>,
-    advanced_at: Instant,
-    /// How long the output is still to be read after the stop; `None` for not at all.
-    last_read: Option<Duration>,
+/// Why the application's records cannot be checked.
+pub(super) enum Unchecked {
+    /// It does not fit its description, which makes the run a failure of the test bed.
+    WrongSetUp(String),
+    /// Its list cannot be had, which makes the verdict `unknown`.
+    NoList(String),
 }
 
-#[derive(Clone)]
-struct Shared(Arc<Mutex<Progress>>);
-
-impl Shared {
-    fn get(&self) -> MutexGuard<'_, Progress> {
-        harness_base::threads::lock(&self.0)
-    }
-
-    /// If many outputs all name one input: the partition and offset of the first, and the input.
-    fn sole_input(&self) -> Option<((i32, i64), i64)> {
-        let read = &self.get().read;
-        let &(partition, offset, number) = read.first()?;
-        let is_sole = read.len() >= SAME_INPUT_MAX && read.iter().all(|it| it.2 == number);
-        is_sole.then_some(((partition, offset), number?))
-    }
-}
+use Unchecked::{NoList, WrongSetUp};
 
 pub(super) struct Pipeline {
-    input: Clients,
-    output: Clients,
-    progress: Shared,
+    file: Arc<ApplicationFile>,
+    /// The clients of the input topic, and what they send. A source has neither.
+    input: Option<(Clients, Arc<Inputs>)>,
+    /// Those of each output topic. They and the input's consumer are stopped by `readers`.
+    outputs: Vec<Clients>,
+    readers: Clients,
+    /// The command of a sink or a source.
+    list: Option<Command>,
+    /// What that listed before the application began, if the user allows that.
+    listed_before: BTreeSet<String>,
+    /// The number on each line of a sink's latest list.
+    stored: Vec<(usize, i64)>,
+    progress: Arc<Mutex<Progress>>,
     feeder: Option<JoinHandle<()>>,
-    readers: Vec<JoinHandle<()>>,
+    consumer: Option<JoinHandle<()>>,
+    followers: Vec<JoinHandle<Follower>>,
 }
 
-fn spawn(clients: &Clients, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-    tokio::spawn(run_concurrently(clients.settings.library, "pipeline", work))
+fn spawn(work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    tokio::spawn(run_concurrently(Library::Librdkafka, "pipeline", work))
 }
 
 impl Pipeline {
-    pub fn start(clients: &Clients, topics: [String; 2], rate: u32, of: &Arc<Application>) -> Self {
-        let [input, output] = topics.map(|topic| {
-            let mut clients = clients.on_topic(topic.into());
+    /// Starts nothing yet, and makes sure that a sink has stored nothing so far.
+    pub async fn new(
+        context: &Context,
+        topics: &Topics,
+        list: Option<Command>,
+    ) -> Result<Self, Unchecked> {
+        let (file, readers) = (context.spec.application.clone(), context.clients.group());
+        let mut before = String::new();
+        if let Some(list) = list.as_ref().filter(|_| file.output.list.is_some()) {
+            before = match list.run(context).await {
+                Err(Failure::Hopeless(why)) => return Err(NoList(why)),
+                // Its store may not exist yet.
+                listed => listed.unwrap_or_default(),
+            };
+        }
+        let before = BTreeSet::from_iter(lines(&before).map(str::to_owned));
+        let ids = Vec::from_iter(before.iter().flat_map(|it| file.output.id.find_in_line(it)));
+        if let Some(id) = ids
+            .iter()
+            .find(|it| number_in(it).is_some() && !file.allows_existing)
+        {
+            return Err(WrongSetUp(format!(
+                "the `list` command has the id {} before the application has started; empty its \
+                 store with `setup`, or keep that in `{{{{ dir }}}}`",
+                quoted(id)
+            )));
+        }
+        let clients_of = |topic: &String| {
+            let mut clients = context.on_application_topic(topic);
             (clients.run, clients.failed_sends) = (NUMBERED, Arc::default());
+            clients.settings.library = Library::Librdkafka;
             clients
-        });
-        let progress = Shared(Arc::new(Mutex::new(Progress {
-            sent: 0,
-            pending: BTreeSet::new(),
-            last: BTreeMap::new(),
-            read: BTreeSet::new(),
-            advanced_at: Instant::now(),
-            last_read: None,
-        })));
-        let consumer = input.clone().stopping_with(&output);
-        let consume = async move {
-            let all = Vec::from_iter(0..consumer.partitions);
-            consumers::run(&consumer, &all, Duration::ZERO).await;
         };
-        let follow = follow(output.clone(), progress.clone(), of.clone());
-        Self {
-            feeder: Some(spawn(&input, feed(input.clone(), rate, progress.clone()))),
-            readers: vec![spawn(&input, consume), spawn(&output, follow)],
+        let outputs = Vec::from_iter(
+            topics
+                .outputs
+                .iter()
+                .map(|it| clients_of(it).stopping_with(&readers)),
+        );
+        let input = topics.input.as_ref().map(|topic| {
+            let mut clients = clients_of(topic);
+            let end: i64 = (0..clients.partitions).map(|it| clients.start_of(it)).sum();
+            let stored = ids
+                .iter()
+                .filter_map(|it| number_in(it))
+                .filter(|it| *it < 1 << 39)
+                .max();
+            let first = (end * ID_SPACING).max(stored.unwrap_or(0)) + 1;
+            let inputs = Arc::new(Inputs::new(file.clone(), first, clients.partitions));
+            clients.settings.manners.records = Some(inputs.clone());
+            (clients, inputs)
+        });
+        let progress = Progress::new(input.as_ref().map(|it| it.1.clone()), file.allows_existing);
+        Ok(Self {
+            listed_before: if file.allows_existing {
+                before
+            } else {
+                BTreeSet::new()
+            },
+            progress: Arc::new(Mutex::new(progress)),
+            stored: Vec::new(),
+            feeder: None,
+            consumer: None,
+            followers: Vec::new(),
+            file,
             input,
-            output,
-            progress,
+            outputs,
+            readers,
+            list,
+        })
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        lock(&self.progress)
+    }
+
+    pub fn start(&mut self, context: &Context, application: &Arc<Application>) {
+        if let Some((input, inputs)) = self.input.clone() {
+            let consumer = input.clone().stopping_with(&self.readers);
+            self.consumer = Some(spawn(async move {
+                let all = Vec::from_iter(0..consumer.partitions);
+                consumers::run(&consumer, &all, Duration::ZERO).await;
+            }));
+            let (rate, progress, mut input) = (
+                context.spec.flags.get(&INPUT_RATE),
+                self.progress.clone(),
+                input,
+            );
+            // The application must have work while its own requests fail.
+            input
+                .settings
+                .tuning
+                .insert(0, ("client.id".to_owned(), SPARED_CLIENT.to_owned()));
+            let application = application.clone();
+            self.feeder = Some(spawn(async move {
+                if let Err(error) = traffic::feed(&input, &inputs, rate, &progress).await {
+                    let why = format!("{}:{}: {}", error.file, error.line, error.what);
+                    lock(&progress).misfit = Some(why.clone());
+                    application.give_up(
+                        APPLICATION_UNCHECKED,
+                        &why,
+                        "correct the application file",
+                    );
+                }
+            }));
+        }
+        for output in &self.outputs {
+            let mut follower = Follower::new(
+                output.clone(),
+                self.file.output.id.clone(),
+                self.progress.clone(),
+            );
+            let (progress, application) = (self.progress.clone(), application.clone());
+            self.followers
+                .push(tokio::spawn(on_thread("pipeline", move || {
+                    follower.follow();
+                    if lock(&progress).is_flooded() {
+                        let what = format!(
+                            "the application wrote over {OUTPUTS_PER_INPUT} outputs per input"
+                        );
+                        application.give_up(
+                            APPLICATION_FAILED,
+                            &what,
+                            "does it read its own output?",
+                        );
+                    }
+                    follower
+                })));
         }
     }
 
-    pub fn has_output(&self) -> bool {
-        !self.progress.get().read.is_empty()
+    /// Waits until the application has shown that it fits its description. A fault proves nothing
+    /// while it is still starting, and neither does a finding under a wrong description.
+    pub async fn try_out(
+        &mut self,
+        context: &Context,
+        application: &Application,
+    ) -> Result<(), Unchecked> {
+        let (limit, began) = (context.spec.recovery_limit, Instant::now());
+        let (patience, mut has_settled) = (limit / 4, false);
+        while !context.is_interrupted() {
+            if self.is_sink() || self.list.is_some() && self.progress().has_output() {
+                let listed = self.update_list(context, || application.has_failed()).await;
+                listed.or_else(|why| {
+                    if application.has_failed() {
+                        Ok(())
+                    } else {
+                        Err(NoList(why))
+                    }
+                })?;
+            }
+            if let Some(why) = self.progress().misfit.clone() {
+                return Err(WrongSetUp(why));
+            }
+            if let Some(how) = application.early_exit() {
+                return Err(WrongSetUp(format!("{how}{}", self.first_input())));
+            }
+            if self.progress().has_enough(patience) {
+                if self.file.input.starts_at_latest && !std::mem::replace(&mut has_settled, true) {
+                    let what = "these inputs were sent before the application's consumer began";
+                    let early = json!({"early": self.progress().forget_early()});
+                    self.readers.recorder.observe_with(NOT_DUE, what, early);
+                }
+                if self
+                    .progress()
+                    .is_complete_so_far(patience)
+                    .map_err(WrongSetUp)?
+                {
+                    break;
+                }
+            } else if began.elapsed() >= limit && !self.progress().has_begun() {
+                return Err(self.never_began(limit));
+            }
+            sleep(if self.list.is_some() { RETRY } else { POLL }).await;
+        }
+        Ok(())
     }
 
-    pub fn has_caught_up(&self) -> bool {
-        self.progress.get().pending.is_empty()
+    fn first_input(&self) -> String {
+        let shown = |(clients, inputs): &(Clients, Arc<Inputs>)| {
+            format!(
+                "; its first input, in topic {}, was {}",
+                clients.topic,
+                inputs.quote(None)
+            )
+        };
+        self.input.as_ref().map(shown).unwrap_or_default()
     }
 
-    /// `12 of 7200 inputs have no output yet`.
-    pub fn describe(&self) -> String {
-        let progress = self.progress.get();
-        format!(
-            "{} of {} inputs have no output yet",
-            progress.pending.len(),
-            progress.sent
-        )
+    fn never_began(&self, limit: Duration) -> Unchecked {
+        let (progress, input) = (self.progress(), self.first_input());
+        let topics = Vec::from_iter(self.outputs.iter().map(|it| &*it.topic)).join(" or ");
+        let (place, advice) = match self.file.is_given() {
+            true => (format!("topic {topics}"), "see application.log"),
+            false => (
+                "$OUTPUT_TOPIC".to_owned(),
+                "describe its own topics and records with --application FILE",
+            ),
+        };
+        let within = format!("within {limit:?} (--recovery-limit)");
+        match &progress.example {
+            _ if self.is_sink() => NoList(format!(
+                "the `list` command printed no input's id {within}{input}; see application.log"
+            )),
+            Some(example) if self.input.is_none() => NoList(format!(
+                "the `list` command printed no id of an output such as {example} {within}"
+            )),
+            Some(example) => WrongSetUp(format!(
+                "no output named an input {within}; one is {example}{input}"
+            )),
+            None => WrongSetUp(format!(
+                "the application wrote nothing to {place} {within}{input}; {advice}"
+            )),
+        }
     }
 
-    /// Whether the last input of each partition has an output.
-    pub fn has_reached_the_end(&self) -> bool {
-        let progress = self.progress.get();
-        progress
-            .last
-            .values()
-            .all(|it| !progress.pending.contains(it))
+    fn is_sink(&self) -> bool {
+        self.outputs.is_empty()
     }
 
-    /// The time since an input last got its first output.
-    pub fn silence(&self) -> Duration {
-        self.progress.get().advanced_at.elapsed()
+    /// Runs the `list` command, and takes its ids as a sink's outputs or as a source's inputs.
+    async fn update_list(
+        &mut self,
+        context: &Context,
+        is_pointless: impl Fn() -> bool,
+    ) -> Result<(), String> {
+        let Some(list) = &self.list else {
+            return Ok(());
+        };
+        let text = list.run_patiently(context, is_pointless).await?;
+        let place = self.file.input.id.as_ref().filter(|_| !self.is_sink());
+        let (place, mut progress) = (place.unwrap_or(&self.file.output.id), lock(&self.progress));
+        let nonsense = |text: &str, what: &str| {
+            format!("the `list` command printed {}, which {what}", quoted(text))
+        };
+        let (mut sent, mut stored) = (Vec::new(), Vec::new());
+        for (at, line) in lines(&text)
+            .enumerate()
+            .filter(|it| !self.listed_before.contains(it.1))
+        {
+            let ids = place.find_in_line(line);
+            if ids.is_empty() && !self.file.allows_existing {
+                return Err(nonsense(line, "has no id"));
+            }
+            if self.input.is_none() {
+                sent.extend(ids);
+                continue;
+            }
+            for id in ids {
+                match progress.number_of(&id) {
+                    number if progress.is_foreign(number) => {}
+                    Some(number) if progress.is_input(Some(number)) => {
+                        stored.push((at + 1, number))
+                    }
+                    _ => return Err(nonsense(line, "names no input that was sent")),
+                }
+            }
+        }
+        if self.input.is_none() {
+            progress.list_as_sent(sent);
+            let unlike = progress.unlike_its_outputs();
+            return unlike.map_or(Ok(()), |it| {
+                Err(nonsense(it, "is no number, as the ids of all outputs are"))
+            });
+        }
+        if stored.len() >= SAME_INPUT_MAX && stored.iter().all(|it| it.1 == stored[0].1) {
+            let line = lines(&text).next().unwrap_or_default();
+            return Err(nonsense(
+                line,
+                "names the same input as every other line; say where the id is, in [output]",
+            ));
+        }
+        stored.iter().for_each(|it| _ = progress.reach(it.1));
+        self.stored = stored;
+        Ok(())
     }
 
-    pub async fn stop_input(&mut self) {
-        self.input.stop();
+    /// Waits until every input has an output, or none has come for too long.
+    pub async fn catch_up(
+        &mut self,
+        context: &Context,
+        application: &Application,
+    ) -> Result<(), String> {
+        self.stop_input().await;
+        self.update_list(context, || application.has_failed())
+            .await?;
+        if self.input.is_none() {
+            let progress = self.progress();
+            if !progress.has_begun() {
+                return Err(
+                    "the `list` command printed no id of any output after the faults".to_owned(),
+                );
+            }
+            let what = format!("the application lists {} ids as sent", progress.sent);
+            self.readers
+                .recorder
+                .observe_with(SENT, what, json!({"ids": progress.listed()}));
+        }
+        let (began, mut noticed) = (Instant::now(), (Instant::now(), String::new()));
+        while !self.progress().has_caught_up()
+            && !application.has_ended()
+            && !context.is_interrupted()
+        {
+            // Once the last inputs are through, it waits for no rebalance or transaction.
+            let extra = CLIENT_TIMEOUTS * u32::from(!self.progress().has_reached_the_end());
+            if self.progress().silence().min(began.elapsed()) >= context.spec.recovery_limit + extra
+            {
+                break;
+            }
+            let state = self.progress().describe();
+            if noticed.0.elapsed() >= NOTICE_EVERY && noticed.1 != state {
+                notice!("waiting for the application: {state}");
+                noticed = (Instant::now(), state);
+            }
+            sleep(if self.is_sink() { RETRY } else { POLL }).await;
+            if self.is_sink() {
+                self.update_list(context, || application.has_failed())
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn stop_input(&mut self) {
+        self.input.iter().for_each(|it| it.0.stop());
         if let Some(feeder) = self.feeder.take() {
             let _ = feeder.await;
         }
@@ -148,22 +406,15 @@ impl Pipeline {
 
     /// An open transaction hides the committed outputs behind it. So if any seem to be missing,
     /// this waits until there is none, and returns whether that came about.
-    pub async fn await_transactions(&self, context: &Context) -> bool {
+    async fn await_transactions(&self, output: &Clients, context: &Context) -> bool {
         let limit = context.spec.recovery_limit + CLIENT_TIMEOUTS;
-        let deadline = Instant::now() + limit;
-        let (
-            brokers,
-            Clients {
-                topic, partitions, ..
-            },
-        ) = (&context.brokers, &self.output);
-        let mut open = BTreeSet::from_iter(0..*partitions);
-        while !self.has_caught_up() {
+        let (deadline, brokers) = (Instant::now() + limit, &context.brokers);
+        let mut open = BTreeSet::from_iter(0..output.partitions);
+        while !self.progress().has_caught_up() {
             for id in brokers.ids() {
-                let offsets = brokers
-                    .offsets(id, topic, *partitions, RESPONSE_WITHIN)
-                    .await;
-                for (partition, it) in offsets.unwrap_or_default() {
+                let offsets =
+                    brokers.offsets(id, &output.topic, output.partitions, RESPONSE_WITHIN);
+                for (partition, it) in offsets.await.unwrap_or_default() {
                     if it
                         .high_watermark
                         .is_some_and(|end| it.lso.unwrap_or(end) >= end)
@@ -176,11 +427,11 @@ impl Pipeline {
                 return open.is_empty();
             };
             if Instant::now() >= deadline {
-                let key = self.output.key(first);
+                let key = output.key(first);
                 let what = format!(
                     "a transaction on {key} was still open {limit:?} after the application's end"
                 );
-                self.output.recorder.observe(APPLICATION_STALLED, what);
+                output.recorder.observe(APPLICATION_STALLED, what);
                 return false;
             }
             sleep(BACKOFF).await;
@@ -188,21 +439,57 @@ impl Pipeline {
         true
     }
 
-    /// Stops all clients. With a `limit`, the output is first read to its end.
-    pub async fn finish(&mut self, limit: Option<Duration>) {
-        self.progress.get().last_read = limit;
-        self.input.abandon();
+    /// Stops all clients, after the application. If that `had_its_time`, its output is first read
+    /// to the end.
+    pub async fn finish(&mut self, context: &Context, had_its_time: bool) {
+        let mut is_complete = had_its_time;
+        for output in &self.outputs {
+            is_complete = is_complete && self.await_transactions(output, context).await;
+        }
+        self.input.iter().for_each(|it| it.0.abandon());
         self.stop_input().await;
-        self.output.stop();
-        for reader in self.readers.drain(..) {
+        self.readers.stop();
+        let limit = context.spec.recovery_limit;
+        for follower in std::mem::take(&mut self.followers) {
             // After a panic the history lacks the end of the output, so the run is not valid.
-            let _ = reader.await;
+            is_complete = match follower.await {
+                Ok(mut it) if is_complete => {
+                    on_thread("pipeline", move || it.read_to_the_end(limit)).await
+                }
+                _ => false,
+            };
+        }
+        if let Some(consumer) = self.consumer.take() {
+            let _ = consumer.await;
+        }
+        if is_complete && self.is_sink() {
+            // A sink may store its last outputs when it shuts down, or may list only while it runs.
+            if !self.progress().has_caught_up() {
+                let before = self.stored.clone();
+                if self.update_list(context, || true).await.is_err()
+                    || self.stored.len() < before.len()
+                {
+                    self.stored = before;
+                }
+            }
+            let stored = self.stored.iter().map(|it| json!(it)).collect();
+            traffic::record_outputs(
+                &self.readers.recorder,
+                &BTreeMap::from([(LISTING.to_owned(), stored)]),
+            );
+        }
+        if is_complete {
+            self.readers
+                .recorder
+                .observe(END_OF_OUTPUT, "the output was read to its end");
         }
     }
 
     /// A final read of the input topic.
     pub async fn read_input_back(&self, context: &Context) {
-        let input = self.input.group();
+        let Some(input) = self.input.as_ref().map(|it| it.0.group()) else {
+            return;
+        };
         let sampler = context.sampler(&input);
         let waits = Waits {
             named: READ_WITHIN,
@@ -222,154 +509,11 @@ impl Pipeline {
 
 impl Drop for Pipeline {
     fn drop(&mut self) {
-        self.input.abandon();
-        self.output.abandon();
+        self.input.iter().for_each(|it| it.0.abandon());
+        self.readers.abandon();
     }
 }
 
-/// Sends the numbers from 1 on, to one partition after the other.
-async fn feed(input: Clients, rate: u32, progress: Shared) {
-    let period = Duration::from_secs(1) / rate.clamp(1, BATCHES_PER_SECOND);
-    let (mut process, mut producer, mut numbers) = (input.new_process(), None, 1..);
-    let began = Instant::now();
-    loop {
-        // A batch that took long is made up for, so that a slow cluster gets the same input.
-        let owed = (began.elapsed() + period).as_secs_f64() * f64::from(rate);
-        let size = (owed as usize)
-            .saturating_sub(progress.get().sent)
-            .clamp(1, rate as usize);
-        let (due, numbers) = (Instant::now() + period, numbers.by_ref().take(size));
-        let batch = Vec::from_iter(numbers.map(|value: i64| Outgoing {
-            partition: (value % i64::from(input.partitions)) as i32,
-            value,
-            bytes: 0,
-        }));
-        {
-            let mut progress = progress.get();
-            progress.sent += batch.len();
-            progress.pending.extend(batch.iter().map(|it| it.value));
-        }
-        let kind = producers::send(&input, process, &mut producer, &batch).await;
-        for message in &batch {
-            match kind {
-                Kind::Ok => _ = progress.get().last.insert(message.partition, message.value),
-                Kind::Fail => _ = progress.get().pending.remove(&message.value),
-                Kind::Info | Kind::Invoke => {}
-            }
-        }
-        let mut pause = due.saturating_duration_since(Instant::now());
-        if kind != Kind::Ok {
-            (process, producer, pause) = (input.new_process(), None, BACKOFF);
-        }
-        if input.wait(pause).await {
-            return;
-        }
-    }
-}
-
-/// Reads the output until the stop. Then a new consumer reads what is left, since the old one may
-/// have seen the end of a partition before the application's last write.
-async fn follow(output: Clients, progress: Shared, application: Arc<Application>) {
-    let mut follower = Follower {
-        positions: (0..output.partitions).map(|it| (it, 0)).collect(),
-        output: output.clone(),
-        progress: progress.clone(),
-    };
-    while !output.stopping() {
-        follower
-            .read(|_| output.stopping() || progress.sole_input().is_some())
-            .await;
-        if let Some((at, number)) = progress.sole_input() {
-            let reader = LogReader::start(&output.settings, &output.topic, NUMBERED, &[at]);
-            let text = reader.ok().and_then(|it| it.next_text(RESPONSE_WITHIN));
-            let example = text
-                .map(|it| format!(", as in {}", clip(&it, 200)))
-                .unwrap_or_default();
-            let what = format!("all outputs name input {number} by their first integer{example}");
-            return application.give_up(APPLICATION_FAILED, &what, "put the input's number first");
-        }
-        if follower.is_flooded() {
-            let what = format!("the application wrote over {OUTPUTS_PER_INPUT} outputs per input");
-            return application.give_up(APPLICATION_FAILED, &what, "does it read its own output?");
-        }
-        output.wait(BACKOFF).await;
-    }
-    let Some(limit) = progress.get().last_read else {
-        return;
-    };
-    let (deadline, all) = (Instant::now() + limit, follower.positions.len());
-    while Instant::now() < deadline && !follower.is_flooded() {
-        if follower
-            .read(|ended| ended == all || Instant::now() >= deadline)
-            .await
-            == all
-        {
-            let what = "the output topic was read to its end";
-            return output.recorder.observe(END_OF_OUTPUT, what);
-        }
-        output.group().wait(BACKOFF).await;
-    }
-}
-
-struct Follower {
-    output: Clients,
-    progress: Shared,
-    positions: BTreeMap<i32, i64>,
-}
-
-impl Follower {
-    /// Reads with one consumer until it fails, or `is_done`. That gets, like the caller, the number
-    /// of partitions whose end was reached.
-    async fn read(&mut self, is_done: impl Fn(usize) -> bool) -> usize {
-        let (from, mut ended) = (Vec::from_iter(self.positions.clone()), BTreeSet::new());
-        let Clients {
-            settings, topic, ..
-        } = &self.output;
-        let Ok(mut reader) = Reader::start(settings, topic, NUMBERED, &from) else {
-            return 0;
-        };
-        while !is_done(ended.len()) && !self.is_flooded() {
-            let received = reader.poll(POLL).await;
-            self.record(&received.records);
-            if received.problems.iter().any(|problem| problem.ends) {
-                self.positions.values_mut().for_each(|offset| *offset = 0);
-                return 0;
-            }
-            ended.extend(received.ends.iter().map(|(partition, _)| *partition));
-        }
-        ended.len()
-    }
-
-    fn is_flooded(&self) -> bool {
-        let progress = self.progress.get();
-        progress.read.len() > OUTPUTS_AT_LEAST.max(progress.sent * OUTPUTS_PER_INPUT)
-    }
-
-    fn record(&mut self, records: &[Polled]) {
-        let (mut progress, mut new) = (self.progress.get(), BTreeMap::<_, Vec<Json>>::new());
-        for Polled {
-            partition,
-            offset,
-            value,
-        } in records
-        {
-            self.positions.insert(*partition, offset + 1);
-            let number = value.as_ref().ok().copied();
-            if number.is_some_and(|it| progress.pending.remove(&it)) {
-                progress.advanced_at = Instant::now();
-            }
-            if progress.read.insert((*partition, *offset, number)) {
-                let of_partition = new.entry(self.output.key(*partition)).or_default();
-                of_partition.push(json!([offset, number]));
-            }
-        }
-        drop(progress);
-        if let count @ 1.. = new.values().map(Vec::len).sum::<usize>() {
-            let what = format!(
-                "the application wrote {}",
-                plural(count as u64, "output", "outputs")
-            );
-            (self.output.recorder).observe_with(OUTPUT, what, json!({"records": new}));
-        }
-    }
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|it| !it.is_empty())
 }

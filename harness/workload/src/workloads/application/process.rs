@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use checker_history::application::{APPLICATION_FAILED, APPLICATION_FINISHED};
-use checker_history::observation::NOTE;
+use checker_history::observation::{NOTE, TESTBED_FAILURE};
+use futures_util::future::BoxFuture;
 use harness_base::history::Recorder;
 use harness_base::process::Process;
 use harness_base::program::{Instance, Program};
 use harness_base::signals;
-use harness_base::threads::on_thread;
+use harness_base::threads::{lock, on_thread};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{ApplicationControl, NodeState};
 use nix::sys::signal::Signal;
 use serde_json::json;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::workloads::Context;
 
@@ -26,13 +27,34 @@ const GRACE: Duration = Duration::from_secs(10);
 /// The lines of its log that are shown when it ends.
 const LINES_SHOWN: usize = 10;
 
+/// Before it is started again, with `restart`.
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+
+/// How an application may end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ends {
+    /// It is expected to.
+    ByItself,
+    /// It must keep running until it is stopped.
+    Never,
+    /// A source may run out of inputs.
+    EitherWay,
+}
+
 pub(super) struct Application {
     this: Weak<Self>,
     program: Arc<Program>,
-    variables: Vec<(&'static str, String)>,
+    variables: Vec<(String, String)>,
     recorder: Recorder,
-    /// It must keep running until it is stopped.
-    is_service: bool,
+    ends: Ends,
+    /// It is started again after it has failed.
+    restarts: bool,
+    /// A fault keeps it down.
+    is_held: AtomicBool,
+    /// While it is on trial, a failure is a wrong set-up, and is kept here instead of recorded.
+    trial: Mutex<Option<Option<String>>>,
+    /// It has exited with code 0, as it may.
+    has_finished: AtomicBool,
     began: Instant,
     /// `None` while it is down. Whoever ends it takes it from here first, so that no other exit is
     /// mistaken for its own.
@@ -46,8 +68,9 @@ pub(super) struct Application {
 impl Application {
     pub async fn start(
         context: &Context,
-        variables: Vec<(&'static str, String)>,
-        is_service: bool,
+        variables: Vec<(String, String)>,
+        ends: Ends,
+        is_on_trial: bool,
     ) -> io::Result<Arc<Self>> {
         let line = context.spec.command().unwrap_or_default();
         let program = Program::new(line, &context.file("application.log")?)?;
@@ -56,7 +79,11 @@ impl Application {
             program: Arc::new(program),
             variables,
             recorder: context.clients.recorder.clone(),
-            is_service,
+            ends,
+            restarts: context.spec.application.restarts,
+            is_held: AtomicBool::new(false),
+            trial: Mutex::new(is_on_trial.then_some(None)),
+            has_finished: AtomicBool::new(false),
             began: Instant::now(),
             current: Mutex::default(),
             has_ended: AtomicBool::new(false),
@@ -66,14 +93,19 @@ impl Application {
     }
 
     fn current(&self) -> MutexGuard<'_, Option<Instance>> {
-        harness_base::threads::lock(&self.current)
+        lock(&self.current)
     }
 
     fn process(&self) -> Option<Process> {
         self.current().as_ref().map(|it| it.process.clone())
     }
 
-    async fn spawn(&self) -> io::Result<()> {
+    /// Boxed, because an exit may start it again.
+    fn spawn(&self) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(self.spawn_now())
+    }
+
+    async fn spawn_now(&self) -> io::Result<()> {
         let (program, variables) = (self.program.clone(), self.variables.clone());
         let instance = on_thread("application", move || program.start(&variables)).await?;
         let (process, this) = (instance.process.clone(), self.this.clone());
@@ -96,24 +128,75 @@ impl Application {
             process.ended().flatten(),
             self.began.elapsed().as_secs_f64(),
         );
-        let (kind, subject) = match (code, self.is_service) {
-            (Some(0), false) => (APPLICATION_FINISHED, "the command"),
-            (_, false) => (APPLICATION_FAILED, "the command"),
-            (_, true) => (APPLICATION_FAILED, "the application"),
+        let has_finished = code == Some(0) && self.ends != Ends::Never;
+        let (kind, subject) = match (has_finished, self.ends) {
+            (true, _) => (APPLICATION_FINISHED, "the command"),
+            (false, Ends::ByItself) => (APPLICATION_FAILED, "the command"),
+            (false, _) => (APPLICATION_FAILED, "the application"),
         };
         let how = code.map_or(String::new(), |code| format!(" with code {code}"));
+        on_thread("application", || instance.stop(Duration::ZERO)).await;
+        if self.restarts && !has_finished {
+            return self
+                .restart(&format!(
+                    "The application exited{how}, and was started again."
+                ))
+                .await;
+        }
+        let mut trial = lock(&self.trial);
         let when = match kind {
             APPLICATION_FINISHED => format!(" after {seconds:.1} s"),
-            _ if self.is_service => " before it was stopped".to_owned(),
+            _ if trial.is_some() => " before the first fault".to_owned(),
+            _ if self.ends == Ends::Never => " before it was stopped".to_owned(),
             _ => String::new(),
         };
         let what = format!("{subject} exited{how}{when}");
+        self.has_finished.store(has_finished, Ordering::Release);
         if !self.has_ended.swap(true, Ordering::AcqRel) {
-            let details = json!({"code": code, "seconds": seconds});
-            self.recorder.observe_with(kind, &what, details);
-            on_thread("application", || instance.stop(Duration::ZERO)).await;
+            match trial.as_mut().filter(|_| !has_finished) {
+                Some(exit) => *exit = Some(what.clone()),
+                None => self.recorder.observe_with(
+                    kind,
+                    &what,
+                    json!({"code": code, "seconds": seconds}),
+                ),
+            }
             notice!("{what}; {}", self.program.log().quote(LINES_SHOWN));
         }
+    }
+
+    async fn restart(&self, what: &str) {
+        sleep(RESTART_DELAY).await;
+        if self.has_ended() || self.is_held.load(Ordering::Acquire) || self.process().is_some() {
+            return;
+        }
+        self.recorder.observe(NOTE, what);
+        if let Err(error) = self.spawn().await {
+            self.recorder.observe(
+                TESTBED_FAILURE,
+                format!("the application cannot be started again: {error}"),
+            );
+        }
+    }
+
+    /// How it has failed during its trial, if it has.
+    pub fn early_exit(&self) -> Option<String> {
+        lock(&self.trial).clone().flatten()
+    }
+
+    /// From now on a failure is a finding.
+    pub fn end_trial(&self) {
+        if let Some(what) = lock(&self.trial).take().flatten() {
+            self.recorder.observe(APPLICATION_FAILED, what);
+        }
+    }
+
+    pub fn quote_log(&self) -> String {
+        self.program.log().quote(LINES_SHOWN)
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.has_ended() && !self.has_finished.load(Ordering::Acquire)
     }
 
     /// Records this observation as its result, unless it has one.
@@ -147,7 +230,9 @@ impl Application {
     /// Stops it for good. Returns whether it ran for as long as it was meant to.
     pub async fn finish(&self) -> bool {
         let was_running = !self.has_ended.swap(true, Ordering::AcqRel);
-        let had_its_time = was_running && self.was_awaited.load(Ordering::Acquire);
+        let has_finished = self.has_finished.load(Ordering::Acquire);
+        let had_its_time =
+            (was_running || has_finished) && self.was_awaited.load(Ordering::Acquire);
         self.stop(GRACE).await;
         had_its_time
     }
@@ -156,6 +241,8 @@ impl Application {
 #[async_trait]
 impl ApplicationControl for Application {
     async fn apply(&self, command: ProcessCommand) -> Result<(), String> {
+        let ends_it = matches!(command, ProcessCommand::Kill | ProcessCommand::Stop);
+        self.is_held.store(ends_it, Ordering::Release);
         let done = match (command, self.process()) {
             (ProcessCommand::Start, None) => self.spawn().await,
             (ProcessCommand::Pause, Some(process)) => signals::freeze(&process).await,

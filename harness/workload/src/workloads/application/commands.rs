@@ -1,0 +1,122 @@
+//! The shell commands of an application file: `setup`, and the `list` of a sink or a source.
+
+use std::io::{self, Read as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use harness_base::program::{Program, quoted};
+use harness_base::threads::on_thread;
+use tokio::time::{Instant, sleep};
+
+use crate::workloads::Context;
+
+/// A list that is longer than this is nonsense.
+const OUTPUT_MIB_MAX: u64 = 256;
+const POLL: Duration = Duration::from_millis(20);
+/// Between two attempts.
+pub(super) const RETRY: Duration = Duration::from_millis(500);
+
+pub(super) enum Failure {
+    /// Another attempt may succeed.
+    Exited(String),
+    Hopeless(String),
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (Self::Exited(why) | Self::Hopeless(why)) = self;
+        f.write_str(why)
+    }
+}
+
+/// A command with the application's environment. Its errors go to `KEY.log`.
+pub(super) struct Command {
+    key: &'static str,
+    program: Arc<Program>,
+    variables: Vec<(String, String)>,
+}
+
+impl Command {
+    pub fn new(
+        context: &Context,
+        key: &'static str,
+        script: &str,
+        variables: &[(String, String)],
+    ) -> io::Result<Self> {
+        let log = context.file(&format!("{key}.log"))?;
+        Ok(Self {
+            key,
+            program: Arc::new(Program::new(&format!("sh -c {}", quoted(script)), &log)?),
+            variables: variables.to_vec(),
+        })
+    }
+
+    /// Runs it for up to the recovery limit, and returns its standard output.
+    pub async fn run(&self, context: &Context) -> Result<String, Failure> {
+        let (key, limit, began) = (self.key, context.spec.recovery_limit, Instant::now());
+        let hopeless = |what: String| Failure::Hopeless(format!("the `{key}` command {what}"));
+        let (program, variables) = (self.program.clone(), self.variables.clone());
+        let started = on_thread(key, move || program.start_piped(&[], &variables)).await;
+        let (instance, output) =
+            started.map_err(|it| hopeless(format!("cannot be started: {it}")))?;
+        let reading = tokio::spawn(on_thread(key, move || {
+            let mut bytes = Vec::new();
+            output
+                .take(OUTPUT_MIB_MAX << 20)
+                .read_to_end(&mut bytes)
+                .map(|_| bytes)
+        }));
+        let process = instance.process.clone();
+        while process.ended().is_none() && began.elapsed() < limit && !context.is_interrupted() {
+            sleep(POLL).await;
+        }
+        let ended = process.ended();
+        on_thread(key, || instance.stop(Duration::ZERO)).await;
+        if ended.is_none() {
+            return Err(hopeless(match context.is_interrupted() {
+                true => "was interrupted".to_owned(),
+                false => format!("did not end within {limit:?} (--recovery-limit)"),
+            }));
+        }
+        let bytes = reading.await.map_err(io::Error::other).flatten();
+        let bytes = bytes.map_err(|it| hopeless(format!("cannot be read: {it}")))?;
+        match ended.flatten() {
+            _ if bytes.len() as u64 == OUTPUT_MIB_MAX << 20 => {
+                Err(hopeless(format!("printed over {OUTPUT_MIB_MAX} MiB")))
+            }
+            Some(0) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+            code => {
+                let how = code.map_or("was killed".to_owned(), |it| {
+                    format!("exited with code {it}")
+                });
+                let said = self
+                    .program
+                    .log()
+                    .last_line()
+                    .map(|it| format!(": {}", super::ids::quoted(&it)));
+                Err(Failure::Exited(format!(
+                    "the `{key}` command {how}{}",
+                    said.unwrap_or_default()
+                )))
+            }
+        }
+    }
+
+    /// Repeats it until it succeeds, for the recovery limit or until `is_pointless`. A store may
+    /// be locked for a moment, or may not have been created yet.
+    pub async fn run_patiently(
+        &self,
+        context: &Context,
+        is_pointless: impl Fn() -> bool,
+    ) -> Result<String, String> {
+        let deadline = Instant::now() + context.spec.recovery_limit;
+        loop {
+            match self.run(context).await {
+                Err(Failure::Exited(_)) if Instant::now() < deadline && !is_pointless() => {
+                    sleep(RETRY).await
+                }
+                result => return result.map_err(|it| it.to_string()),
+            }
+        }
+    }
+}
