@@ -166,7 +166,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [models, checker, simulation, gross, java, upgrade, installed]
+        part: [models, checker, simulation, gross, java, upgrade, installed, applications]
     steps:
       - uses: actions/checkout@v6
         with:
