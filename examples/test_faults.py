@@ -18,7 +18,9 @@ def fault():
 
 @pytest.mark.parametrize("kind", ["kill", "partition"])
 def test_orders_are_accepted_without_their_leader(fault, kind):
-    producer = Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
+    servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
+    # By default it would wait a minute for a leader that is cut off.
+    producer = Producer({"bootstrap.servers": servers, "socket.timeout.ms": 5000})
     errors = []
 
     def send(value):

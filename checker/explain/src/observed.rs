@@ -45,11 +45,11 @@ pub fn of_input(history: &History, detail: &Json) -> Option<Vec<(Moment, String)
                     .ops()
                     .iter()
                     .find(|op| detail["writer"] == op.index)?,
-                format!("input {number} was stored at offset {offset} of {key}"),
+                format!("input {number} was sent, and stored at offset {offset} of {key}"),
             )
         }
     };
-    let mut steps = vec![(writer.completed, sent)];
+    let mut steps = vec![(writer.invoked, sent)];
     let own = history.outputs().filter(|it| it.number == Some(number));
     steps.extend(own.take(BEFORE).map(|it| {
         let what = format!(

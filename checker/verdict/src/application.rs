@@ -165,6 +165,7 @@ pub(super) fn amend(
 
 #[cfg(test)]
 mod tests {
+    use crate::Blame;
     use checker_base::Options;
     use checker_history::script::script;
 
@@ -218,6 +219,25 @@ mod tests {
         assert_eq!(blame(&judged(GAP, &lost)), Some(Blame::Broker));
         let exited = format!("{killed}\n{}", observed("broker-exit", ""));
         assert_eq!(blame(&judged(GAP, &exited)), Some(Blame::Application));
+    }
+
+    #[test]
+    fn a_fault_after_the_beginning_of_a_stall_counts_for_its_blame() {
+        let event = r#""process":"sampler","type":"ok","f":"config""#;
+        let history = script(&format!(
+            "{{{event},\"value\":{}}}\n0 ok send in-0=1@0 in-0=2@1 in-0=3@2\n{POLLED}\n{}\n{}\n{}",
+            r#"{"guarantee":"at-least-once","input-topic":"in"}"#,
+            observed("output", r#","records":{"out-0":[[0,1]]}"#),
+            fault("drop-response"),
+            observed("end-of-output", "")
+        ));
+        let verdict = check(&history, &Options::default()).expect("a verdict");
+        assert!(verdict.has(Kind::ApplicationStalled));
+        assert!(
+            verdict.sentence.contains("probably to blame"),
+            "{}",
+            verdict.sentence
+        );
     }
 
     #[test]

@@ -43,6 +43,12 @@ impl Grounds {
     pub(crate) fn of(kind: Kind, shown: i64, facts: &Facts, findings: &Findings) -> Self {
         let of_progress = matches!(kind, Kind::ApplicationFailed | Kind::ApplicationStalled);
         let explains = |it: Kind| !it.is_of_application() && (of_progress || !it.is(Tag::Liveness));
+        // A stall shows when it begins, but any later fault may have made it last.
+        let shown = if kind == Kind::ApplicationStalled {
+            i64::MAX
+        } else {
+            shown
+        };
         let steps = || {
             facts
                 .history

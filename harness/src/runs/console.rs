@@ -105,7 +105,9 @@ impl Console {
             Event::StaysUp(bootstrap) => {
                 self.finish();
                 self.state().stays_up = true;
-                to_stderr!("the cluster stays up until Ctrl-C");
+                to_stderr!(
+                    "the cluster stays up until Ctrl-C; the verdict covers only the run so far"
+                );
                 if self.schedule.faults.is_empty() {
                     self.print_addresses(bootstrap);
                 }

@@ -55,7 +55,9 @@ impl ShrinkFile {
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![format!("shrunk: {}", self.sentence())];
         lines.extend(self.faults.iter().map(|fault| format!("  {fault}")));
-        lines.push(format!("  settings: {}", self.settings.join(" ")));
+        if !self.settings.is_empty() {
+            lines.push(format!("  settings: {}", self.settings.join(" ")));
+        }
         lines.push(format!("replay: {}", self.replay));
         lines
     }

@@ -90,6 +90,8 @@ fn a_sink_is_judged_by_its_list() {
     );
     let mut command = command(&words, dir.path(), &file("cat $STORE"), &lossy);
     assert_exit(&command.output().unwrap(), 1, "Input 191 at offset");
+    let quoted = r#"Input 191, the first without an output, was `{\"v\": 2, \"id\": 191,"#;
+    assert!(stored_text(dir.path(), "verdict.json").contains(quoted));
 }
 
 #[needs(kcat)]
@@ -119,6 +121,35 @@ fn a_list_that_fails_hangs_or_prints_nonsense_gives_unknown() {
         assert_exit(&output, 2, &format!("{says} {why}"));
         assert!(!stored_text(dir.path(), "report.html").contains("<b>no table"));
     }
+}
+
+#[needs(kcat)]
+#[test]
+fn a_list_that_is_cut_or_unordered_or_breaks_later_gives_no_finding() {
+    let script = format!("{READ} >>store");
+    let judged = |list: &str, more: &str| {
+        let dir = tempdir().unwrap();
+        let file = format!("{more}\ninput.topic = 'orders'\noutput.list = '''{list}'''");
+        exec(
+            &format!("{LOCAL} --partitions 1"),
+            dir.path(),
+            &file,
+            &script,
+        )
+    };
+    assert_exit(
+        &judged("cat store; printf '{\"i'", ""),
+        0,
+        "inputs at least once",
+    );
+    let reversed = judged("tac store", "in-order = true");
+    assert_exit(&reversed, 5, "in the order of their arrival");
+    let breaks = "grep -q '\"healed\"' latest/history.jsonl && echo Error 11 || cat store";
+    assert_exit(
+        &judged(breaks, ""),
+        2,
+        "printed `Error 11`, which is far less",
+    );
 }
 
 #[needs(kcat)]
@@ -177,7 +208,7 @@ fn a_topic_that_exists_is_refused_unless_allowed_and_is_never_deleted() {
         &script,
     );
     assert_exit(&output, 0, "inputs at least once");
-    assert!(kcat("-C -e -q -t orders").starts_with("7\n11\n"));
+    assert!(kcat("-C -e -q -t orders").starts_with("7\n1000000011\n"));
     assert!(!kcat("-L").contains("scratch"));
 }
 

@@ -355,7 +355,17 @@ impl Brokers {
         topic: &CreateTopic<'_>,
         within: Duration,
     ) -> Result<(), RequestError> {
+        self.create_or_find_topic(topic, within).await.map(drop)
+    }
+
+    /// The same, and returns whether the topic certainly existed before.
+    pub async fn create_or_find_topic(
+        &self,
+        topic: &CreateTopic<'_>,
+        within: Duration,
+    ) -> Result<bool, RequestError> {
         let (mut last, mut quota) = (None, QuotaWait::at_most(CREATION_QUOTA_WAIT));
+        let mut attempts = 0;
         for slot in self.slots.values() {
             let mut reconnections = 0..RECONNECTIONS;
             let result = loop {
@@ -364,6 +374,7 @@ impl Brokers {
                     Err(error) => break Err(error),
                 };
                 let result = create_topic(&mut conn, topic, within).await;
+                attempts += u32::from(!matches!(&result, Err(it) if it.code() == "NOT_CONTROLLER"));
                 let is_lost = matches!(
                     result,
                     Err(RequestError::Broken { .. } | RequestError::Protocol { .. })
@@ -376,10 +387,9 @@ impl Brokers {
                 }
             };
             match result {
-                // An attempt whose response was lost may have created it: only this run uses the
-                // name.
-                Err(error) if error.code() == "TOPIC_ALREADY_EXISTS" => return Ok(()),
-                Ok(()) => return Ok(()),
+                // An earlier attempt, whose response was lost, may have created it.
+                Err(error) if error.code() == "TOPIC_ALREADY_EXISTS" => return Ok(attempts == 1),
+                Ok(()) => return Ok(false),
                 // This must not hide the controller's own error.
                 Err(error) if error.code() == "NOT_CONTROLLER" => last = last.or(Some(error)),
                 // Nor must a standby, which does not listen.

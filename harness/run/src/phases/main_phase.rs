@@ -56,13 +56,15 @@ impl Run<'_> {
         let nemesis = self.start_nemesis(clients, start, secondaries);
         let manual = self.start_manual_faults(clients, start);
         self.await_end_of_main(clients, &nemesis, start).await;
+        // The harness's clients must meet every fault, or they cannot tell who is to blame.
+        let mut waited = Ok(());
+        if let Some(manual) = manual {
+            waited = self.reach(Stage::ManualFaults, workload).await;
+            self.end_manual_faults(manual).await;
+        }
         workload.producers.stop();
         self.end_nemesis(nemesis).await;
-        if let Some(manual) = manual {
-            let waited = self.reach(Stage::ManualFaults, workload).await;
-            self.end_manual_faults(manual).await;
-            waited?;
-        }
+        waited?;
         self.enter("healed")?;
         self.join(producers, &workload.producers).await;
         self.reach(Stage::Stop, workload).await?;

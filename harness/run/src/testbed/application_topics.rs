@@ -1,7 +1,7 @@
 //! The topics that an application file names. Unlike the run's own, their names are not unique, so
 //! one may exist already and hold somebody's data.
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use tokio::time::{Instant, sleep};
 
 use super::{Testbed, Topic, WITHIN};
@@ -21,14 +21,15 @@ impl Testbed {
             return self.provide_new_topic(name, config, shutdown).await;
         }
         if !self.exists(name).await? {
-            let topic = self.provide_new_topic(name, config, shutdown).await?;
+            let unfinished = || format!("topic {name} may have been left on the cluster");
+            let topic = self.provide_new_topic(name, config, shutdown).await;
+            let topic = topic.with_context(unfinished)?;
             // Somebody may have created it in between.
-            if self
+            let ends = self
                 .high_watermarks(&topic)
-                .await?
-                .iter()
-                .all(|end| *end == 0)
-            {
+                .await
+                .with_context(unfinished)?;
+            if !topic.was_found && ends.iter().all(|end| *end == 0) {
                 return Ok(topic);
             }
         }

@@ -35,6 +35,8 @@ pub(crate) struct Topic {
     pub replicas: Option<i64>,
     /// The cluster lacks CreateTopics, and auto-created the topic with its own defaults.
     pub auto_created: bool,
+    /// Somebody else had created it first.
+    pub was_found: bool,
     /// The replication factor and the settings that the cluster accepted.
     pub created_with: (i16, Vec<(String, String)>),
     /// Set if the topic existed before the run.
@@ -120,7 +122,9 @@ impl Testbed {
             settings: &wanted.settings,
         };
         let mut notes = Vec::new();
-        let mut created = self.brokers.create_topic(&topic, WITHIN * 5).await;
+        let found = self.brokers.create_or_find_topic(&topic, WITHIN * 5).await;
+        let was_found = matches!(found, Ok(true));
+        let mut created = found.map(drop);
         if created
             .as_ref()
             .is_err_and(|it| it.code() == "INVALID_REPLICATION_FACTOR")
@@ -193,6 +197,7 @@ impl Testbed {
                         topic.settings.iter().cloned().chain(min_isr).collect(),
                     ),
                     auto_created: auto_create,
+                    was_found,
                     notes,
                     ..Topic::of(name, partitions, &views)
                 });

@@ -62,7 +62,7 @@ impl ManualFaults {
         let Some(mut resolved) = task.resolve(&context).await else {
             let (what, seconds) = (fault.describe(), RESOLVE_TIMEOUT.as_secs());
             return Err(format!(
-                "no broker had this role within {seconds} s: {what}"
+                "no broker had this role within {seconds} s ({what}); check that it exists"
             ));
         };
         for (other, its, _) in &self.active {

@@ -9,6 +9,7 @@ use harness_base::threads::on_thread;
 use tokio::time::{Instant, sleep};
 
 use crate::workloads::Context;
+use crate::workloads::application_file::ids;
 
 /// A list that is longer than this is nonsense.
 const OUTPUT_MIB_MAX: u64 = 256;
@@ -93,11 +94,14 @@ impl Command {
                     .program
                     .log()
                     .last_line()
-                    .map(|it| format!(": {}", super::ids::quoted(&it)));
-                Err(Failure::Exited(format!(
-                    "the `{key}` command {how}{}",
-                    said.unwrap_or_default()
-                )))
+                    .map(|it| format!(": {}", ids::quoted(&it)));
+                let why = format!("the `{key}` command {how}{}", said.unwrap_or_default());
+                // The shell's code for a program that does not exist.
+                Err(if code == Some(127) {
+                    Failure::Hopeless(why)
+                } else {
+                    Failure::Exited(why)
+                })
             }
         }
     }

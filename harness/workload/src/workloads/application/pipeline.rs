@@ -11,6 +11,7 @@ use checker_history::application::{
     APPLICATION_FAILED, APPLICATION_STALLED, APPLICATION_UNCHECKED, END_OF_OUTPUT, LISTING,
     NOT_DUE, SAME_INPUT_MAX, SENT,
 };
+use checker_history::observation::NOTE;
 use harness_base::payload::NUMBERED;
 use harness_base::threads::{lock, on_thread};
 use harness_kafka::wire::SPARED_CLIENT;
@@ -22,7 +23,7 @@ use super::commands::{Command, Failure, RETRY};
 use super::process::Application;
 use super::progress::{OUTPUTS_PER_INPUT, Progress};
 use super::traffic::{self, BACKOFF, Follower};
-use super::{INPUT_RATE, POLL, Topics};
+use super::{IN_ORDER, INPUT_RATE, POLL, Topics};
 use crate::clients::{Library, run_concurrently};
 use crate::traffic::drain::{Waits, drain_sampled};
 use crate::traffic::{Clients, consumers};
@@ -39,6 +40,10 @@ const NOTICE_EVERY: Duration = Duration::from_secs(5);
 /// In an existing topic, ids begin this many times above its end, and so above all earlier runs'
 /// unless nine of ten sends failed.
 const ID_SPACING: i64 = 10;
+/// Where others have written too, ids begin above those that people use, and still fit 32 bits.
+const FIRST_SHARED_ID: i64 = 1_000_000_000;
+/// A sink's list that shrinks to fewer ids than this is an error message, and not a loss.
+const FEW_IDS: usize = 10;
 
 /// Why the application's records cannot be checked.
 pub(super) enum Unchecked {
@@ -121,7 +126,12 @@ impl Pipeline {
                 .filter_map(|it| number_in(it))
                 .filter(|it| *it < 1 << 39)
                 .max();
-            let first = (end * ID_SPACING).max(stored.unwrap_or(0)) + 1;
+            let base = if file.allows_existing {
+                FIRST_SHARED_ID
+            } else {
+                0
+            };
+            let first = (base + end * ID_SPACING).max(stored.unwrap_or(0)) + 1;
             let inputs = Arc::new(Inputs::new(file.clone(), first, clients.partitions));
             clients.settings.manners.records = Some(inputs.clone());
             (clients, inputs)
@@ -249,7 +259,28 @@ impl Pipeline {
             }
             sleep(if self.list.is_some() { RETRY } else { POLL }).await;
         }
-        Ok(())
+        match self
+            .first_out_of_order()
+            .filter(|_| context.spec.flags.get(&IN_ORDER))
+        {
+            Some(number) => Err(WrongSetUp(format!(
+                "without any fault, the `list` command prints input {number} after a later one of \
+                 its partition; for `in-order`, it must print them in the order of their arrival"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// In a sink's list, the first input that follows a later one of its partition.
+    fn first_out_of_order(&self) -> Option<i64> {
+        let inputs = &self.input.as_ref()?.1;
+        let (mut seen, mut last) = (BTreeSet::new(), BTreeMap::new());
+        let mut numbers = self
+            .stored
+            .iter()
+            .map(|it| it.1)
+            .filter(|it| seen.insert(*it));
+        numbers.find(|it| last.insert(inputs.partition_of(*it), *it) > Some(*it))
     }
 
     fn first_input(&self) -> String {
@@ -310,11 +341,21 @@ impl Pipeline {
             format!("the `list` command printed {}, which {what}", quoted(text))
         };
         let (mut sent, mut stored) = (Vec::new(), Vec::new());
+        // The application may be in the middle of writing a file's last line.
+        let count = lines(&text).count();
+        let has_cut = (count > 1 || self.is_sink()) && !text.ends_with('\n');
         for (at, line) in lines(&text)
             .enumerate()
             .filter(|it| !self.listed_before.contains(it.1))
         {
             let ids = place.find_in_line(line);
+            let is_input = |id: &String| {
+                let number = self.input.as_ref().and_then(|it| it.1.number_of(id));
+                progress.is_input(number)
+            };
+            if has_cut && at + 1 == count && !ids.iter().any(is_input) {
+                continue;
+            }
             if ids.is_empty() && !self.file.allows_existing {
                 return Err(nonsense(line, "has no id"));
             }
@@ -345,6 +386,10 @@ impl Pipeline {
                 line,
                 "names the same input as every other line; say where the id is, in [output]",
             ));
+        }
+        if stored.len() < FEW_IDS.min(self.stored.len()) {
+            let what = format!("is far less than the {} ids of before", self.stored.len());
+            return Err(nonsense(text.trim(), &what));
         }
         stored.iter().for_each(|it| _ = progress.reach(it.1));
         self.stored = stored;
@@ -477,6 +522,12 @@ impl Pipeline {
                 &self.readers.recorder,
                 &BTreeMap::from([(LISTING.to_owned(), stored)]),
             );
+        }
+        if let Some((number, record)) = self.progress().first_missing().filter(|_| is_complete) {
+            // The history has only numbers, for which nobody can search a service's logs.
+            let note = format!("Input {number}, the first without an output, was {record}.");
+            notice!("{note}");
+            self.readers.recorder.observe(NOTE, note);
         }
         if is_complete {
             self.readers

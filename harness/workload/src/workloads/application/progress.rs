@@ -16,9 +16,10 @@ const ENOUGH: usize = 50;
 /// Replays explain this many outputs per input at most. More would fill the disks.
 pub(super) const OUTPUTS_PER_INPUT: usize = 20;
 const OUTPUTS_AT_LEAST: usize = 50_000;
+const WORKING_WITHIN: Duration = Duration::from_millis(500);
 
 const WHERE_IS_THE_ID: &str =
-    "say where an output has its input's id, in the [output] table of --application FILE";
+    "set or correct `id` in the [output] table of the application file (--application)";
 
 pub(super) struct Progress {
     /// `None` for a source, whose ids are numbered as they appear.
@@ -217,6 +218,24 @@ impl Progress {
     /// The time since an input last got its first output.
     pub fn silence(&self) -> Duration {
         self.advanced_at.elapsed()
+    }
+
+    /// Whether the application is writing outputs, and more than `most` inputs wait behind those.
+    pub fn is_working_off(&self, most: usize) -> bool {
+        let behind = |(partition, last): (&i32, &(i64, i64))| {
+            let of_partition = |it: &&i64| {
+                let inputs = self.inputs.as_ref();
+                inputs.and_then(|all| all.partition_of(**it)) == Some(*partition)
+            };
+            self.pending.range(last.1..).filter(of_partition).count()
+        };
+        self.silence() < WORKING_WITHIN && self.reached.iter().map(behind).sum::<usize>() > most
+    }
+
+    /// The first acknowledged input without an output, and its record.
+    pub fn first_missing(&self) -> Option<(i64, String)> {
+        let number = *self.pending.difference(&self.in_doubt).next()?;
+        Some((number, self.inputs.as_ref()?.quote(Some(number))))
     }
 
     pub fn is_flooded(&self) -> bool {

@@ -26,6 +26,8 @@ use crate::workloads::application_file::inputs::Inputs;
 
 /// Small batches give the application work in progress whenever a fault strikes.
 const BATCHES_PER_SECOND: u32 = 20;
+/// The input pauses while a working application is this far behind.
+const BACKLOG_SECONDS: usize = 2;
 pub(super) const BACKOFF: Duration = Duration::from_millis(250);
 
 /// Sends inputs until the clients are stopped, or a template fails.
@@ -36,8 +38,16 @@ pub(super) async fn feed(
     progress: &Mutex<Progress>,
 ) -> Result<(), SourceError> {
     let period = Duration::from_secs(1) / rate.clamp(1, BATCHES_PER_SECOND);
-    let (mut process, mut producer, began) = (input.new_process(), None, Instant::now());
+    let (mut process, mut producer, mut began) = (input.new_process(), None, Instant::now());
     loop {
+        // A backlog would only make the run longer.
+        while lock(progress).is_working_off(rate as usize * BACKLOG_SECONDS) {
+            let paused = Instant::now();
+            if input.wait(period).await {
+                return Ok(());
+            }
+            began += paused.elapsed();
+        }
         // A batch that took long is made up for, so that a slow cluster gets the same input.
         let owed = (began.elapsed() + period).as_secs_f64() * f64::from(rate);
         let size = (owed as usize)
