@@ -71,7 +71,7 @@ impl Entry {
         let rule = self.rule;
         match self.fate {
             Status::Found => format!("{id}  removes: {rule}"),
-            Status::Equivalent(why) => format!("{id}  (escapes) {rule} {why}"),
+            Status::Equivalent(why) => format!("{id}  (equivalent) {rule} {why}"),
             Status::NotBuilt(why) => format!("{id}  (not built) {rule} {why}"),
         }
     }
@@ -158,8 +158,8 @@ const NOT_IMPLEMENTED: &[Entry] = &[
         nemeses: &["kill"],
         needs: Needs::Any,
         fate: Status::Equivalent(
-            "An equivalent mutant: a produce request holds one batch, which is \
-                appended, fetched and cut as a whole, so no watermark lies within one.",
+            "A Produce request holds one batch, which is appended, fetched and truncated as a \
+                whole, so no high watermark lies within it.",
         ),
         shown: &[link(
             "replica/src/actor_test.rs",
@@ -176,9 +176,8 @@ const NOT_IMPLEMENTED: &[Entry] = &[
         nemeses: &["partition", "kill"],
         needs: Needs::Any,
         fate: Status::NotBuilt(
-            "openraft hands out committed entries only, and images are published from \
-                there and nowhere else: acting on others needs a second way into the \
-                state machine, not one rule less.",
+            "openraft applies only committed entries, so this bug would need a second way into \
+                the state machine.",
         ),
         shown: &[],
     },
@@ -204,7 +203,7 @@ pub fn markdown() -> String {
         let name = entry.bug.map_or("-", SeededBug::name);
         let why = match entry.fate {
             Status::Found => String::new(),
-            Status::Equivalent(why) => format!(" *Escapes:* {why}"),
+            Status::Equivalent(why) => format!(" *Equivalent:* {why}"),
             Status::NotBuilt(why) => format!(" *Not built:* {why}"),
         };
         let shown: Vec<_> = entry.shown.iter().map(Link::to_string).collect();

@@ -14,7 +14,7 @@ macro_rules! with_seeded_bugs {
     ($callback:ident) => { $callback! {
         /// M01: consumers read up to the log end offset instead of the high watermark.
         1 HwIsLeo "hw-is-leo" {
-            rule: "A consumer reads below the high watermark.",
+            rule: "Consumers read only below the high watermark.",
             decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
             anomalies: ["vanished", "inconsistent-offsets"], nemeses: ["partition", "kill"],
             shown: ["replica/src/view_test.rs": "m01_shows_consumers_the_end_of_the_log"],
@@ -38,7 +38,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M04: the high watermark is the leader's own held end; followers are ignored.
         4 HwAtLocalFsync "hw-at-local-fsync" {
-            rule: "The maximal ISR holds what is below the high watermark.",
+            rule: "The high watermark waits for every replica of the maximal ISR.",
             decided: "replication/src/leader.rs", breaks: ["I2"], needs: Any,
             anomalies: ["lost-write", "inconsistent-offsets"], nemeses: ["partition", "kill"],
             shown: ["model/tests/model/main.rs": "m04_hw_at_local_fsync_is_found",
@@ -55,7 +55,8 @@ macro_rules! with_seeded_bugs {
         }
         /// M07: a leader whose AlterPartition gets no response falls back to a quorum of 1.
         7 QuorumFallback1 "quorum-fallback-1" {
-            rule: "A leader whose proposal has no answer counts everybody whom it may concern.",
+            rule: "While an ISR change is unconfirmed, the leader waits for the old and the new \
+                ISR.",
             decided: "replication/src/leader.rs", breaks: ["I3", "I13"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["partition", "kill"],
             shown: ["model/tests/model/main.rs": "m07_quorum_fallback_1_is_found",
@@ -63,7 +64,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M08: a follower truncates to its own high watermark, not by epoch (before KIP-101).
         8 TruncateToHw "truncate-to-hw" {
-            rule: "A follower cuts its log where the leader's epochs end (KIP-101).",
+            rule: "A follower truncates by leader epoch, not to its high watermark (KIP-101).",
             decided: "replication/src/follower.rs", breaks: ["I11"], needs: Any,
             anomalies: ["lost-write", "replica-divergence"], nemeses: ["delay-watermark", "kill"],
             shown: ["model/tests/model/main.rs": "m08_truncate_to_hw_is_found",
@@ -74,7 +75,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M09: the leader never reports a diverging epoch.
         9 NoTruncate "no-truncate" {
-            rule: "A leader tells a follower where their logs part.",
+            rule: "A leader tells a follower where their logs diverge.",
             decided: "replication/src/leader.rs", breaks: ["I8"], needs: Any,
             anomalies: ["inconsistent-offsets", "replica-divergence"], nemeses: ["partition"],
             shown: ["replication/src/core_test.rs":
@@ -83,7 +84,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M10: a follower truncates to the leader's epoch end offset, ignoring its own (KIP-279).
         10 EpochEndOffByOne "epoch-end-off-by-one" {
-            rule: "A follower cuts at the lesser of the leader's and its own end of an epoch \
+            rule: "A follower truncates to the lower of its own and the leader's end of an epoch \
                 (KIP-279).",
             decided: "replication/src/follower.rs", breaks: ["L2"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["delay-watermark", "kill"],
@@ -94,15 +95,15 @@ macro_rules! with_seeded_bugs {
         }
         /// M11: a fetch from another leader epoch counts as progress (before KIP-320).
         11 NoEpochFence "no-epoch-fence" {
-            rule: "A fetch of another leader epoch changes nothing (KIP-320).",
+            rule: "A fetch with another leader epoch has no effect (KIP-320).",
             decided: "replication/src/leader.rs", breaks: ["I10"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["pause", "partition"],
             shown: ["model/tests/model/main.rs": "kip_320_fetches_of_other_epochs_are_fenced",
                     "replication/src/leader_test.rs":
                         "m11_takes_a_fetch_of_an_older_epoch_for_progress"],
-            why_hidden: Some("a fetch would have to be under way for two elections, arrive at a \
-                process that leads again, and name a position that the divergence check (R3) \
-                lets pass; the model finds it with a delayed message and three epochs"),
+            why_hidden: Some("a fetch must be in flight during two elections, reach a broker that \
+                leads again, and pass the check for divergence; the model finds it with a delayed \
+                message and three epochs"),
         }
         /// M12: a deposed leader shrinks its ISR to itself and keeps acknowledging.
         12 ZombieSelfIsr "zombie-self-isr" {
@@ -116,7 +117,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M13: an ISR shrink counts for the high watermark before the controller commits it.
         13 ShrinkBeforeCommit "shrink-before-commit" {
-            rule: "A proposed, smaller ISR counts once the controller has committed it.",
+            rule: "A proposed ISR shrink counts only once the controller has committed it.",
             decided: "replication/src/isr.rs", breaks: ["I13"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["partition", "kill"],
             shown: ["model/tests/model/main.rs": "m13_shrink_before_commit_is_found",
@@ -125,32 +126,33 @@ macro_rules! with_seeded_bugs {
         }
         /// M14: an ISR expansion counts for the high watermark only after it is confirmed.
         14 ExpandAfterCommit "expand-after-commit" {
-            rule: "A joiner counts from its proposal on.",
+            rule: "A replica counts as in sync from the moment that it is proposed for the ISR.",
             decided: "replication/src/isr.rs", breaks: ["I9", "I13"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["delay-watermark", "kill"],
             shown: ["model/tests/model/main.rs": "m14_expand_after_commit_is_found",
                     "model/tests/walk/main.rs": "SeededBug::ExpandAfterCommit, Durability"],
             sim_flags: &["--ambush", "joiner"],
-            why_hidden: Some("a joiner has caught up: it would have to lack a record that is \
-                committed between the controller's decision and its answer, and to lead next; \
-                random walks over the same code get there"),
+            why_hidden: Some("the joining replica must lack a record that is committed between the \
+                controller's decision and its response, and then be elected; the broker's random \
+                walks find it"),
         }
         /// M15: a follower joins the ISR at a stale high watermark, below the epoch start offset.
         15 ExpandWithoutLeso "expand-without-leso" {
-            rule: "A joiner has everything up to the start of the leader's epoch.",
+            rule: "A replica joins the ISR only with every record from before the leader's \
+                epoch.",
             decided: "replication/src/leader.rs", breaks: ["I7", "I12"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["delay-watermark", "kill"],
             shown: ["model/tests/model/main.rs": "m15_expand_without_leso_is_found",
                     "replication/src/leader_test.rs": "m15_admits_a_joiner_at_a_stale_watermark",
                     "model/tests/walk/main.rs": "SeededBug::ExpandWithoutLeso, Durability"],
             sim_flags: &["--ambush", "fenced-joiner"],
-            why_hidden: Some("a new leader's watermark is stale for one round of fetches, in \
-                which somebody would have to come back, join and lead; random walks over the \
-                same code get there"),
+            why_hidden: Some("a replica must return, join the ISR and be elected within the one \
+                round of fetches in which a new leader's high watermark is stale; the broker's \
+                random walks find it"),
         }
         /// M16: the controller lets a replaced incarnation join the ISR (before KIP-903).
         16 StaleBrokerEpoch "stale-broker-epoch" {
-            rule: "A joiner is the incarnation that is registered (KIP-903).",
+            rule: "A replica joins the ISR only with its current broker epoch (KIP-903).",
             decided: "controller/src/controller.rs", breaks: ["I12"], needs: Replicated,
             anomalies: ["lost-write"], nemeses: ["partition", "lose-unsynced"],
             shown: ["controller/src/state_seeded_test.rs":
@@ -160,7 +162,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M17: `min.insync.replicas` is checked only before the append.
         17 MinIsrOnlyAtAppend "min-isr-only-at-append" {
-            rule: "The ISR is large enough when a producer is told, too.",
+            rule: "min.insync.replicas is checked again when a write is acknowledged.",
             decided: "replication/src/leader.rs", breaks: ["I3", "I17"], needs: Replicated,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["partition", "lose-unsynced"],
             shown: ["replication/src/leader_seeded_test.rs":
@@ -169,7 +171,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M18: the high watermark advances below `min.insync.replicas` (before KIP-966).
         18 HwMovesUnderMinIsr "hw-moves-under-min-isr" {
-            rule: "The high watermark stands still below min.insync.replicas (KIP-966).",
+            rule: "The high watermark does not advance below min.insync.replicas (KIP-966).",
             decided: "replication/src/leader.rs", breaks: ["I3"], needs: Replicated,
             anomalies: ["vanished"], nemeses: ["partition", "kill"],
             shown: ["replication/src/leader_seeded_test.rs":
@@ -178,7 +180,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M19: any live replica may be elected.
         19 UncleanElection "unclean-election" {
-            rule: "A leader is elected from the ISR, else from the ELR, else there is none.",
+            rule: "Only a member of the ISR or the ELR is elected.",
             decided: "controller/src/controller.rs", breaks: ["I15", "I6", "I11"], needs: Any,
             anomalies: ["lost-write", "inconsistent-offsets"], nemeses: ["partition", "kill"],
             shown: ["controller/src/state_seeded_test.rs": "m19_elects_somebody_who_left_the_isr",
@@ -191,8 +193,8 @@ macro_rules! with_seeded_bugs {
         }
         /// M20: there is no ELR: the last ISR member is re-elected even if it lost data.
         20 LastReplicaStanding "last-replica-standing" {
-            rule: "Who left the ISR at its minimum stays eligible, before who restarted \
-                uncleanly (KIP-966).",
+            rule: "An eligible leader replica is preferred to one that restarted uncleanly \
+                (KIP-966).",
             decided: "controller/src/controller.rs", breaks: ["I7", "I16"], needs: Replicated,
             anomalies: ["lost-write"], nemeses: ["partition", "lose-unsynced"],
             shown: ["controller/src/state_seeded_test.rs":
@@ -202,7 +204,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M21: acks=1 is acknowledged before the leader holds the record.
         21 AckBeforeAppend "ack-before-append" {
-            rule: "acks=1 is answered when the leader holds the record.",
+            rule: "With acks=1, a record is acknowledged only after the leader has stored it.",
             decided: "replication/src/leader.rs", breaks: ["I17"], needs: Any,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["kill"],
             shown: ["replication/src/leader_seeded_test.rs":
@@ -215,7 +217,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M22: in fsync mode, written data counts as held before it is synced.
         22 AckBeforeFsync "ack-before-fsync" {
-            rule: "In fsync mode a replica holds what is durable.",
+            rule: "In fsync mode, a record counts as stored only after its fsync.",
             decided: "log/src/partition_log.rs", breaks: ["I18"], needs: Fsync,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["slow-disk", "blackout"],
             shown: ["log/src/tests/seeded.rs": "m22_holds_what_a_power_loss_takes"],
@@ -229,7 +231,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M24: recovery does not check the CRC of a frame's payload.
         24 TornTailAccepted "torn-tail-accepted" {
-            rule: "Recovery takes a frame whose CRC holds.",
+            rule: "Recovery accepts only frames with a correct CRC.",
             decided: "log/src/recovery.rs", breaks: ["I26"], needs: Any,
             anomalies: ["unwritten-read", "not-recovered"], nemeses: ["torn-writes"],
             shown: ["log/src/tests/seeded.rs": "m24_takes_a_torn_batch_for_a_record"],
@@ -238,33 +240,33 @@ macro_rules! with_seeded_bugs {
         }
         /// M25: replay stops one frame early.
         25 RecoveryDropsLast "recovery-drops-last" {
-            rule: "Recovery takes every good frame.",
+            rule: "Recovery keeps every intact frame.",
             decided: "log/src/recovery.rs", breaks: ["I6", "I18"], needs: Any,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["kill", "blackout"],
             shown: ["log/src/tests/seeded.rs": "m25_forgets_the_last_record"],
         }
         /// M26: a new leader does not rebuild producer state from the log.
         26 ProducerStateNotRebuilt "producer-state-not-rebuilt" {
-            rule: "What is remembered of producers is the fold over the log.",
+            rule: "Producer state is rebuilt from the log.",
             decided: "replica/src/actor/remembering.rs", breaks: ["I19"], needs: Any,
             anomalies: ["duplicate"], nemeses: ["kill", "partition"],
             shown: ["replica/src/actor_test.rs": "m26_a_new_leader_appends_what_it_has_already"],
         }
         /// M27: producer state is updated only after the next batch has been checked.
         27 CheckThenActSequences "check-then-act-sequences" {
-            rule: "A batch is remembered before the next one is checked.",
+            rule: "A batch's sequence number is recorded before the next batch is checked.",
             decided: "replica/src/actor.rs", breaks: ["I20"], needs: Any,
             anomalies: ["duplicate", "nonmonotonic-send"],
             nemeses: ["none", "pause", "duplicate-request"],
             shown: ["replica/src/actor_test.rs": "m27_appends_two_copies_that_come_together"],
             // Duplicates arrive together if the producer retries without waiting.
             sim_flags: &["--ambush", "stutter", "--request-timeout", "120"],
-            why_hidden: Some("both copies of a batch have to be taken out of a partition's \
-                mailbox at once, within microseconds"),
+            why_hidden: Some("both copies of a batch must reach the partition within \
+                microseconds"),
         }
         /// M28: one batch per producer is retained for deduplication instead of five.
         28 DedupeWindow1 "dedupe-window-1" {
-            rule: "Five batches of a producer are remembered.",
+            rule: "A partition remembers each producer's last five batches.",
             decided: "replication/src/producers.rs", breaks: ["I20"], needs: Any,
             anomalies: ["duplicate", "not-recovered"], nemeses: ["partition", "drop-response"],
             shown: ["replication/src/producers_test.rs":
@@ -275,7 +277,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M29: the response to a duplicate carries the log end offset.
         29 DuplicateNewOffset "duplicate-new-offset" {
-            rule: "A duplicate is answered with the offset of the original.",
+            rule: "A duplicate is acknowledged with the offset of the original.",
             decided: "replica/src/actor.rs", breaks: ["I20"], needs: Any,
             anomalies: ["inconsistent-offsets"], nemeses: ["partition", "drop-response"],
             shown: ["replica/src/actor_test.rs":
@@ -300,7 +302,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M32: a new last stable offset is published with the previous aborted transactions.
         32 AbortedListLags "aborted-list-lags" {
-            rule: "The LSO and the aborted transactions are of one view (KAFKA-9807).",
+            rule: "A fetch reads the LSO and the aborted transactions atomically (KAFKA-9807).",
             decided: "replica/src/view.rs", breaks: ["I21"], needs: Any,
             anomalies: ["G1a"], nemeses: ["none"],
             shown: ["replica/src/actor/transactions_test.rs":
@@ -318,7 +320,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M34: the coordinator keeps a transaction's partitions in memory only.
         34 OngoingNotStored "ongoing-not-stored" {
-            rule: "An ongoing transaction is stored before it gets records.",
+            rule: "A transaction's partitions are stored before they get records.",
             decided: "txn/src/coordinator.rs", breaks: ["I21", "L4"], needs: Any,
             anomalies: ["hanging-transaction", "lost-write"], nemeses: ["kill"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::OngoingNotStored"],
@@ -350,7 +352,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M38: an offset commit is acknowledged after the local append.
         38 OffsetCommitUnreplicated "offset-commit-unreplicated" {
-            rule: "A commit of offsets is answered when its records are below the high watermark.",
+            rule: "An offset commit is acknowledged only once it is replicated.",
             decided: "coordinator/src/coordinator.rs", breaks: ["I23"], needs: Any,
             anomalies: ["committed-offset-regression"], nemeses: ["partition"],
             shown: ["tests/cluster/groups.rs": "m38_answers_what_no_follower_has"],
@@ -367,7 +369,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M40: a new coordinator responds before it has loaded its log.
         40 ServeWhileLoading "serve-while-loading" {
-            rule: "A new coordinator answers when it has read its log.",
+            rule: "A new coordinator responds only after it has loaded its log.",
             decided: "coordinator/src/coordinator.rs", breaks: ["I22"], needs: Any,
             anomalies: ["committed-offset-regression"], nemeses: ["kill"],
             shown: ["tests/cluster/groups.rs": "m40_knows_no_offset_after_a_restart"],
@@ -375,8 +377,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M41: SyncGroup returns immediately, with the previous generation's assignment.
         41 DualOwner "dual-owner" {
-            rule: "A member is told its assignment when the leader has made that of its \
-                generation.",
+            rule: "A member gets only the assignment of its own generation.",
             decided: "group/src/classic.rs", breaks: ["I24"], needs: Any,
             anomalies: ["double-ownership"], nemeses: ["none"],
             shown: ["model/tests/model/groups/mod.rs": "m41_gives_a_partition_two_owners"],
@@ -385,7 +386,8 @@ macro_rules! with_seeded_bugs {
         }
         /// M42: a new leader reports its stale high watermark as the latest offset.
         42 LatestBeforeLeso "latest-before-leso" {
-            rule: "A new leader with a stale watermark does not tell the latest offset.",
+            rule: "A new leader reports no latest offset until its high watermark has caught up \
+                (KIP-207).",
             decided: "replica/src/view.rs", breaks: ["I1"], needs: Any,
             anomalies: ["watermark-regression", "stale-watermark"],
             nemeses: ["delay-watermark", "kill"],
@@ -393,8 +395,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M43: a fetch between the high watermark and the log end offset is out of range.
         43 RangeErrorAboveHw "range-error-above-hw" {
-            rule: "Between the high watermark and the log's end there is nothing yet, which is \
-                no error.",
+            rule: "A fetch between the high watermark and the log end offset gets no error.",
             decided: "replica/src/view.rs", breaks: ["I4"], needs: Any,
             anomalies: ["poll-skip", "nonmonotonic-poll"], nemeses: ["delay-watermark", "kill"],
             shown: ["replica/src/view_test.rs": "m43_refuses_a_position_that_is_not_wrong"],
@@ -403,18 +404,17 @@ macro_rules! with_seeded_bugs {
         }
         /// M44: the high watermark is published before the log it refers to.
         44 TornView "torn-view" {
-            rule: "High watermark and log are published together.",
+            rule: "The high watermark and the log are published atomically.",
             decided: "replica/src/view.rs", breaks: ["I4"], needs: Any,
             anomalies: ["late-delivery", "int-poll-skip"], nemeses: ["none"],
             shown: ["replica/src/view_test.rs":
                         "m44_shows_a_watermark_beyond_the_log_that_is_beside_it"],
-            why_hidden: Some("with one writer a partition the next publication follows within \
-                the same group commit, and what consumers are promised is bounded by the log \
-                beside it"),
+            why_hidden: Some("the next publication follows within the same group commit, and reads \
+                are bounded by the log itself"),
         }
         /// M45: a fetch does not recheck for data after registering for a wakeup.
         45 LostWakeup "lost-wakeup" {
-            rule: "A fetch looks again after it has registered.",
+            rule: "A delayed fetch checks for records again after it has begun to wait.",
             decided: "replica/src/view.rs", breaks: ["L3"], needs: Any,
             anomalies: ["unseen"], nemeses: ["none"],
             shown: ["replica/src/view_test.rs":
@@ -426,7 +426,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M46: a connection sends responses as they complete, not in request order.
         46 ResponseOutOfOrder "response-out-of-order" {
-            rule: "Answers leave a connection in the order of their requests.",
+            rule: "Responses leave a connection in the order of their requests.",
             decided: "net/src/connection.rs", breaks: ["I25"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["none"],
             shown: ["net/src/connection_test.rs": "m46_answers_overtake_each_other"],
@@ -446,26 +446,25 @@ macro_rules! with_seeded_bugs {
         }
         /// M49: a lagging follower stays in the ISR.
         49 IsrNeverShrinks "isr-never-shrinks" {
-            rule: "A follower that lags is to leave the ISR.",
+            rule: "A follower that lags is removed from the ISR.",
             decided: "replication/src/leader.rs", breaks: ["L2", "L3"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["one-way"],
             shown: ["replication/src/leader_seeded_test.rs":
                         "m49_waits_for_a_follower_that_never_fetches",
                     "model/tests/walk/main.rs": "SeededBug::IsrNeverShrinks, Durability"],
-            why_hidden: Some("writes wait for as long as the follower is cut off and are \
-                acknowledged when it is back: slow, which no profile forbids while a fault \
-                holds"),
+            why_hidden: Some("writes only wait until the follower is back, and no profile forbids \
+                that during a fault"),
         }
         /// M50: reads skip the first batch after a WAL roll.
         50 SegmentBoundary "segment-boundary" {
-            rule: "Readers go on with the first batch of the next file.",
+            rule: "A read continues with the first batch of the next file.",
             decided: "log/src/snapshot.rs", breaks: ["I26"], needs: Any,
             anomalies: ["poll-skip", "lost-write"], nemeses: ["none"],
             shown: ["log/src/tests/seeded.rs": "m50_skips_a_batch_at_the_edge_of_a_file"],
         }
         /// M51: a lookup by timestamp compares with `>` instead of `>=`.
         51 TimeIndexStrict "time-index-strict" {
-            rule: "A search by time finds the record of that very time.",
+            rule: "A search by time finds a record with exactly that timestamp.",
             decided: "log/src/by_time.rs", breaks: ["I26"], needs: Any,
             anomalies: ["poll-skip"], nemeses: ["none"],
             shown: ["log/src/tests/seeded.rs": "m51_seeks_past_the_record_of_that_very_time"],
@@ -478,12 +477,12 @@ macro_rules! with_seeded_bugs {
             anomalies: ["not-recovered"], nemeses: ["kill", "pause"],
             shown: ["meta/src/sessions.rs":
                         "m52_fences_a_broker_that_had_no_full_session_under_the_new_controller"],
-            why_hidden: Some("whoever is fenced too soon is back with its next heartbeat: some \
-                more elections, and nothing that a history forbids"),
+            why_hidden: Some("a broker that is fenced too early is back with its next heartbeat, \
+                which causes more elections but no anomaly"),
         }
         /// M53: acks=all requests outlive their leader epoch and complete in a later one.
         53 WaitersOutliveEpoch "waiters-outlive-epoch" {
-            rule: "Who waits for acks=all fails when the leadership ends.",
+            rule: "Waiting acks=all requests fail when the leadership ends.",
             decided: "replication/src/core.rs", breaks: ["I17"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["partition"],
             shown: ["model/tests/model/main.rs": "m53_waiters_outlive_epoch_is_found",
@@ -493,7 +492,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M54: a duplicate of an uncommitted batch is acknowledged immediately.
         54 DuplicateAckedEarly "duplicate-acked-early" {
-            rule: "A duplicate is acknowledged when the original is committed.",
+            rule: "A duplicate is acknowledged only once the original is committed.",
             decided: "replica/src/actor.rs", breaks: ["I17"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["delay-watermark", "kill"],
             shown: ["replica/src/actor_test.rs":
@@ -502,7 +501,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M55: a restarted leader resumes in its old leader epoch (KAFKA-18106).
         55 SameEpochResume "same-epoch-resume" {
-            rule: "A new incarnation leads in a new epoch only (KAFKA-18106).",
+            rule: "A restarted leader begins a new leader epoch (KAFKA-18106).",
             decided: "controller/src/state.rs", breaks: ["I1", "I8", "I14", "I16"],
             needs: Replicated,
             anomalies: ["inconsistent-offsets", "replica-divergence"],
@@ -513,18 +512,18 @@ macro_rules! with_seeded_bugs {
         }
         /// M56: a pending ISR change is rolled back when its response is lost.
         56 RollbackOnUnknown "rollback-on-unknown" {
-            rule: "A change of the ISR without a known outcome stays pending.",
+            rule: "An ISR change with an unknown outcome stays pending.",
             decided: "replication/src/isr.rs", breaks: ["I9", "I13"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["partition", "kill"],
             shown: ["model/tests/model/main.rs": "m56_rollback_on_unknown_is_found",
                     "model/tests/walk/main.rs": "SeededBug::RollbackOnUnknown, Durability"],
             sim_flags: &["--ambush", "joiner"],
-            why_hidden: Some("a leader that hears nothing of its proposal is fenced, and its \
-                followers leave it, before it gives the proposal up"),
+            why_hidden: Some("a leader whose proposal gets no response is fenced before it gives \
+                the proposal up"),
         }
         /// M57: on restart, a broker skips the topic deletions in its metadata log.
         57 DeletedTopicReturns "deleted-topic-returns" {
-            rule: "A topic that was deleted stays deleted after a restart.",
+            rule: "A deleted topic stays deleted after a restart.",
             decided: "controller/src/state.rs", breaks: ["I27"], needs: Any,
             anomalies: ["deleted-topic-returned"], nemeses: ["kill"],
             shown: ["tests/cluster/topics.rs":
@@ -533,7 +532,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M58: on restart, a broker skips the config changes in its metadata log.
         58 SettingsForgotten "settings-forgotten" {
-            rule: "A setting that was altered stays so after a restart.",
+            rule: "An altered setting survives a restart.",
             decided: "controller/src/state.rs", breaks: ["I27"], needs: Any,
             anomalies: ["setting-forgotten"], nemeses: ["kill"],
             shown: ["tests/cluster/topics.rs":
@@ -718,7 +717,7 @@ macro_rules! with_seeded_bugs {
             decided: "replica/src/actor/following.rs", breaks: ["I20"], needs: Any,
             anomalies: ["duplicate"], nemeses: ["reassign"],
             shown: ["tests/cluster/reassignment.rs": "SeededBug::NewReplicaForgetsProducers"],
-            why_hidden: Some("A batch must be deleted before its producer retries it."),
+            why_hidden: Some("a batch must be deleted before its producer retries it"),
         }
     } };
 }

@@ -50,8 +50,8 @@ pub fn page(load: &str) -> String {
          the same figures as `broker_lock_*`, with times in both `_seconds` and \
          `_microseconds`.\n\n\
          Measured: {load}\n\n\
-         | order | lock | where | what it guards | taken | had to wait | longest wait | \
-         longest hold |\n\
+         | order | label in metrics | where | what it guards | taken | had to wait | \
+         longest wait | longest hold |\n\
          |---|---|---|---|---|---|---|---|\n"
     );
     let mut entries: Vec<_> = REGISTRY.iter().collect();

@@ -97,8 +97,8 @@ pub const REGISTRY: &[Entry] = &[
         Lock::ProducerIds,
         (15, "producer-ids"),
         "api/src/producer_ids.rs",
-        "What is left of a block of producer ids. Held by a task while it reserves another, so \
-         that callers share the reservation; one addition otherwise.",
+        "The rest of a block of producer ids. Held while another block is reserved, so that \
+         callers share the reservation.",
     ),
     entry(
         Lock::LogPartitions,
@@ -111,8 +111,8 @@ pub const REGISTRY: &[Entry] = &[
         Lock::WalWriter,
         (30, "wal-writer"),
         "log/src/committer.rs",
-        "The end of the WAL that is written. Only the committer's thread takes it, for as long as \
-         a group's write and fdatasync take: nobody waits for it.",
+        "The end of the WAL. Only the committer's thread takes it, for a group's write and \
+         fdatasync.",
     ),
     entry(
         Lock::WalQueue,
@@ -132,74 +132,76 @@ pub const REGISTRY: &[Entry] = &[
         Lock::RaftMemory,
         (60, "raft-memory"),
         "meta/src/raft_store.rs",
-        "Raft's log, vote and snapshot in memory, and the order of changes on their way to disk. \
-         No IO under it, but in simulations.",
+        "Raft's log, vote and snapshot in memory, and the order of their writes. No IO under it, \
+         except in simulations.",
     ),
     entry(
         Lock::MetaWriter,
         (70, "meta-writer"),
         "meta/src/store_writer.rs",
-        "The metadata database where it has no thread of its own: simulations only.",
+        "The metadata database in simulations, where it has no thread of its own.",
     ),
     entry(
         Lock::DiskRoom,
         (80, "disk-room"),
         "storage/src/room.rs",
-        "Whether a full disk is waited for. Taken with each write of the metadata database.",
+        "Whether writes are waiting for free space. Taken with each write of the metadata \
+         database.",
     ),
     entry(
         Lock::RaftSessions,
         (90, "raft-sessions"),
         "meta/src/raft.rs",
-        "Sessions of brokers, on the active controller: one heartbeat at a time.",
+        "The brokers' sessions, on the active controller. Taken for each heartbeat.",
     ),
     entry(
         Lock::RaftContact,
         (100, "raft-contact"),
         "meta/src/raft.rs",
-        "When a leader was heard: one assignment.",
+        "The time of the last message from the Raft leader.",
     ),
     entry(
         Lock::RaftYouth,
         (105, "raft-youth"),
         "meta/src/raft.rs",
-        "What a voter whose store is new has heard of the others: at the start only.",
+        "The recovery of a voter with an empty disk: what the other voters have reported. Used \
+         only at the start.",
     ),
     entry(
         Lock::PeerCalls,
         (110, "peer-calls"),
         "meta/src/raft_net.rs",
-        "Who waits for which answer of a peer: one insertion or removal.",
+        "The calls that wait for a peer's response.",
     ),
     entry(
         Lock::PeerHeard,
         (120, "peer-heard"),
         "meta/src/raft_net.rs",
-        "When something came on a connection: one assignment.",
+        "The time of the last message on a connection.",
     ),
     entry(
         Lock::PeerFollowed,
         (130, "peer-followed"),
         "meta/src/raft_net.rs",
-        "When a peer answered as a follower: one assignment.",
+        "The time at which a peer last responded as a follower.",
     ),
     entry(
         Lock::ControllerConnections,
         (140, "controller-connections"),
         "meta/src/rpc_server.rs",
-        "Which connection of each peer is the newest: one look for each call.",
+        "The newest connection of each peer. Read for each call.",
     ),
     entry(
         Lock::ListenerComplaints,
         (150, "listener-complaints"),
         "net/src/listener.rs",
-        "How many lines on faulty connections were logged: three assignments.",
+        "The rate limit of log lines about faulty connections.",
     ),
     entry(
         Lock::TopicIds,
         (160, "topic-ids"),
         "api/src/lib.rs",
-        "The generator of topic identities: one draw for each topic that is created.",
+        "The generator of topic ids.",
     ),
     entry(
         Lock::WalRelocations,

@@ -71,8 +71,8 @@ harness_base::flags! {
 harness_base::flags! {
     Simulation;
 
-    /// A scripted sequence of faults that waits for events inside a broker, to hit moments that a
-    /// timed schedule misses.
+    /// Repeat a scripted scenario, whose faults wait for events such as an election, to hit moments
+    /// that a timed schedule misses.
     AMBUSH: Optional<Ambush> = Flag::choice("ambush", "NAME");
 }
 
