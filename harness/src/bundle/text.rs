@@ -92,6 +92,10 @@ pub(super) fn report(
         .filter(|_| is_real);
     settings.extend(client.map(|version| format!("client: librdkafka {version}")));
     parts.extend(["## Setup".to_owned(), block("text", &settings.join("\n"))]);
+    if run["config"]["exec"].as_str() > Some("") {
+        let hint = "The client and its settings are the harness's own, not the application's.";
+        parts.push(hint.to_owned());
+    }
 
     if files.contains(&"schedule.toml") {
         parts.push("## To reproduce it".to_owned());
@@ -122,5 +126,7 @@ pub(super) fn report(
     let contents = CONTENTS.iter().filter(|(name, _)| has(name));
     let contents = contents.map(|(name, what)| format!("* `{name}`: {what}"));
     parts.extend(["## Files".to_owned(), Vec::from_iter(contents).join("\n")]);
+    let version = run["environment"]["harness"].as_str().unwrap_or_default();
+    parts.push(prose(&format!("Found with kafka-log-harness {version}")));
     parts.join("\n\n") + "\n"
 }
