@@ -1,0 +1,28 @@
+# Builds the packages for a tag such as v0.1.1, and attaches them to a draft of its release.
+name: release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: write
+jobs:
+  packages:
+    # The programs need a C library at least as new as this one's.
+    runs-on: ubuntu-22.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+      - name: The tag must be the version, and have an entry in the changelog
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          grep -Fx "version = \"$version\"" Cargo.toml
+          grep -Fx "## $version" CHANGELOG.md
+      - name: Build the packages, and run what they install
+        run: ci/installed tar deb
+      - name: Draft the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" --draft --title "kafka-log-harness ${GITHUB_REF_NAME#v}" \
+            --notes "See [the changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)." \
+            target/packages/*.tar.gz target/packages/*.deb
