@@ -34,7 +34,7 @@ jobs:
       fail-fast: false
       matrix:
         nemesis:
-          [none, partition, kill, pause, delay-watermark, kill-followers, "partition,kill,pause", all, random]
+          [none, partition, kill, pause, delay-watermark, kill-followers, "partition,kill,pause", "reassign,kill", all, random]
     steps:
       - uses: actions/download-artifact@v8
         with:
@@ -166,7 +166,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [models, checker, simulation, gross, java, upgrade, installed, applications]
+        part: [models, checker, simulation, gross, java, upgrade, installed, conform, applications]
     steps:
       - uses: actions/checkout@v6
         with:
@@ -283,7 +283,7 @@ jobs:
           sudo apt-get install -q -y --no-install-recommends maven mmdebstrap debian-archive-keyring fuse3
           echo user_allow_other | sudo tee -a /etc/fuse.conf
           sudo targets/kafka/build-image.sh
-      - run: ci/nightly kafka
+      - run: ci/nightly kafka tutorial
       - uses: actions/upload-artifact@v7
         if: failure()
         with:
