@@ -1,5 +1,5 @@
-//! The run's settings that a verdict depends on (its `config` event, docs/history.md), and notes on
-//! invalid ones. If those were silently ignored, a typo would select the wrong profile.
+//! The run's settings that a verdict depends on (its `config` event, docs/history-format.md),
+//! and notes on invalid ones. If those were ignored, a typo would select the wrong profile.
 
 use checker_analysis::profile::Profile;
 use checker_base::suggest::distance;
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_page_about_histories_names_them_all() {
-        let page = include_str!("../../../docs/history.md");
+        let page = include_str!("../../../docs/history-format.md");
         for setting in SETTINGS.iter() {
             let row = format!("| `{}` |", setting.name);
             assert!(page.contains(&row), "{}", setting.name);

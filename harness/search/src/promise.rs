@@ -1,5 +1,5 @@
-//! Which plans a correct cluster must survive; see `docs/durability.md`. A loss under any other
-//! plan would be a false alarm.
+//! Which plans a correct cluster must survive; see `docs/broker/guarantees.md`. A loss under any
+//! other plan would be a false alarm.
 
 use nemesis_core::wire::Request;
 use nemesis_core::{Action, Capability, Target};

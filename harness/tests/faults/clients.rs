@@ -22,7 +22,6 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::effects::executed;
-use crate::rows;
 use crate::stage::{self, Stage};
 
 const TOPIC: &str = "clients";
@@ -74,12 +73,10 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
     stage.clients = Some(places);
     let stats = &clients.stats;
     makes_progress(&stats.acknowledged, &stats.polled, 50).await;
-    let mut rows = Vec::new();
     for (name, action) in every_fault() {
         let executed = &executed(&stage, name, &action, HELD_MS).await;
         eprintln!("{name}: {}", executed.measured);
         check(&action, &executed.measured);
-        rows.push(rows::row(name, executed));
         makes_progress(&stats.acknowledged, &stats.polled, 50).await;
     }
     clients.stop();
@@ -88,7 +85,6 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
     drop(clients);
     writing.finish().unwrap();
     check_history(&path);
-    rows::write(kind.name(), &rows);
     stage.down().await;
 }
 

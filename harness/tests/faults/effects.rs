@@ -15,7 +15,6 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::rows;
 use crate::stage::{Stage, Succession, every_action, every_disk_action, sample, started};
 
 const HELD_MS: u64 = 100;
@@ -154,10 +153,9 @@ pub async fn table_of(
         kind.name(),
         ms(begun.elapsed().as_millis() as u64),
         "fault",
-        "bites in",
+        "acts in",
         "heals in",
     );
-    let mut rows = Vec::new();
     for (name, action) in actions {
         let is_of_disks = action.kind().is_of_disks() || action.kind() == FaultKind::NewDisk;
         if is_of_disks {
@@ -169,10 +167,8 @@ pub async fn table_of(
             check_disk(stage, name, executed).await;
         }
         writeln!(table, "{}", row(name, executed)).unwrap();
-        rows.push(rows::row(name, executed));
         nothing_is_left(stage, name).await;
     }
-    rows::write(kind.name(), &rows);
     table
 }
 

@@ -18,7 +18,6 @@ mod killed;
 mod on_brokers;
 #[path = "../project/mod.rs"]
 mod project;
-mod rows;
 mod stage;
 mod target;
 #[path = "../target_file/mod.rs"]

@@ -1,4 +1,4 @@
-//! The flags of `docs/client-behaviour.md` in simulations.
+//! The flags of `docs/workloads.md` in simulations.
 
 use std::collections::BTreeSet;
 

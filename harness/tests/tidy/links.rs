@@ -3,12 +3,22 @@
 mod cargo;
 mod commands;
 mod examples;
+mod generated;
 mod page;
 mod shell;
 
 use std::path::{Component, Path, PathBuf};
 
 use page::{PAGES, Page, enforce, is_tracked};
+
+use crate::source;
+
+/// The pages that released programs name.
+const RELEASED: &str = "anomalies applications broker compose drivers durability faults history \
+    hunting managed-clusters request-faults runs secured-clusters seeded-bugs target-files \
+    dev/add-a-fault dev/add-a-workload dev/add-an-anomaly dev/testing";
+/// Those of them that only say where their text is.
+const POINTERS: [&str; 2] = ["docs/broker.md", "docs/durability.md"];
 
 /// Resolves a link in a file to a path from the repository's root.
 fn resolve(from: &str, target: &str) -> PathBuf {
@@ -71,12 +81,34 @@ fn paths_and_scripts_exist() {
 }
 
 #[test]
-fn the_readme_lists_every_page() {
-    let readme = PAGES.iter().find(|page| page.path == "README.md").unwrap();
+fn the_index_lists_every_page() {
+    const INDEX: &str = "docs/README.md";
+    let index = PAGES.iter().find(|page| page.path == INDEX).unwrap();
     for Page { path, .. } in PAGES.iter().filter(|page| page.path.starts_with("docs/")) {
-        let listed = readme.links.iter().any(|(_, link)| link == path);
-        assert!(listed, "add {path} to the table in README.md");
+        let mut links = index.links.iter();
+        let listed = links.any(|(_, link)| resolve(INDEX, link) == Path::new(path));
+        assert!(
+            listed || POINTERS.contains(&&**path) || path == INDEX,
+            "add {path} to {INDEX}"
+        );
     }
+}
+
+#[test]
+fn the_pages_that_programs_name_exist() {
+    let mut named = Vec::from_iter(RELEASED.split(' ').map(|name| format!("docs/{name}.md")));
+    for source in source::tracked() {
+        let words = source
+            .production()
+            .flat_map(|(_, line)| line.split(|c: char| !c.is_alphanumeric() && !"/-.".contains(c)));
+        let paths = words.map(|it| it.trim_end_matches('.'));
+        let paths = paths.filter(|it| it.starts_with("docs/") && it.ends_with(".md"));
+        if source.path.contains("/src/") {
+            named.extend(paths.map(str::to_owned));
+        }
+    }
+    named.retain(|path| !is_tracked(path));
+    assert!(named.is_empty(), "leave a pointer at {named:?}");
 }
 
 #[test]

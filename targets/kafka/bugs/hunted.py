@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Shows the bugs that hunts found in Apache Kafka, with kafka-python; see docs/apache-kafka.md.
+"""Shows the bugs that hunts found in Apache Kafka, with kafka-python: docs/evidence/kafka-bugs.md.
 
 It starts up to two brokers from $KAFKA_HOME/libs on loopback. The exit code is 0 if all showed.
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Shows two bugs of Apache Kafka with kafka-python alone; see docs/apache-kafka.md.
+"""Shows two bugs of Apache Kafka with kafka-python alone; see docs/evidence/kafka-bugs.md.
 
 It starts two brokers from $KAFKA_HOME/libs on loopback. The exit code is 0 if both bugs showed.
 """

@@ -103,8 +103,9 @@ fn parse(program: &clap::Command, words: &[String], in_prose: bool) -> Result<()
 /// `--group-*` stands for the flags that begin so.
 fn known_flag(word: &str) -> Result<(), String> {
     let name = word[2..].split('=').next().unwrap_or_default();
-    let subcommands = PROGRAMS.iter().flat_map(clap::Command::get_subcommands);
-    let known = (PROGRAMS.iter().chain(subcommands))
+    let subcommands = || PROGRAMS.iter().flat_map(clap::Command::get_subcommands);
+    let nested = subcommands().flat_map(clap::Command::get_subcommands);
+    let known = (PROGRAMS.iter().chain(subcommands()).chain(nested))
         .flat_map(clap::Command::get_arguments)
         .filter_map(clap::Arg::get_long)
         .any(|long| shell::matches(name, long));

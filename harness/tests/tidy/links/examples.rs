@@ -1,4 +1,5 @@
 //! Example files are read by the code that users give them to, and blocks marked `sh run` are run.
+//! Those marked `sh slow` are run every night.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +11,7 @@ use clap::Parser as _;
 use harness::runtime::driver::file::DriverFile;
 use serde_json::Value;
 
-use super::page::{Block, Page, enforce, is_tracked};
+use super::page::{Block, PAGES, Page, enforce, is_tracked};
 use super::shell;
 use crate::source;
 
@@ -30,6 +31,9 @@ fn try_out(block: &Block, dir: &Path) -> Result<()> {
         return shell::of_block(block)
             .iter()
             .try_for_each(|one| run(one, dir));
+    }
+    if label == "slow" {
+        return Ok(());
     }
     let file = dir.join(if label.is_empty() { "example" } else { label });
     std::fs::write(&file, text)?;
@@ -91,6 +95,45 @@ fn run_checker(words: &[String], dir: &Path) -> Result<i32> {
 #[test]
 fn examples_do_what_the_pages_say() {
     enforce(broken_examples);
+}
+
+/// Each line goes to a shell as it stands, in a folder that has what a package has.
+#[test]
+#[ignore = "builds Apache Kafka's image, and hunts on it: ci/nightly tutorial"]
+fn the_tutorial_leads_to_a_bug_report() {
+    let page = PAGES
+        .iter()
+        .find(|it| it.path == "docs/tutorial.md")
+        .unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(source::root().join("targets"), dir.path().join("targets")).unwrap();
+    let programs = Path::new(env!("CARGO_BIN_EXE_harness")).parent().unwrap();
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
+    let mut printed = String::new();
+    for block in &page.blocks {
+        try_out(block, dir.path()).unwrap();
+        if block.label != "slow" {
+            continue;
+        }
+        for (line, command) in block.text.lines().zip(shell::of_block(block)) {
+            let mut shell = Command::new("sh");
+            shell
+                .args(["-c", line])
+                .env("PATH", &path)
+                .current_dir(&dir);
+            let output = shell.output().unwrap();
+            printed += &String::from_utf8_lossy(&output.stdout);
+            printed += &String::from_utf8_lossy(&output.stderr);
+            assert_eq!(
+                output.status.code(),
+                Some(command.exit),
+                "{line}\n{printed}"
+            );
+        }
+    }
+    for expected in ["KAFKA-15591", "README.md", "schedule.toml"] {
+        assert!(printed.contains(expected), "no {expected} in\n{printed}");
+    }
 }
 
 #[test]

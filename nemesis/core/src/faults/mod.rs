@@ -1,5 +1,5 @@
-//! The list of fault kinds. [`FaultKind`], [`Action`], `--nemesis`, schedule files and the table in
-//! `docs/faults.md` are made from it; `docs/dev/add-a-fault.md` says how to add one.
+//! The list of fault kinds. [`FaultKind`], [`Action`], `--nemesis`, schedule files and
+//! `docs/fault-kinds.md` are made from it; `docs/dev/add-a-fault.md` says how to add one.
 //!
 //! A line has up to three parts:
 //!
