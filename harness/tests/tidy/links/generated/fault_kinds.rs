@@ -78,6 +78,13 @@ fn place(kind: FaultKind) -> [&'static str; 6] {
         () if has_commands => ["with its commands", "-", "with its commands", "-"],
         () if kind.needs_data() => ["yes", "on a copy", "-", "-"],
         () if kind.is_of_http() => ["on a service", "on a service", "-", "-"],
+        () if kind.needs(Capability::SeparatePorts) => [
+            "with a controller port",
+            "yes",
+            "with `exec` and a controller port",
+            "-",
+        ],
+        () if kind == FaultKind::Partition => ["yes", "yes", "with `exec` or `cut`", "-"],
         () if kind.needs_agent() => ["yes", "yes", "with `exec`", "-"],
         () if !kind.commands().is_empty() => ["yes", "yes", "yes", "-"],
         () => ["yes"; 4],
@@ -168,7 +175,8 @@ pub fn page() -> String {
     let described = BTreeSet::from_iter(FIELDS.iter().map(|it| it.0.to_owned()));
     assert_eq!(used, described, "FIELDS must have each field of a fault");
     text += "\n## Fields\n\nEach fault of [a schedule file](schedules.md) also has `at-ms` and \
-             `for-ms`.\n\n| field | meaning |\n|---|---|\n";
+             `for-ms`. One that names a partition may name its `topic` beside it, if that is \
+             [an application's](applications.md).\n\n| field | meaning |\n|---|---|\n";
     for (name, meaning) in FIELDS {
         writeln!(text, "| `{name}` | {meaning} |").unwrap();
     }
