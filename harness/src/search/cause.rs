@@ -1,5 +1,6 @@
 //! `harness cause`: which parts of a shrunk plan matter, and when a simulated failure was certain.
 
+use std::path::Path;
 use std::time::Duration;
 
 use harness_base::exit::Exit;
@@ -22,10 +23,19 @@ use crate::runs::seeds::cores;
 const MARGIN_MS: u64 = 1_000;
 /// With fewer runs, not even "always" against "never" is significant among twenty changes.
 const LEAST_RUNS: u64 = 6;
+/// Of the unchanged plan, in simulation.
+const EXPECTED_FAILURES: u64 = 25;
 /// The default time in simulation. Finding the moment alone takes about 600 runs.
 const SIMULATED_TIME: Duration = Duration::from_secs(180);
 /// The most log lines that are stored.
 const LINES: usize = 200;
+
+/// A plan that fails rarely needs more runs, or not even "never" differs from it significantly.
+fn most_simulated_runs(dir: &Path) -> u64 {
+    let rate = ShrinkFile::read(dir).map(|it| it.rate);
+    let needed = rate.map_or(0, |it| EXPECTED_FAILURES * it.runs / it.failed.max(1));
+    needed.clamp(60, 240)
+}
 
 pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
     let (dir, wanted) = (&args.dir, args.anomaly.as_deref());
@@ -55,7 +65,7 @@ pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
     let runs = match &replayed {
         Some(replayed) => ((time * cores() as u32 / 4).div_duration_f64(replayed.took * rows)
             as u64)
-            .clamp(20, 60),
+            .clamp(20, most_simulated_runs(dir)),
         None => (time.div_duration_f64(took.max(Duration::from_millis(50)) * rows * 6 / 5) as u64)
             .clamp(LEAST_RUNS, 40),
     };

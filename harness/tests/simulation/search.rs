@@ -141,7 +141,7 @@ fn a_hunt_finds_a_bug_and_its_cause_names_the_fault_and_the_moment() {
     let found = ok(dir, &hunt, 1);
     let faults = found["groups"][0]["shrunk"]["faults"].as_array();
     assert!((1..=3).contains(&faults.expect("a shrunk plan").len()));
-    let cause = ok(dir, "cause out/latest --for 3m", 0);
+    let cause = ok(dir, "cause out/latest --for 1h", 0);
     assert_eq!(cause["conditions"][0]["effect"], "less-often", "{cause}");
     let timeline = &cause["timeline"];
     assert!(timeline["moment"]["to-ms"].as_u64() > timeline["faults"][0]["from-ms"].as_u64());
