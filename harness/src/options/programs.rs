@@ -54,7 +54,7 @@ pub(crate) fn add_defaults_of_programs(settings: &mut Settings) -> Result<(), St
         ("compare-replicas", "off"),
     ];
     for (name, text) in Vec::from_iter(brief.into_iter().chain(defaults(value))) {
-        if let Some(flag) = flags::named(name).filter(|it| !settings.is_given(*it)) {
+        if let Some(flag) = flags::named(name).filter(|it| !settings.is_given(it)) {
             settings.insert(flag.setting(text)?);
         }
     }

@@ -80,7 +80,7 @@ pub(super) fn draw(
     };
     if application.produces {
         // With one of the two kinds missing, the other is drawn every time.
-        let _ = seed % 2 == 0 && episodes.refuse_writes(false)
+        let _ = seed.is_multiple_of(2) && episodes.refuse_writes(false)
             || episodes.lose_a_leader()
             || episodes.refuse_writes(false);
     }
