@@ -201,7 +201,7 @@ pub const REGISTRY: &[Entry] = &[
         Lock::TopicIds,
         (160, "topic-ids"),
         "api/src/lib.rs",
-        "The generator of topic ids.",
+        "The generator of topic ids. Taken for each new topic.",
     ),
     entry(
         Lock::WalRelocations,
