@@ -12,6 +12,7 @@ use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint;
+use crate::runtime::local::ledger::ProcessId;
 use crate::runtime::{RuntimeError, refused};
 
 /// The label with the run's id, on everything that a run creates.
@@ -22,6 +23,8 @@ pub const JOURNAL: &str = "harness.journal";
 pub const HOST: &str = "harness.host";
 /// The owner's PID namespace. Containers on the host's network share its name, but not its files.
 pub(super) const NAMESPACE: &str = "harness.pid-namespace";
+/// The owner's [`ProcessId`] as JSON, for when its journal is hidden or was deleted.
+pub(super) const PROCESS: &str = "harness.process";
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
@@ -166,11 +169,13 @@ pub(super) fn this_namespace() -> String {
 
 pub fn labels(run: &str, journal: &Path) -> HashMap<String, String> {
     let journal = std::path::absolute(journal).unwrap_or_else(|_| journal.to_owned());
+    let process = serde_json::to_string(&ProcessId::now(std::process::id()));
     HashMap::from([
         (RUN.to_owned(), run.to_owned()),
         (JOURNAL.to_owned(), journal.display().to_string()),
         (HOST.to_owned(), this_host()),
         (NAMESPACE.to_owned(), this_namespace()),
+        (PROCESS.to_owned(), process.unwrap_or_default()),
     ])
 }
 

@@ -13,6 +13,7 @@ use nemesis_core::journal::{self, Found};
 use tokio::time::{Instant, sleep};
 
 use super::{engine, network, signals};
+use crate::runtime::local::ledger::ProcessId;
 use crate::runtime::{Healed, RuntimeError};
 
 /// How long to wait for a concurrent removal.
@@ -85,9 +86,16 @@ fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
     let is_elsewhere = labels
         .get(engine::NAMESPACE)
         .is_some_and(|it| *it != engine::this_namespace());
-    if is_elsewhere && !path.exists() && !kept_mark(path).exists() {
-        let why = "it was started in another container, whose journals cannot be seen from here";
-        return Some(why.to_owned());
+    if !path.exists() && !kept_mark(path).exists() {
+        if is_elsewhere {
+            let why =
+                "it was started in another container, whose journals cannot be seen from here";
+            return Some(why.to_owned());
+        }
+        // Its results folder was deleted, or is in another mount namespace (systemd's PrivateTmp).
+        let owner: ProcessId = serde_json::from_str(of(engine::PROCESS)).ok()?;
+        let why = format!("its harness is still running, as process {}", owner.pid);
+        return owner.exists().then_some(why);
     }
     journal::alive(path)
         .then(|| "its harness is still running, or belongs to another user".to_owned())
@@ -216,8 +224,28 @@ mod tests {
     fn a_missing_journal_says_nothing_about_a_harness_in_another_container() {
         let folder = tempfile::tempdir().expect("a folder");
         let mut labels = engine::labels("run", &folder.path().join("run.jsonl"));
+        // Earlier releases did not set this label.
+        labels.remove(engine::PROCESS);
         assert_eq!(alive(&labels, &[]), None);
         labels.insert(engine::NAMESPACE.to_owned(), "pid:[1]".to_owned());
         assert!(alive(&labels, &[]).is_some());
+    }
+
+    #[test]
+    fn without_a_journal_a_run_is_alive_as_long_as_its_process() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut labels = engine::labels("run", &folder.path().join("run.jsonl"));
+        assert!(alive(&labels, &[]).is_some());
+        let mut earlier = ProcessId::now(std::process::id()).expect("this process");
+        earlier.began -= 1;
+        let earlier = serde_json::to_string(&earlier).expect("JSON");
+        labels.insert(engine::PROCESS.to_owned(), earlier);
+        assert_eq!(alive(&labels, &[]), None, "the pid was reused");
+    }
+
+    #[test]
+    fn an_unlocked_journal_ends_a_run_whose_process_goes_on() {
+        let journal = tempfile::NamedTempFile::new().expect("a file");
+        assert_eq!(alive(&engine::labels("run", journal.path()), &[]), None);
     }
 }
