@@ -140,6 +140,26 @@ fn every_mechanism_gets_in_and_stays_in() {
     assert_nothing_stays(&mut user, &address);
 }
 
+/// The password that `--secure` generates for Kafka, which is in no file of the host.
+fn password_in_container(user: &Watched) -> Option<String> {
+    let docker = |arguments: &[&str]| {
+        let output = Command::new("docker").args(arguments).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let all = docker(&[
+        "ps",
+        "--format",
+        r#"{{.Label "harness.journal"}} {{.Names}}"#,
+    ]);
+    let results = user.path("results").display().to_string();
+    let mut lines = all.lines();
+    let line = lines.find(|it| it.starts_with(&results) && it.ends_with("-n1"))?;
+    let (_, name) = line.rsplit_once(' ')?;
+    let arguments = docker(&["exec", name, "cat", "/etc/harness/format.arguments"]);
+    let (_, password) = arguments.split_once("password=")?;
+    Some(password.split_once(']')?.0.to_owned())
+}
+
 #[ignore = "starts Apache Kafka"]
 #[test]
 fn the_main_job_leaves_no_secret_with_either_broker() {
@@ -153,10 +173,18 @@ fn the_main_job_leaves_no_secret_with_either_broker() {
     ] {
         let mut user = Watched::new();
         user.write("harness.toml", settings);
-        let printed = user.run(
-            &format!("--secure --target {target} --nemesis partition --seed 1"),
-            0,
-        );
+        let line = format!("--secure --target {target} --nemesis partition --seed 1");
+        let mut harness = user.command(&line).spawn().unwrap();
+        if target != "broker" {
+            until("a container has the password", || {
+                user.look();
+                let password = password_in_container(&user);
+                let is_over = password.is_some() || harness.try_wait().unwrap().is_some();
+                user.secrets.extend(password);
+                is_over
+            });
+        }
+        let printed = user.watch(harness, 0);
         println!("{printed}");
         user.assert_tight_with_generated_secrets();
     }
