@@ -13,8 +13,11 @@ use crate::events::{AuditRecord, Detail, FaultStage};
 use crate::short_text::ShortText;
 use crate::{Function, KeyId, Keys, Process, Record, Run, RunKind, Values};
 
-/// Nanoseconds by which times may go back.
-pub(crate) const CLOCK_JITTER: i64 = 1_000_000;
+/// The step back in time from which events are out of order: a millisecond, or a thousandth of a
+/// history that is shorter than a second. Such a history's times are often not nanoseconds.
+pub(crate) fn clock_jitter((lowest, highest): (i64, i64)) -> i64 {
+    (highest.saturating_sub(lowest) / 1_000).clamp(1, 1_000_000)
+}
 
 /// The error number of an event without an error.
 pub(crate) const NO_ERROR: u32 = u32::MAX;
@@ -147,8 +150,8 @@ impl RecentKeys {
 pub(crate) struct Times {
     /// The lowest and the highest; none where no event has a time.
     pub(crate) span: Option<(i64, i64)>,
-    /// The times go back by more than the clock jitter.
-    pub(crate) go_back: bool,
+    /// The most by which the times go back.
+    pub(crate) step_back: i64,
     /// An event has no index.
     pub(crate) unnumbered: bool,
 }
@@ -381,7 +384,7 @@ impl Batch {
             times.unnumbered |= head.index.is_none();
             let Some(time) = head.time else { continue };
             let (lowest, highest) = times.span.unwrap_or((time, time));
-            times.go_back |= time <= highest.saturating_sub(CLOCK_JITTER);
+            times.step_back = times.step_back.max(highest.saturating_sub(time));
             times.span = Some((time.min(lowest), time.max(highest)));
         }
         self.times = times;

@@ -15,7 +15,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use self::pending::{Pending, inherit, push_open, sorted};
 use self::renumber::Renumbering;
-use crate::batch::{Batch, CLOCK_JITTER, Event, EventType, Head, NO_ERROR, Payload};
+use crate::batch::{Batch, Event, EventType, Head, NO_ERROR, Payload, clock_jitter};
 use crate::select::{Selection, keeps_operation};
 use crate::{
     Detail, Function, History, KeyId, Moment, NO_DETAIL, Op, Outcome, Process, ProcessId, Record,
@@ -41,8 +41,8 @@ pub struct Builder {
     /// An event's index was not above the one before.
     disordered: bool,
     /// The highest time so far, and whether a time went back by more than the clock jitter.
-    latest: Option<i64>,
-    went_back: bool,
+    span: Option<(i64, i64)>,
+    step_back: i64,
     /// An event has no index.
     unnumbered: bool,
     spare: Vec<Pending>,
@@ -75,9 +75,10 @@ impl Builder {
     /// Takes the next events; leaves the batch empty.
     pub fn absorb(&mut self, batch: &mut Batch) {
         if let Some((lowest, highest)) = batch.times.span {
-            let latest = self.latest.unwrap_or(lowest);
-            self.went_back |= batch.times.go_back || lowest <= latest.saturating_sub(CLOCK_JITTER);
-            self.latest = Some(latest.max(highest));
+            let (first, last) = self.span.unwrap_or((lowest, lowest));
+            let step_back = batch.times.step_back.max(last.saturating_sub(lowest));
+            self.step_back = self.step_back.max(step_back);
+            self.span = Some((first.min(lowest), last.max(highest)));
         }
         self.unnumbered |= batch.times.unnumbered;
         let renumbering = self.renumber(batch);
@@ -263,7 +264,8 @@ impl Builder {
         for open in sorted(&self.pending, &self.abandoned) {
             push_open(&mut history, open, |key| self.selection.keeps(key));
         }
-        history.disordered = self.disordered || self.went_back;
+        let went_back = (self.span).is_some_and(|span| self.step_back >= clock_jitter(span));
+        history.disordered = self.disordered || went_back;
         history.indexed = !self.disordered && !self.unnumbered;
         if self.disordered {
             number_by_position(&mut history);

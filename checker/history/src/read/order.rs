@@ -4,7 +4,7 @@
 //! File order should be real-time order, so a `time` or `index` that goes back reveals a problem.
 //! The events are then sorted by those fields, unless the result is less plausible, as with two
 //! runs in one file. Clocks are read just before an event is written, so times that go back by less
-//! than a millisecond are normal.
+//! than [`clock_jitter`] are normal.
 
 use std::io::{self, Cursor, Read};
 use std::path::Path;
@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 
 use super::scan::Scanner;
 use super::{Format, Source, edn_file_to_jsonl, event, joined, read_from, unreadable};
-use crate::batch::{Batch, CLOCK_JITTER, Head};
+use crate::batch::{Batch, Head, clock_jitter};
 use crate::{History, KeyId, Op, Process, ProcessId, RunKind, Value};
 
 /// The maximum size of a history that is reordered, since all its events must be in memory at once.
@@ -123,11 +123,13 @@ fn order(heads: &[Head]) -> Option<Vec<usize>> {
         last
     });
     let times: Vec<i64> = times.collect();
+    let known = || times.iter().copied().filter(|&time| time >= 0);
+    let jitter = known().min().zip(known().max()).map_or(1, clock_jitter);
     let in_time = |order: &[usize]| {
         let mut highest = i64::MIN;
         order.iter().all(|&at| {
             highest = highest.max(times[at]);
-            times[at] > highest - CLOCK_JITTER
+            times[at] > highest - jitter
         })
     };
     let file_order: Vec<usize> = (0..heads.len()).collect();
@@ -209,17 +211,17 @@ mod tests {
 
     #[test]
     fn time_decides_and_else_the_index() {
-        let ms = |ms: i64| Some(ms * CLOCK_JITTER);
+        let ms = |ms: i64| Some(ms * 1_000_000);
         // Normal jitter, and events without time or index.
-        assert_eq!(
-            order(&heads(&[(None, Some(900_000)), (None, Some(5))])),
-            None
-        );
+        let jittering = [(None, Some(900_000)), (None, Some(5)), (None, ms(1_000))];
+        assert_eq!(order(&heads(&jittering)), None);
         assert_eq!(order(&heads(&[(None, None), (None, None)])), None);
         // Times take precedence over indices that contradict them.
         assert_eq!(order(&heads(&[(Some(7), ms(1)), (Some(3), ms(2))])), None);
         let swapped = Some(vec![1, 0]);
         assert_eq!(order(&heads(&[(None, ms(3)), (None, ms(1))])), swapped);
+        // Times that are not nanoseconds.
+        assert_eq!(order(&heads(&[(None, Some(3)), (None, Some(1))])), swapped);
         assert_eq!(order(&heads(&[(Some(1), None), (Some(0), None)])), swapped);
         assert_eq!(
             order(&heads(&[(Some(1), ms(3)), (Some(0), ms(1))])),

@@ -199,9 +199,17 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
             result.out
         );
     }
+    // A consumer's log before a producer's, with times in milliseconds.
+    let folder = tempfile::tempdir().expect("a folder");
+    let logs = r#"{"process":1,"type":"invoke","f":"poll","value":[["poll"]],"time":3000}
+{"process":1,"type":"ok","f":"poll","value":[["poll",{"x":[[0,1]]}]],"time":4000}
+{"process":0,"type":"invoke","f":"send","value":[["send","x",1]],"time":1000}
+{"process":0,"type":"ok","f":"send","value":[["send","x",[0,1]]],"time":2000}
+"#;
+    let result = check(&written(&folder, "h.jsonl", logs), &[]);
+    assert_eq!(result.code, 0, "{}", result.out);
     // Two runs with separate clocks are not interleaved.
     let run = read("two-files-sorted.jsonl");
-    let folder = tempfile::tempdir().expect("a folder");
     let path = written(
         &folder,
         "h.jsonl",
