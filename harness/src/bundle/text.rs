@@ -86,11 +86,7 @@ pub(super) fn report(
         let value = in_words(&run["config"][name]);
         (!value.is_empty()).then(|| format!("{name}: {value}"))
     }));
-    let is_real = run["config"]["runtime"] != "sim";
-    let client = run["environment"]["librdkafka"]
-        .as_str()
-        .filter(|_| is_real);
-    settings.extend(client.map(|version| format!("client: librdkafka {version}")));
+    settings.extend(client(run).map(|client| format!("client: {client}")));
     parts.extend(["## Setup".to_owned(), block("text", &settings.join("\n"))]);
     if run["config"]["exec"].as_str() > Some("") {
         let hint = "The client and its settings are the harness's own, not the application's.";
@@ -129,4 +125,47 @@ pub(super) fn report(
     let version = run["environment"]["harness"].as_str().unwrap_or_default();
     parts.push(prose(&format!("Found with kafka-log-harness {version}")));
     parts.join("\n\n") + "\n"
+}
+
+/// The client library of a run on a real cluster.
+fn client(run: &Json) -> Option<String> {
+    let config = &run["config"];
+    if config["runtime"] == "sim" {
+        return None;
+    }
+    let is_own = config["client-library"] == "own"
+        || config["random-versions"] == true
+        || config["transaction-version"] == 2;
+    if is_own {
+        return Some("the harness's own".to_owned());
+    }
+    let version = run["environment"]["librdkafka"].as_str()?;
+    Some(match config["verifiable-producer"].as_str() > Some("") {
+        true => format!("verifiable clients, and librdkafka {version} for the final reads"),
+        false => format!("librdkafka {version}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_client_that_ran_is_named() {
+        let of = |config| client(&json!({"config": config, "environment": {"librdkafka": "2"}}));
+        assert_eq!(of(json!({"runtime": "sim"})), None);
+        assert_eq!(
+            of(json!({"transaction-version": 1})).unwrap(),
+            "librdkafka 2"
+        );
+        for own in [
+            json!({"client-library": "own"}),
+            json!({"random-versions": true}),
+            json!({"transaction-version": 2}),
+        ] {
+            assert_eq!(of(own).unwrap(), "the harness's own");
+        }
+    }
 }
