@@ -41,11 +41,19 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
         command_of(&clap.clone().try_get_matches_from(line)?)
     };
     let layers = || settings::layers(&clap, around);
+    let layers_of_run = || {
+        let mut layers = layers()?;
+        let all = resolve(RUN, &layers);
+        if let Some(path) = all.get("schedule").and_then(|path| path.values.first()) {
+            layers.insert(0, settings::schedule_layer(&clap, path)?);
+        }
+        Ok::<_, ParseError>(layers)
+    };
     let exec = match command_of(&matches)? {
         Command::Run(_) => None,
         Command::Exec(args) => Some(args.line()),
         Command::Config { run, .. } => {
-            let mut layers = layers()?;
+            let mut layers = layers_of_run()?;
             layers.extend(defaults(&resolve(RUN, &layers)));
             let listed = settings::list(&clap, own, &off, &layers);
             return Ok(Command::Config { run, listed });
@@ -83,11 +91,8 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
         command => return Ok(command),
     };
 
-    let mut layers = layers()?;
-    let mut all = resolve(RUN, &layers);
-    if let Some(path) = all.get("schedule").and_then(|path| path.values.first()) {
-        layers.insert(0, settings::schedule_layer(&clap, path)?);
-        all = resolve(RUN, &layers);
+    let mut all = resolve(RUN, &layers_of_run()?);
+    if all.get("schedule").is_some_and(|it| !it.values.is_empty()) {
         // `nemesis` and `overlap` from files or the environment apply only without a schedule.
         all.retain(|flag, it| {
             !["nemesis", "overlap"].contains(&&**flag) || it.origin == Origin::Flag
@@ -144,5 +149,22 @@ mod tests {
         assert_eq!(out("harness heal").to_str(), Some("runs"));
         assert_eq!(out("harness heal --out other").to_str(), Some("other"));
         assert_eq!(out("harness replay folder").to_str(), Some("runs"));
+    }
+
+    #[test]
+    fn config_lists_the_settings_of_a_schedule() {
+        let schedule = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&schedule, "[run]\nproducers = 77\n").expect("written");
+        let around = Surroundings {
+            variables: vec![("HARNESS_PRODUCERS".to_owned(), "5".to_owned())],
+            ..Surroundings::default()
+        };
+        let words = ["harness", "config", "--schedule"].map(OsString::from);
+        let words = [&words[..], &[schedule.path().into()]].concat();
+        let Ok(Command::Config { listed, .. }) = parse(words, &around) else {
+            panic!("it is another command");
+        };
+        let listed = format!("{listed:?}");
+        assert!(listed.contains(r#""producers", value: "77""#), "{listed}");
     }
 }
