@@ -293,14 +293,18 @@ impl Exec {
 impl Activity for Exec {
     async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
         if stage == Stage::Setup {
-            match self.start(context).await {
-                Ok(()) => {}
-                Err(Unchecked::NoList(why)) => self.leave_unchecked(context, &why).await,
-                Err(Unchecked::WrongSetUp(why)) => {
-                    let why = format!("its set-up is wrong: {why}");
+            let failure = match self.start(context).await {
+                Ok(()) => None,
+                Err(Unchecked::NoList(why)) => {
                     self.leave_unchecked(context, &why).await;
-                    return Err(anyhow!("the application was not tested, because {why}"));
+                    None
                 }
+                Err(Unchecked::WrongSetUp(why)) => Some(format!("its set-up is wrong: {why}")),
+                Err(Unchecked::Silent(why)) => Some(why),
+            };
+            if let Some(why) = failure {
+                self.leave_unchecked(context, &why).await;
+                return Err(anyhow!("the application was not tested, because {why}"));
             }
         }
         let Some(application) = self.application.clone() else {

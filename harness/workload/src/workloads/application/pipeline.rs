@@ -49,11 +49,14 @@ const FEW_IDS: usize = 10;
 pub(super) enum Unchecked {
     /// It does not fit its description, which makes the run a failure of the test bed.
     WrongSetUp(String),
+    /// It wrote nothing, which a hanging client explains as well as a wrong description. That is
+    /// a failure of the test bed too.
+    Silent(String),
     /// Its list cannot be had, which makes the verdict `unknown`.
     NoList(String),
 }
 
-use Unchecked::{NoList, WrongSetUp};
+use Unchecked::{NoList, Silent, WrongSetUp};
 
 pub(super) struct Pipeline {
     file: Arc<ApplicationFile>,
@@ -315,8 +318,8 @@ impl Pipeline {
             Some(example) => WrongSetUp(format!(
                 "no output named an input {within}; one is {example}{input}"
             )),
-            None => WrongSetUp(format!(
-                "the application wrote nothing to {place} {within}{input}; {advice}"
+            None => Silent(format!(
+                "it wrote nothing to {place} {within}{input}; {advice}"
             )),
         }
     }
