@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 # The manual's commands use these too.
-WHOLE = ["targets", "examples", "ci/examples", "harness/tests/services"]
+WHOLE = ["targets", "examples", "ci/examples", "harness/tests/services", "broker/compat"]
 LEFTOVERS = shutil.ignore_patterns("__pycache__", "node_modules", "results")
 
 
