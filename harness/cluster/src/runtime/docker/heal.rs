@@ -86,19 +86,20 @@ fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
     let is_elsewhere = labels
         .get(engine::NAMESPACE)
         .is_some_and(|it| *it != engine::this_namespace());
-    if !path.exists() && !kept_mark(path).exists() {
-        if is_elsewhere {
-            let why =
-                "it was started in another container, whose journals cannot be seen from here";
-            return Some(why.to_owned());
-        }
-        // Its results folder was deleted, or is in another mount namespace (systemd's PrivateTmp).
-        let owner: ProcessId = serde_json::from_str(of(engine::PROCESS)).ok()?;
-        let why = format!("its harness is still running, as process {}", owner.pid);
-        return owner.exists().then_some(why);
+    if is_elsewhere && !path.exists() && !kept_mark(path).exists() {
+        let why = "it was started in another container, whose journals cannot be seen from here";
+        return Some(why.to_owned());
     }
-    journal::alive(path)
-        .then(|| "its harness is still running, or belongs to another user".to_owned())
+    if journal::alive(path) {
+        return Some("its harness is still running, or belongs to another user".to_owned());
+    }
+    if path.exists() || kept_mark(path).exists() {
+        return None;
+    }
+    // Its results folder was deleted, or is in another mount namespace (systemd's PrivateTmp).
+    let owner: ProcessId = serde_json::from_str(of(engine::PROCESS)).ok()?;
+    let why = format!("its harness is still running, as process {}", owner.pid);
+    owner.exists().then_some(why)
 }
 
 /// Everything with our label, by run.
