@@ -13,11 +13,8 @@ use crate::events::{AuditRecord, Detail, FaultStage};
 use crate::short_text::ShortText;
 use crate::{Function, KeyId, Keys, Process, Record, Run, RunKind, Values};
 
-/// The step back in time from which events are out of order: a millisecond, or a thousandth of a
-/// history that is shorter than a second. Such a history's times are often not nanoseconds.
-pub(crate) fn clock_jitter((lowest, highest): (i64, i64)) -> i64 {
-    (highest.saturating_sub(lowest) / 1_000).clamp(1, 1_000_000)
-}
+/// Nanoseconds by which times may go back.
+pub(crate) const CLOCK_JITTER: i64 = 1_000_000;
 
 /// The error number of an event without an error.
 pub(crate) const NO_ERROR: u32 = u32::MAX;

@@ -15,7 +15,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use self::pending::{Pending, inherit, push_open, sorted};
 use self::renumber::Renumbering;
-use crate::batch::{Batch, Event, EventType, Head, NO_ERROR, Payload, clock_jitter};
+use crate::batch::{Batch, CLOCK_JITTER, Event, EventType, Head, NO_ERROR, Payload};
 use crate::select::{Selection, keeps_operation};
 use crate::{
     Detail, Function, History, KeyId, Moment, NO_DETAIL, Op, Outcome, Process, ProcessId, Record,
@@ -40,7 +40,7 @@ pub struct Builder {
     last_index: Option<i64>,
     /// An event's index was not above the one before.
     disordered: bool,
-    /// The highest time so far, and whether a time went back by more than the clock jitter.
+    /// The lowest and the highest time so far, and the most by which a time went back.
     span: Option<(i64, i64)>,
     step_back: i64,
     /// An event has no index.
@@ -264,8 +264,11 @@ impl Builder {
         for open in sorted(&self.pending, &self.abandoned) {
             push_open(&mut history, open, |key| self.selection.keeps(key));
         }
-        let went_back = (self.span).is_some_and(|span| self.step_back >= clock_jitter(span));
-        history.disordered = self.disordered || went_back;
+        history.disordered = self.disordered || self.step_back >= CLOCK_JITTER;
+        let duration = self
+            .span
+            .map_or(0, |(first, last)| last.saturating_sub(first));
+        history.jumps_back = self.step_back > duration / 1_000;
         history.indexed = !self.disordered && !self.unnumbered;
         if self.disordered {
             number_by_position(&mut history);

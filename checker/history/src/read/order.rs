@@ -4,7 +4,7 @@
 //! File order should be real-time order, so a `time` or `index` that goes back reveals a problem.
 //! The events are then sorted by those fields, unless the result is less plausible, as with two
 //! runs in one file. Clocks are read just before an event is written, so times that go back by less
-//! than [`clock_jitter`] are normal.
+//! than a millisecond are normal, unless the file order is impossible.
 
 use std::io::{self, Cursor, Read};
 use std::path::Path;
@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 
 use super::scan::Scanner;
 use super::{Format, Source, edn_file_to_jsonl, event, joined, read_from, unreadable};
-use crate::batch::{Batch, Head, clock_jitter};
+use crate::batch::{Batch, CLOCK_JITTER, Head};
 use crate::{History, KeyId, Op, Process, ProcessId, RunKind, Value};
 
 /// The maximum size of a history that is reordered, since all its events must be in memory at once.
@@ -22,7 +22,8 @@ const BYTES_MAX: u64 = 2 << 30;
 
 /// Rereads the history in order of its times or indices, if that is more plausible than file order.
 pub(super) fn reorder(history: History, file: &Path) -> Result<History, CheckError> {
-    if !is_suspect(&history) {
+    let is_coarse = has_coarse_times(&history);
+    if !is_coarse && !is_suspect(&history) {
         return Ok(history);
     }
     let name = file.display().to_string();
@@ -34,12 +35,13 @@ pub(super) fn reorder(history: History, file: &Path) -> Result<History, CheckErr
              `time`.",
         ));
     }
-    let Some(sorted) = sorted(&text) else {
+    let jitter = if is_coarse { 1 } else { CLOCK_JITTER };
+    let Some(sorted) = sorted(&text, jitter) else {
         return Ok(history);
     };
     let mut again = read_from(Cursor::new(sorted), &name)?;
     let (before, after) = (flaws(&history), flaws(&again));
-    if after > before || (after == before && history.indexed) {
+    if after > before || (after == before && (history.indexed || is_coarse)) {
         return Ok(history);
     }
     again.remarks = history.remarks;
@@ -74,6 +76,12 @@ fn is_suspect(history: &History) -> bool {
     history.disordered && !history.partial && (!history.indexed || flaws(history) > 0)
 }
 
+/// Whether an impossible order may come from times that are not nanoseconds.
+fn has_coarse_times(history: &History) -> bool {
+    let passes_for_jitter = history.jumps_back && !history.disordered;
+    passes_for_jitter && !history.partial && flaws(history) > 0
+}
+
 /// A file's events, one per line. Stops just beyond the size limit.
 fn events_of(file: &Path, name: &str) -> Result<Vec<u8>, CheckError> {
     let source = Source::open(file)?;
@@ -93,7 +101,7 @@ fn events_of(file: &Path, name: &str) -> Result<Vec<u8>, CheckError> {
 }
 
 /// The events in order; `None` if they already are, or if nothing determines an order.
-fn sorted(text: &[u8]) -> Option<Vec<u8>> {
+fn sorted(text: &[u8], jitter: i64) -> Option<Vec<u8>> {
     let mut batch = Batch::default();
     let mut events: Vec<(&[u8], Head)> = Vec::new();
     for line in text.split(|&byte| byte == b'\n') {
@@ -105,7 +113,7 @@ fn sorted(text: &[u8]) -> Option<Vec<u8>> {
         batch.clear();
     }
     let heads: Vec<Head> = events.iter().map(|&(_, head)| head).collect();
-    let order = order(&heads)?;
+    let order = order(&heads, jitter)?;
     let mut sorted = Vec::with_capacity(text.len());
     for at in order {
         sorted.extend_from_slice(events[at].0);
@@ -115,7 +123,7 @@ fn sorted(text: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The order in which the events happened, if it differs from file order.
-fn order(heads: &[Head]) -> Option<Vec<usize>> {
+fn order(heads: &[Head], jitter: i64) -> Option<Vec<usize>> {
     let mut last = -1;
     // An event without a time happened after the one before it.
     let times = heads.iter().map(|head| {
@@ -123,8 +131,6 @@ fn order(heads: &[Head]) -> Option<Vec<usize>> {
         last
     });
     let times: Vec<i64> = times.collect();
-    let known = || times.iter().copied().filter(|&time| time >= 0);
-    let jitter = known().min().zip(known().max()).map_or(1, clock_jitter);
     let in_time = |order: &[usize]| {
         let mut highest = i64::MIN;
         order.iter().all(|&at| {
@@ -211,17 +217,18 @@ mod tests {
 
     #[test]
     fn time_decides_and_else_the_index() {
-        let ms = |ms: i64| Some(ms * 1_000_000);
+        let order = |heads: &[Head]| order(heads, CLOCK_JITTER);
+        let ms = |ms: i64| Some(ms * CLOCK_JITTER);
         // Normal jitter, and events without time or index.
-        let jittering = [(None, Some(900_000)), (None, Some(5)), (None, ms(1_000))];
-        assert_eq!(order(&heads(&jittering)), None);
+        assert_eq!(
+            order(&heads(&[(None, Some(900_000)), (None, Some(5))])),
+            None
+        );
         assert_eq!(order(&heads(&[(None, None), (None, None)])), None);
         // Times take precedence over indices that contradict them.
         assert_eq!(order(&heads(&[(Some(7), ms(1)), (Some(3), ms(2))])), None);
         let swapped = Some(vec![1, 0]);
         assert_eq!(order(&heads(&[(None, ms(3)), (None, ms(1))])), swapped);
-        // Times that are not nanoseconds.
-        assert_eq!(order(&heads(&[(None, Some(3)), (None, Some(1))])), swapped);
         assert_eq!(order(&heads(&[(Some(1), None), (Some(0), None)])), swapped);
         assert_eq!(
             order(&heads(&[(Some(1), ms(3)), (Some(0), ms(1))])),

@@ -208,6 +208,10 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
 "#;
     let result = check(&written(&folder, "h.jsonl", logs), &[]);
     assert_eq!(result.code, 0, "{}", result.out);
+    // The times confirm that the message was read before it was sent.
+    let early = logs.replace("1000}", "5000}").replace("2000}", "4900}");
+    let result = check(&written(&folder, "h.jsonl", &early), &[]);
+    assert_eq!(result.code, 1, "{}", result.out);
     // Two runs with separate clocks are not interleaved.
     let run = read("two-files-sorted.jsonl");
     let path = written(
