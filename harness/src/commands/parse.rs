@@ -45,6 +45,12 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
         let mut layers = layers()?;
         let all = resolve(RUN, &layers);
         if let Some(path) = all.get("schedule").and_then(|path| path.values.first()) {
+            // `nemesis` and `overlap` from files or the environment apply only without a schedule.
+            for layer in &mut layers {
+                layer.retain(|(command, flag), _| {
+                    command != RUN || !["nemesis", "overlap"].contains(&&**flag)
+                });
+            }
             layers.insert(0, settings::schedule_layer(&clap, path)?);
         }
         Ok::<_, ParseError>(layers)
@@ -92,12 +98,6 @@ pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command,
     };
 
     let mut all = resolve(RUN, &layers_of_run()?);
-    if all.get("schedule").is_some_and(|it| !it.values.is_empty()) {
-        // `nemesis` and `overlap` from files or the environment apply only without a schedule.
-        all.retain(|flag, it| {
-            !["nemesis", "overlap"].contains(&&**flag) || it.origin == Origin::Flag
-        });
-    }
     if let Some(line) = exec {
         all.insert(flags::EXEC.name.to_owned(), given(line));
     }
