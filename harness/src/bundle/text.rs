@@ -140,10 +140,11 @@ fn client(run: &Json) -> Option<String> {
         return Some("the harness's own".to_owned());
     }
     let version = run["environment"]["librdkafka"].as_str()?;
-    Some(match config["verifiable-producer"].as_str() > Some("") {
-        true => format!("verifiable clients, and librdkafka {version} for the final reads"),
-        false => format!("librdkafka {version}"),
-    })
+    let is_given = |name: &&str| config[name].as_str() > Some("");
+    let others = ["verifiable-producer", "verifiable-consumer"];
+    let others = others.into_iter().filter(is_given);
+    let others: String = others.map(|name| format!(", --{name}")).collect();
+    Some(format!("librdkafka {version}{others}"))
 }
 
 #[cfg(test)]
@@ -160,6 +161,8 @@ mod tests {
             of(json!({"transaction-version": 1})).unwrap(),
             "librdkafka 2"
         );
+        let consumer = of(json!({"verifiable-consumer": "java"}));
+        assert_eq!(consumer.unwrap(), "librdkafka 2, --verifiable-consumer");
         for own in [
             json!({"client-library": "own"}),
             json!({"random-versions": true}),
