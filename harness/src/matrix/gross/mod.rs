@@ -137,11 +137,15 @@ async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow:
 
 /// Picks each broker's client, replication, controller and admin addresses.
 fn free_addresses(brokers: u32) -> std::io::Result<Vec<[SocketAddr; 4]>> {
-    // Outgoing connections take their ephemeral ports on their source address, 127.0.0.1. On
-    // another address, a port therefore stays free while its broker is down.
+    // Linux gives outgoing connections ports from 32768 on, so a lower one stays free while its
+    // broker is down. The process id keeps two harnesses apart.
     let host = Ipv4Addr::new(127, 0, 0, 2);
-    let held = (0..brokers * 4).map(|_| TcpListener::bind((host, 0)));
-    let held: Vec<TcpListener> = held.collect::<Result<_, _>>()?;
+    let first = 20_000 + (std::process::id() % 500) as u16 * 20;
+    let free = (first..32_768).filter_map(|port| TcpListener::bind((host, port)).ok());
+    let held = Vec::from_iter(free.take(brokers as usize * 4));
+    if held.len() < brokers as usize * 4 {
+        return Err(std::io::ErrorKind::AddrInUse.into());
+    }
     let addresses: Vec<SocketAddr> = held
         .iter()
         .map(TcpListener::local_addr)
