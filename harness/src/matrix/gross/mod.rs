@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Instant;
 
 use anyhow::Context as _;
@@ -138,10 +139,14 @@ async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow:
 /// Picks each broker's client, replication, controller and admin addresses.
 fn free_addresses(brokers: u32) -> std::io::Result<Vec<[SocketAddr; 4]>> {
     // Linux gives outgoing connections ports from 32768 on, so a lower one stays free while its
-    // broker is down. The process id keeps two harnesses apart.
+    // broker is down. Cases run at once, so none is tried twice; the process id keeps two
+    // harnesses apart.
+    static TRIED: AtomicU16 = AtomicU16::new(0);
     let host = Ipv4Addr::new(127, 0, 0, 2);
-    let first = 20_000 + (std::process::id() % 500) as u16 * 20;
-    let free = (first..32_768).filter_map(|port| TcpListener::bind((host, port)).ok());
+    let first = 20_000 + (std::process::id() % 60) as u16 * 200;
+    let ports = std::iter::repeat_with(|| first + TRIED.fetch_add(1, Ordering::Relaxed));
+    let ports = ports.take_while(|port| *port < 32_768);
+    let free = ports.filter_map(|port| TcpListener::bind((host, port)).ok());
     let held = Vec::from_iter(free.take(brokers as usize * 4));
     if held.len() < brokers as usize * 4 {
         return Err(std::io::ErrorKind::AddrInUse.into());
