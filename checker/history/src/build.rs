@@ -264,11 +264,13 @@ impl Builder {
         for open in sorted(&self.pending, &self.abandoned) {
             push_open(&mut history, open, |key| self.selection.keeps(key));
         }
-        history.disordered = self.disordered || self.step_back >= CLOCK_JITTER;
         let duration = self
             .span
             .map_or(0, |(first, last)| last.saturating_sub(first));
-        history.jumps_back = self.step_back > duration / 1_000;
+        // In a coarser unit than nanoseconds, a long step back has the size of clock jitter.
+        let jumps_back = self.step_back >= CLOCK_JITTER.min(duration / 1_000 + 1);
+        history.disordered = self.disordered || jumps_back;
+        history.step_back = self.step_back;
         history.indexed = !self.disordered && !self.unnumbered;
         if self.disordered {
             number_by_position(&mut history);

@@ -111,9 +111,8 @@ pub struct History {
     pub untold: u32,
     /// The events' times or indices do not increase from line to line.
     pub(crate) disordered: bool,
-    /// The times go back by more than a thousandth of the duration. In a coarser unit than
-    /// nanoseconds, that can look like clock jitter.
-    pub(crate) jumps_back: bool,
+    /// The most by which a time is below an earlier line's.
+    pub(crate) step_back: i64,
     /// Some operation may be an observation.
     pub(crate) has_observations: bool,
     /// Every event has an index, and the indices increase.

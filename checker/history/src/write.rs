@@ -39,7 +39,8 @@ impl History {
         let phases = self.phases.iter();
         events.extend(phases.map(|phase| (phase.at.seq, phase_event(phase.at, &phase.name))));
         events.extend(self.nemesis.iter().map(|step| (step.at.seq, fault(step))));
-        events.sort_by_key(|&(seq, _)| seq);
+        // A backdated invocation shares its position with a completion, which does not precede it.
+        events.sort_by_key(|(seq, event)| (*seq, *seq > 0 && event["type"] != "invoke"));
         for (_, event) in events {
             writeln!(out, "{event}")?;
         }

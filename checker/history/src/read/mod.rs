@@ -24,6 +24,7 @@ mod plain;
 mod printed;
 mod repeats;
 pub(crate) mod scan;
+mod ties;
 mod translate;
 mod workers;
 
@@ -79,7 +80,7 @@ pub fn read_part(path: &Path, selection: Selection) -> Result<(History, Selectio
         Format::JsonLines => read_pieces(source.reader, name, selection)?,
     };
     let history = if path == Path::new(STDIN) {
-        order::require_order(history, name)?
+        order::of_stream(history, name)?
     } else {
         order::reorder(history, &history_file(path)?)?
     };
@@ -191,7 +192,7 @@ pub fn read_parallel(
         reason,
     })?;
     let (history, selection) = read_pieces(reader, name, selection)?;
-    Ok((order::require_order(history, name)?, selection))
+    Ok((order::of_stream(history, name)?, selection))
 }
 
 fn read_pieces(

@@ -3,8 +3,8 @@
 //!
 //! File order should be real-time order, so a `time` or `index` that goes back reveals a problem.
 //! The events are then sorted by those fields, unless the result is less plausible, as with two
-//! runs in one file. Clocks are read just before an event is written, so times that go back by less
-//! than a millisecond are normal, unless the file order is impossible.
+//! runs in one file. Clocks are read just before an event is written, so times that go back a
+//! little are normal, unless the file order is impossible.
 
 use std::io::{self, Cursor, Read};
 use std::path::Path;
@@ -13,57 +13,76 @@ use checker_base::CheckError;
 use rustc_hash::FxHashMap;
 
 use super::scan::Scanner;
-use super::{Format, Source, edn_file_to_jsonl, event, joined, read_from, unreadable};
+use super::ties::{read_by, sent_by};
+use super::{Format, Source, edn_file_to_jsonl, event, joined, read_from, ties, unreadable};
 use crate::batch::{Batch, CLOCK_JITTER, Head};
-use crate::{History, KeyId, Op, Process, ProcessId, RunKind, Value};
+use crate::{History, KeyId, Moment, Process, ProcessId, Value};
 
 /// The maximum size of a history that is reordered, since all its events must be in memory at once.
 const BYTES_MAX: u64 = 2 << 30;
 
 /// Rereads the history in order of its times or indices, if that is more plausible than file order.
 pub(super) fn reorder(history: History, file: &Path) -> Result<History, CheckError> {
-    let is_coarse = has_coarse_times(&history);
-    if !is_coarse && !is_suspect(&history) {
-        return Ok(history);
-    }
     let name = file.display().to_string();
+    let too_many = "there are too many to sort here: sort them by `time`";
+    if history.partial {
+        return require_order(history, &name, too_many);
+    }
+    if !is_suspect(&history) {
+        return Ok(in_file_order(history));
+    }
     let text = events_of(file, &name)?;
     if text.len() as u64 > BYTES_MAX {
-        return Ok(remark(
-            history,
-            "The events are not in time order, and there are too many to sort here: sort them by \
-             `time`.",
-        ));
+        return require_order(history, &name, too_many);
     }
-    let jitter = if is_coarse { 1 } else { CLOCK_JITTER };
-    let Some(sorted) = sorted(&text, jitter) else {
-        return Ok(history);
+    // Smaller steps that are suspect all the same may be in a coarser unit than nanoseconds.
+    let is_coarse = history.step_back < CLOCK_JITTER;
+    let Some(sorted) = sorted(&text, if is_coarse { 1 } else { CLOCK_JITTER }) else {
+        return Ok(in_file_order(history));
     };
     let mut again = read_from(Cursor::new(sorted), &name)?;
     let (before, after) = (flaws(&history), flaws(&again));
-    if after > before || (after == before && (history.indexed || is_coarse)) {
-        return Ok(history);
+    if after > before || (after == before && history.indexed) {
+        return Ok(in_file_order(history));
     }
     again.remarks = history.remarks;
+    ties::make_concurrent(&mut again);
     Ok(remark(
         again,
         "The events in the file are not in time order, so they were sorted by time.",
     ))
 }
 
-/// Like [`reorder`], for input that cannot be reread: rejects a history that is impossible in its
-/// given order.
-pub(super) fn require_order(history: History, name: &str) -> Result<History, CheckError> {
+/// Like [`reorder`], for input that cannot be reread.
+pub(super) fn of_stream(history: History, name: &str) -> Result<History, CheckError> {
+    require_order(history, name, "give a file, which the checker can sort")
+}
+
+/// Rejects a history that cannot be sorted and is impossible in its given order.
+fn require_order(history: History, name: &str, fix: &str) -> Result<History, CheckError> {
     if !is_suspect(&history) {
-        return Ok(history);
+        return Ok(in_file_order(history));
     }
-    if flaws(&history) == 0 {
-        return Ok(remark(history, "The events are not in time order."));
+    if flaws(&history).all == 0 {
+        let text = format!("The events are not in time order, and were judged as they are; {fix}.");
+        return Ok(remark(in_file_order(history), &text));
     }
-    let reason = "its events are not in time order: sort them by `time`, or give a file, which \
-                  the checker can sort";
+    let reason = format!("its events are not in time order; {fix}");
     let reason = io::Error::new(io::ErrorKind::InvalidData, reason);
     Err(unreadable(name, reason))
+}
+
+/// Trusts the file's order, among equal times too unless a read shows that it is arbitrary there.
+fn in_file_order(mut history: History) -> History {
+    if !ties::are_arbitrary(&history) {
+        return history;
+    }
+    ties::make_concurrent(&mut history);
+    remark(
+        history,
+        "A read stands before its send at the same time, so events with equal times count as \
+         concurrent.",
+    )
 }
 
 fn remark(mut history: History, remark: &str) -> History {
@@ -73,13 +92,12 @@ fn remark(mut history: History, remark: &str) -> History {
 
 /// Whether the event order is suspect: it is impossible, or no index confirms it.
 fn is_suspect(history: &History) -> bool {
-    history.disordered && !history.partial && (!history.indexed || flaws(history) > 0)
-}
-
-/// Whether an impossible order may come from times that are not nanoseconds.
-fn has_coarse_times(history: &History) -> bool {
-    let passes_for_jitter = history.jumps_back && !history.disordered;
-    passes_for_jitter && !history.partial && flaws(history) > 0
+    match (history.disordered, history.indexed) {
+        (true, false) => true,
+        (false, true) => false,
+        (true, true) => flaws(history).all > 0,
+        (false, false) => history.step_back > 0 && flaws(history).all > 0,
+    }
 }
 
 /// A file's events, one per line. Stops just beyond the size limit.
@@ -160,32 +178,35 @@ fn order(heads: &[Head], jitter: i64) -> Option<Vec<usize>> {
     order.filter(|order| *order != file_order)
 }
 
-/// Counts the impossibilities in a history's order: messages read before they were sent, operations
-/// that completed before they began, and clients with concurrent operations.
-fn flaws(history: &History) -> usize {
+/// The impossibilities in a history's order. Of two orders, the lesser is the more plausible.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Flaws {
+    /// Those of one client, and messages read before they were sent.
+    all: usize,
+    /// Operations that completed before they began, and clients with concurrent operations.
+    of_one_client: usize,
+}
+
+fn flaws(history: &History) -> Flaws {
     let data = || history.ops().iter().filter(|op| op.function.is_data());
-    let of = |op: &Op, kinds: [RunKind; 2]| -> Vec<(KeyId, Value)> {
-        let runs = history.runs(op).iter();
-        let runs = runs.filter(|run| kinds.contains(&run.kind));
-        let records = runs.flat_map(|run| history.records(run).iter().map(|r| (run.key, r.value)));
-        records.collect()
-    };
-    let mut sent: FxHashMap<(KeyId, Value), u32> = FxHashMap::default();
+    let mut sent: FxHashMap<(KeyId, Value), Moment> = FxHashMap::default();
     for op in data() {
-        for message in of(op, [RunKind::Send, RunKind::Append]) {
-            let first = sent.entry(message).or_insert(u32::MAX);
-            *first = op.invoked.seq.min(*first);
+        for message in sent_by(history, op) {
+            let first = sent.entry(message).or_insert(op.invoked);
+            if op.invoked.seq < first.seq {
+                *first = op.invoked;
+            }
         }
     }
     let mut busy: FxHashMap<ProcessId, u32> = FxHashMap::default();
     let invoked = history.totals.invoke > 0;
-    let flaws = data().map(|op| {
-        let read = of(op, [RunKind::Poll, RunKind::Read]).into_iter();
-        let early = |message| {
-            sent.get(&message)
-                .is_some_and(|&sent| sent > op.completed.seq)
+    let mut flaws = Flaws::default();
+    for op in data() {
+        let is_later = |sent: &Moment| {
+            sent.seq > op.completed.seq && !ties::is_tie(history, *sent, op.completed)
         };
-        let early = read.filter(|&message| early(message)).count();
+        let early = read_by(history, op).filter(|it| sent.get(it).is_some_and(is_later));
+        let early = early.count();
         // Without an invocation an operation is taken to have begun before everything.
         let (began, over) = (op.invoked, op.completed);
         let never_began = invoked && began.seq == 0 && over.seq > 0 && began.time == over.time;
@@ -193,9 +214,11 @@ fn flaws(history: &History) -> usize {
         let busy = busy.insert(op.process, over.seq).filter(|_| began.seq > 0);
         let known = history.process(op.process) != Process::Unknown;
         let at_once = known && busy.is_some_and(|until| began.seq < until);
-        early + usize::from(never_began) + usize::from(at_once)
-    });
-    flaws.sum()
+        let of_one_client = usize::from(never_began) + usize::from(at_once);
+        flaws.of_one_client += of_one_client;
+        flaws.all += early + of_one_client;
+    }
+    flaws
 }
 
 #[cfg(test)]

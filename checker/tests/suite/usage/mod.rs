@@ -2,6 +2,7 @@
 
 mod causes;
 mod command_line;
+mod event_order;
 mod explain;
 mod options;
 mod report;

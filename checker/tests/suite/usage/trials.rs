@@ -227,7 +227,7 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
     let path = written(&folder, "h.jsonl", &hurried);
     let result = check(&path, &[]);
     assert_eq!(result.code, 0, "{}", result.out);
-    assert!(!result.out.contains("order of"), "{}", result.out);
+    assert!(!result.out.contains("sorted by time"), "{}", result.out);
 }
 
 #[test]
