@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use harness_cluster::artifacts::{Artifacts, Executable};
-use harness_cluster::runtime::{RuntimeKind, docker};
+use harness_cluster::runtime::{self, RuntimeKind, docker};
 use test_needs::needs;
 
 use crate::compose_faults::POWER_LOSS;
@@ -234,6 +234,12 @@ async fn a_cluster_is_kept_with_its_records_after_disk_faults() {
     let printed = String::from_utf8_lossy(&output.stderr);
     let (_, rest) = printed.split_once("left running at ").expect(&printed);
     let (bootstrap, _) = rest.split_once(';').expect("a list of addresses");
+
+    // The cleanup at the start of another run leaves it, even without its results folder.
+    std::fs::remove_dir_all(target.out()).expect("it can be removed");
+    let healed = runtime::heal(&target.out(), false).await.expect("it works");
+    let is_kept = healed.alive.iter().any(|line| line.contains("--keep"));
+    assert!(is_kept, "{:?}", healed.removed);
 
     use rdkafka::consumer::{BaseConsumer, Consumer as _};
     let mut settings = rdkafka::ClientConfig::new();

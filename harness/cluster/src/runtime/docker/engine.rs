@@ -25,6 +25,8 @@ pub const HOST: &str = "harness.host";
 pub(super) const NAMESPACE: &str = "harness.pid-namespace";
 /// The owner's [`ProcessId`] as JSON, for when its journal is hidden or was deleted.
 pub(super) const PROCESS: &str = "harness.process";
+/// The label of an empty volume that marks a cluster as kept, for runs that cannot see its folder.
+pub(super) const KEPT: &str = "harness.kept";
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);

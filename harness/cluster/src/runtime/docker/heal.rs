@@ -40,8 +40,9 @@ pub async fn heal(dead: &[Found], kept: bool, healed: &mut Healed) -> Result<(),
         let mark = kept_mark(Path::new(
             left.labels.get(engine::JOURNAL).map_or("", String::as_str),
         ));
+        let is_marked = mark.exists() || left.labels.contains_key(engine::KEPT);
         match alive(&left.labels, dead) {
-            None if mark.exists() && !kept => {
+            None if is_marked && !kept => {
                 let why = "it was started with --keep (`harness heal` removes it)";
                 healed.alive.push(format!("run {run}: {why}"));
             }
@@ -58,7 +59,8 @@ pub async fn heal(dead: &[Found], kept: bool, healed: &mut Healed) -> Result<(),
     Ok(())
 }
 
-/// The file next to a run's journal that marks its cluster as kept.
+/// The file next to a run's journal that marks its cluster as kept. Unlike the label in the engine,
+/// it shows a harness in another container that this is the cluster's folder.
 pub fn kept_mark(journal: &Path) -> PathBuf {
     journal.with_extension("kept")
 }
@@ -113,7 +115,7 @@ async fn list(
     let mut note = |labels: HashMap<String, String>, name, names: Names| {
         let run = labels.get(engine::RUN).cloned().unwrap_or_default();
         let left = all.entry(run).or_default();
-        left.labels = labels;
+        left.labels.extend(labels);
         names(left).push(name);
     };
     let listing = |what: &str| engine::failed(format!("listing the harness's {what}"));

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bollard::models::VolumeCreateRequest;
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
@@ -95,19 +96,17 @@ impl Runtime for Containers {
     }
 
     async fn detach(&self) -> Result<(), RuntimeError> {
-        let (spec, all) = (&self.layout.spec, Vec::from_iter(self.layout.ids()));
-        let advertises_proxies = spec.wire && !self.layout.advertises_own_address();
-        self.detached.store(true, Ordering::Relaxed);
-        if !spec.disks && !spec.clocks && !advertises_proxies {
-            return Ok(());
-        }
-        try_join_all(all.iter().copied().map(|node| self.kill(node))).await?;
-        for node in all {
-            self.recreate_detached(node).await?;
-        }
-        self.disks.unmount().await?;
-        data::remove(&spec.dir, &mut Healed::default())?;
-        startup::start_all(self, &self.layout).await
+        self.restart_detached().await?;
+        let mut labels = self.labels.clone();
+        labels.insert(engine::KEPT.to_owned(), String::new());
+        let mark = VolumeCreateRequest {
+            name: Some(format!("harness-{}-kept", self.layout.spec.run_id)),
+            labels: Some(labels),
+            ..VolumeCreateRequest::default()
+        };
+        let created = self.docker.create_volume(mark).await;
+        created.map_err(engine::failed("marking the cluster as kept".to_owned()))?;
+        Ok(())
     }
 
     fn proxies_in_front(&self) -> Vec<SocketAddr> {
@@ -135,6 +134,25 @@ impl Runtime for Containers {
         heal::remove_run(&self.docker, &self.layout.spec.run_id).await?;
         self.disks.unmount().await?;
         data::remove(&self.layout.spec.dir, &mut Healed::default())
+    }
+}
+
+impl Containers {
+    /// Restarts the brokers without what ends with this process, if they use any of it.
+    async fn restart_detached(&self) -> Result<(), RuntimeError> {
+        let (spec, all) = (&self.layout.spec, Vec::from_iter(self.layout.ids()));
+        let advertises_proxies = spec.wire && !self.layout.advertises_own_address();
+        self.detached.store(true, Ordering::Relaxed);
+        if !spec.disks && !spec.clocks && !advertises_proxies {
+            return Ok(());
+        }
+        try_join_all(all.iter().copied().map(|node| self.kill(node))).await?;
+        for node in all {
+            self.recreate_detached(node).await?;
+        }
+        self.disks.unmount().await?;
+        data::remove(&spec.dir, &mut Healed::default())?;
+        startup::start_all(self, &self.layout).await
     }
 }
 
