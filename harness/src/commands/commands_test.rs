@@ -182,7 +182,7 @@ fn groups_are_for_brokers_that_have_them() {
 #[test]
 fn a_workload_sets_what_nobody_else_set() {
     let around = settings::Surroundings::default();
-    let understood = |line| match super::parse(words(line), &around) {
+    let understood = |line| match super::parse(words(line), &around, &mut Origins::default()) {
         Ok(Command::Run(args)) => *args,
         other => panic!("{other:?}"),
     };

@@ -81,7 +81,7 @@ pub fn main(args: ConformArgs) -> Result<Exit, (Exit, String)> {
             .map_err(|why| (Exit::BadInput, why))?
             .cases();
     }
-    Ok(runs::main(&run))
+    runs::try_main(&run)
 }
 
 fn list(patterns: &[String], as_json: bool) -> Exit {

@@ -28,7 +28,7 @@ use crate::{bench, bundle, matrix, runs, search};
 pub(crate) use command::{Cli, Command};
 pub use diff::DiffArgs;
 pub use list::Listing;
-use parse::{ParseError, parse};
+use parse::{Origins, ParseError, parse};
 
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> Exit {
@@ -41,13 +41,21 @@ pub fn main_in(
     arguments: impl IntoIterator<Item = OsString>,
     around: &settings::Surroundings,
 ) -> Exit {
-    let done = match parse(arguments.into_iter().collect(), around) {
+    let mut origins = Origins::default();
+    let done = match parse(arguments.into_iter().collect(), around, &mut origins) {
         Ok(command) => dispatch(command),
-        Err(ParseError::Clap(error)) => Ok(print_usage(&error)),
+        Err(ParseError::Clap(error)) => {
+            let exit = print_usage(&error);
+            origins.explain(&error.to_string());
+            Ok(exit)
+        }
         Err(error) => Err((Exit::Usage, secrets::masked(&error.to_string()))),
     };
     done.unwrap_or_else(|(exit, why)| {
         to_stderr!("error: {}", why.trim_end());
+        if exit == Exit::Usage {
+            origins.explain(&why);
+        }
         exit
     })
 }
@@ -71,7 +79,7 @@ fn dispatch(command: Command) -> Result<Exit, (Exit, String)> {
     log_to_stderr(log_filter(&command));
     let is_given = |cluster: &ClusterFlags| cluster.0.iter().len() > 0;
     Ok(match command {
-        Command::Run(options) => runs::main(&options),
+        Command::Run(options) => runs::try_main(&options)?,
         Command::Exec(_) => unreachable!("`exec` is parsed as `run --exec`"),
         Command::Conform(args) => conform::main(*args)?,
         Command::Fault(args) => fault::main(args)?,

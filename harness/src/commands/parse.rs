@@ -24,15 +24,43 @@ pub enum ParseError {
 
 type Resolved = BTreeMap<String, Setting>;
 
+/// The flags that came from files and the environment.
+#[derive(Default)]
+pub struct Origins(Vec<(String, Origin)>);
+
+impl Origins {
+    fn of(all: &Resolved) -> Self {
+        let all = all
+            .iter()
+            .map(|(flag, it)| (flag.clone(), it.origin.clone()));
+        let stored = all.filter(|it| matches!(it.1, Origin::File { .. } | Origin::Environment(_)));
+        Self(stored.collect())
+    }
+
+    /// Says where the flags in a refusal were set, if the user did not type them.
+    pub fn explain(&self, refusal: &str) {
+        let words = refusal.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
+        let named = Vec::from_iter(words.filter_map(|word| word.strip_prefix("--")));
+        for (flag, origin) in self.0.iter().filter(|it| named.contains(&it.0.as_str())) {
+            to_stderr!("note: --{flag} comes from {origin}");
+        }
+    }
+}
+
 /// Only the commands that have settings read them. The others work even if a file is invalid.
-pub fn parse(arguments: Vec<OsString>, around: &Surroundings) -> Result<Command, ParseError> {
+pub fn parse(
+    arguments: Vec<OsString>,
+    around: &Surroundings,
+    origins: &mut Origins,
+) -> Result<Command, ParseError> {
     let clap = Cli::command();
     let (arguments, off) = settings::without_switches(&clap, arguments);
     let matches = clap.clone().try_get_matches_from(&arguments)?;
     let (name, own) = matches.subcommand().unwrap_or((RUN, &matches));
     let resolve = |name, layers: &[Layer]| settings::resolve(&clap, name, Some(own), &off, layers);
     // A setting from another source is another spelling of a flag, so clap checks their conflicts.
-    let with = |name: &str, all: &Resolved| {
+    let mut with = |name: &str, all: &Resolved| {
+        *origins = Origins::of(all);
         let words = all.iter().flat_map(|(flag, setting)| setting.words(flag));
         let line = ["harness", name]
             .map(str::to_owned)
@@ -141,7 +169,11 @@ mod tests {
             variables: vec![("HARNESS_OUT".to_owned(), "runs".to_owned())],
             ..Surroundings::default()
         };
-        let out = |line: &str| match parse(line.split(' ').map(Into::into).collect(), &around) {
+        let out = |line: &str| match parse(
+            line.split(' ').map(Into::into).collect(),
+            &around,
+            &mut Origins::default(),
+        ) {
             Ok(Command::Heal { out, .. }) => out,
             Ok(Command::Replay(args)) => args.out,
             _ => panic!("`{line}` is another command"),
@@ -161,7 +193,8 @@ mod tests {
         };
         let words = ["harness", "config", "--schedule"].map(OsString::from);
         let words = [&words[..], &[schedule.path().into()]].concat();
-        let Ok(Command::Config { listed, .. }) = parse(words, &around) else {
+        let Ok(Command::Config { listed, .. }) = parse(words, &around, &mut Origins::default())
+        else {
             panic!("it is another command");
         };
         let listed = format!("{listed:?}");

@@ -18,25 +18,28 @@ use crate::options::{Choice, Form, RunOptions, RuntimeName, chains_of, flags, sc
 
 #[must_use]
 pub fn main(args: &RunOptions) -> Exit {
+    try_main(args).unwrap_or_else(print_error)
+}
+
+/// Like [`main`], but leaves it to the caller to print a refusal.
+pub fn try_main(args: &RunOptions) -> Result<Exit, (Exit, String)> {
     // The defaults and the schedule's targets depend on the target file.
-    if let Err(error) = args.read_target().and(args.read_application()) {
-        to_stderr!("error: {error}");
-        return Exit::BadInput;
-    }
+    let read = args.read_target().and(args.read_application());
+    read.map_err(|error| (Exit::BadInput, error.to_string()))?;
     let mut args = args.sized();
-    if let Err(error) = args.read_schedule() {
-        to_stderr!("error: {error:#}");
-        return Exit::Usage;
-    }
-    carry_out(&args)
+    let read = args.read_schedule();
+    read.map_err(|error| (Exit::Usage, format!("{error:#}")))?;
+    try_carry_out(args)
 }
 
 /// Validates the flags and executes the run or series. Any schedule file must already be read.
 pub(super) fn carry_out(args: &RunOptions) -> Exit {
-    try_carry_out(args.clone()).unwrap_or_else(|(exit, why)| {
-        to_stderr!("error: {why}");
-        exit
-    })
+    try_carry_out(args.clone()).unwrap_or_else(print_error)
+}
+
+fn print_error((exit, why): (Exit, String)) -> Exit {
+    to_stderr!("error: {why}");
+    exit
 }
 
 fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {

@@ -25,8 +25,8 @@ pub(crate) mod store;
 mod tui;
 mod wording;
 
-pub use command::main;
 pub(crate) use command::shard_of;
+pub use command::{main, try_main};
 pub(crate) use console::{print_not_checked, print_verdict};
 pub(crate) use housekeeping::doctor_with;
 pub use housekeeping::{doctor, heal};

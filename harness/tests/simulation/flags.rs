@@ -189,3 +189,18 @@ fn a_setting_of_a_file_that_cannot_be_applied_draws_a_warning() {
         "{said}"
     );
 }
+
+#[test]
+fn a_refusal_says_where_its_settings_come_from() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let settings = "brokers = 3\nimage = 'mine'\n";
+    std::fs::write(dir.path().join("harness.toml"), settings).expect("written");
+    for command in ["--dry-run", "hunt --for 1s"] {
+        let (code, said) = harness(dir.path(), command);
+        let is_placed = said.contains("--image comes from harness.toml:2");
+        assert!(code == Some(64) && is_placed, "{command}: {said}");
+        assert!(!said.contains("--brokers"), "{command}: {said}");
+    }
+    let (_, said) = harness(dir.path(), "--dry-run --image typed");
+    assert!(!said.contains("comes from"), "{said}");
+}
