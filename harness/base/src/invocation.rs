@@ -1,7 +1,8 @@
 //! How this program was invoked, so that printed commands can be pasted and run.
 
-use std::env;
 use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
 
 /// Passes the name on to a harness that re-executed itself, whose `argv[0]` is meaningless.
 pub const PROGRAM_NAME_VARIABLE: &str = "HARNESS_INTERNAL_CALLED";
@@ -17,6 +18,18 @@ pub fn program_name() -> String {
     }
     let first = env::args_os().next().and_then(text);
     command(env::var_os(CARGO).is_some(), first)
+}
+
+/// A path to this program's executable, even after a rebuild or an upgrade has replaced its file.
+pub fn executable() -> io::Result<PathBuf> {
+    // The kernel appends " (deleted)" to the path of a file that was replaced.
+    let path = env::current_exe()?;
+    Ok(match path.exists() {
+        true => path,
+        false => Path::new("/proc")
+            .join(fs::read_link("/proc/self")?)
+            .join("exe"),
+    })
 }
 
 fn command(by_cargo: bool, first: Option<String>) -> String {

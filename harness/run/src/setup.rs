@@ -16,7 +16,7 @@ use crate::config::Config;
 #[must_use]
 pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Option<&Path>) -> Json {
     static HARNESS: LazyLock<Option<String>> =
-        LazyLock::new(|| build(&std::env::current_exe().ok()?));
+        LazyLock::new(|| build(&harness_base::invocation::executable().ok()?));
     // A schedule that equals the one drawn from the seed is no different setup.
     let drawn = Schedule::generate(schedule.seed, &schedule.spec);
     let is_written = !drawn.is_ok_and(|drawn| drawn.faults == schedule.faults);

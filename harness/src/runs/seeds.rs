@@ -10,7 +10,7 @@ use std::sync::{Mutex, OnceLock};
 use anyhow::Context as _;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
-use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
+use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called, executable};
 use harness_kafka::secure::concealed;
 use harness_run::{Event, Outcome, Shutdown, ShutdownSignal};
 use nemesis_core::Schedule;
@@ -177,8 +177,7 @@ impl Runner {
             )
         })?;
 
-        let program =
-            std::env::current_exe().context("cannot find the harness's own executable")?;
+        let program = executable().context("cannot find the harness's own executable")?;
         let mut command = tokio::process::Command::new(program);
         command.args(repeat::flags(args, seed)).arg("--out");
         command

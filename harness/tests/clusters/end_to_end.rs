@@ -7,7 +7,9 @@ use std::process::{Child, Command, Output, Stdio};
 use serde_json::Value as Json;
 use test_needs::needs;
 
-use crate::support::{LIGHT, assert_exit, harness, run, schedule, stored, stored_text, until};
+use crate::support::{
+    HARNESS, LIGHT, assert_exit, harness, run, schedule, stored, stored_text, until,
+};
 
 /// Asserts that output, `run.json` and report agree on which broker ran. The binary next to the
 /// harness depends on the latest build.
@@ -191,4 +193,22 @@ fn a_broker_that_exits_unexpectedly_is_reported_and_no_such_run_is_valid() {
         "{sentence}"
     );
     assert!(sentence.contains("acknowledged messages"), "{sentence}");
+}
+
+#[needs(namespaces)]
+#[test]
+fn a_series_goes_on_when_a_rebuild_replaces_the_harness() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (program, out) = (dir.path().join("harness"), dir.path().join("results"));
+    // A copy by this process could be open for writing in a concurrent test's child.
+    let copied = Command::new("cp").arg(HARNESS).arg(&program).status();
+    assert!(copied.expect("cp runs").success());
+    let mut series = Command::new(&program);
+    let flags = format!("{LIGHT} --runtime namespaces --nemesis none --time 3 --seeds 2 --out");
+    series.args(flags.split_whitespace()).arg(&out);
+    let series = series.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let series = series.expect("it starts");
+    until("the first run has begun", || out.exists());
+    std::fs::remove_file(&program).expect("it can be removed");
+    assert_exit(&series.wait_with_output().expect("it ends"), 0, "2 valid");
 }

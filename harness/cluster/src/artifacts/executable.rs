@@ -49,7 +49,7 @@ impl Executable {
     /// The binary of this process.
     pub fn this() -> io::Result<Self> {
         Ok(Self {
-            path: std::env::current_exe()?,
+            path: harness_base::invocation::executable()?,
             file: Arc::new(File::open("/proc/self/exe")?),
             role: None,
         })

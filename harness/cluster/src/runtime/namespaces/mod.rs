@@ -79,6 +79,9 @@ pub fn why() -> String {
 pub fn enter(agent: &Executable, why: &str) -> Result<Infallible, RuntimeError> {
     let failed = |what: &str| RuntimeError::at::<io::Error>(what.to_owned());
     let program = std::env::current_exe().map_err(failed("finding this program"))?;
+    // If a rebuild has replaced the file, the agent still runs this build. Our PID is gone inside.
+    let program = Some(program).filter(|it| it.exists());
+    let program = program.unwrap_or_else(|| "/proc/self/exe".into());
     let mut again = reentry(agent, &program, std::env::args_os().skip(1));
     let error = again
         .env(WHY, why)
