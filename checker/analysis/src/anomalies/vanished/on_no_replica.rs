@@ -49,8 +49,14 @@ pub(super) fn find(
                 read > known_since(facts, message)
             });
             let later: Vec<&Audit> = later.collect();
+            // The audit of a further replica began too early to prove a loss, but has it.
+            let is_elsewhere = || {
+                let is_further = |it: &&&Audit| later.iter().all(|one| one.broker != it.broker);
+                let mut further = audits.iter().filter(is_further);
+                further.any(|it| holds(facts.history, it, (offset, message)))
+            };
             if !is_missing(&run, responses, &later, (offset, message))
-                || run.replicas.is_none() && delivered_later.contains(&number)
+                || run.replicas.is_none() && (delivered_later.contains(&number) || is_elsewhere())
             {
                 continue;
             }
@@ -114,6 +120,15 @@ fn delivered_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u3
     delivered.map(|(_, number)| number).collect()
 }
 
+fn holds(history: &History, audit: &Audit, (offset, message): (i64, &Message)) -> bool {
+    let at = audit
+        .records
+        .partition_point(|record| record.offset < offset);
+    let records = audit.records[at..].iter();
+    let mut there = records.take_while(|record| record.offset == offset);
+    there.any(|record| history.may_be(record, message.value))
+}
+
 fn is_missing(
     run: &Run,
     responses: &KeyResponses,
@@ -124,16 +139,11 @@ fn is_missing(
     let begins = begins.map(|first| first.offset).min();
     let deleted = begins.is_none_or(|begins| offset < begins)
         || responses.log_start.is_some_and(|start| offset < start);
-    let holds = |audit: &&Audit| {
-        let at = audit
-            .records
-            .partition_point(|record| record.offset < offset);
-        let records = audit.records[at..].iter();
-        let mut there = records.take_while(|record| record.offset == offset);
-        there.any(|record| run.history.may_be(record, message.value))
-    };
     let deleted = run.deletes && deleted || responses.was_requested(offset, u32::MAX);
-    let may_hold = |it: &&Audit| holds(it) || it.is_incomplete() && it.log_end <= Some(offset);
+    let may_hold = |it: &&Audit| {
+        holds(run.history, it, (offset, message))
+            || it.is_incomplete() && it.log_end <= Some(offset)
+    };
     if audits.is_empty() || deleted || audits.iter().any(may_hold) {
         return false;
     }
@@ -192,6 +202,20 @@ mod tests {
         // A later delivery proves that there was a third replica.
         let findings = own(&format!("{known}\n2 ok poll x:1@0,2@1,3@2"));
         assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+
+    #[test]
+    fn an_audit_that_began_before_the_acknowledgement_shows_a_further_replica() {
+        let (whole, short) = ("[[0,1,1],[1,1,2],[2,1,3]]", "[[0,1,1],[1,1,2]]");
+        let invocation = r#"{"process":"sampler","type":"invoke","f":"audit"}"#;
+        let early = audited(2, &[whole, short, short])
+            .replace(r#","replication-factor":2"#, "")
+            .replacen(invocation, "", 1)
+            .replacen("0 ok send", &format!("{invocation}\n0 ok send"), 1);
+        assert_eq!(own(&early).total(Kind::Vanished), 0);
+        // A later audit of the same replica lacks it.
+        let again = early.replace(r#""broker":3"#, r#""broker":1"#);
+        assert_eq!(own(&again).total(Kind::Vanished), 1);
     }
 
     #[test]
