@@ -187,6 +187,7 @@ impl Builder {
                 invoked_with,
             ));
         }
+        self.history.uninvoked += usize::from(pending.is_none() && head.function.is_data());
         let runs = self.history.runs.len() as u32;
         let (kept, untold) = match pending.as_ref().filter(|_| !has_value) {
             Some(pending) => (self.keep(head.function, &pending.slice()), pending.untold),
@@ -268,8 +269,8 @@ impl Builder {
             .span
             .map_or(0, |(first, last)| last.saturating_sub(first));
         // In a coarser unit than nanoseconds, a long step back has the size of clock jitter.
-        let jumps_back = self.step_back >= CLOCK_JITTER.min(duration / 1_000 + 1);
-        history.disordered = self.disordered || jumps_back;
+        history.jumps_back = self.step_back >= CLOCK_JITTER.min(duration / 1_000 + 1);
+        history.misnumbered = self.disordered;
         history.step_back = self.step_back;
         history.indexed = !self.disordered && !self.unnumbered;
         if self.disordered {

@@ -109,8 +109,12 @@ pub struct History {
     /// The number of operations whose poll results are missing: see [`Op::untold`].
     #[doc(hidden)]
     pub untold: u32,
-    /// The events' times or indices do not increase from line to line.
-    pub(crate) disordered: bool,
+    /// The events' indices do not increase from line to line.
+    pub(crate) misnumbered: bool,
+    /// The times go back by more than clocks jitter.
+    pub(crate) jumps_back: bool,
+    /// The number of completed sends, polls and transactions that have no invocation.
+    pub(crate) uninvoked: usize,
     /// The most by which a time is below an earlier line's.
     pub(crate) step_back: i64,
     /// Some operation may be an observation.

@@ -2,7 +2,8 @@
 //!
 //! Invariants: operations are in order of completion (those that never completed come last, in
 //! order of invocation); `invoked.seq <= completed.seq`; `seq` is the event's position in the file,
-//! which *is* real-time order. `time` is for display and plots; only `seq` decides order.
+//! which *is* real-time order once the reader has sorted the events and backdated invocations that
+//! tie. From then on, only `seq` decides order.
 
 use std::fmt;
 

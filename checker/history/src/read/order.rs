@@ -63,7 +63,10 @@ fn require_order(history: History, name: &str, fix: &str) -> Result<History, Che
     if !is_suspect(&history) {
         return Ok(in_file_order(history));
     }
-    if flaws(&history).all == 0 {
+    let flaws = flaws(&history);
+    // Clock jitter beside a flaw that sorting would not remove is no reason.
+    let is_jitter = history.step_back < CLOCK_JITTER && !history.misnumbered;
+    if flaws.all == 0 || is_jitter && !flaws.times_contradict {
         let text = format!("The events are not in time order, and were judged as they are; {fix}.");
         return Ok(remark(in_file_order(history), &text));
     }
@@ -92,7 +95,7 @@ fn remark(mut history: History, remark: &str) -> History {
 
 /// Whether the event order is suspect: it is impossible, or no index confirms it.
 fn is_suspect(history: &History) -> bool {
-    match (history.disordered, history.indexed) {
+    match (history.misnumbered || history.jumps_back, history.indexed) {
         (true, false) => true,
         (false, true) => false,
         (true, true) => flaws(history).all > 0,
@@ -179,12 +182,14 @@ fn order(heads: &[Head], jitter: i64) -> Option<Vec<usize>> {
 }
 
 /// The impossibilities in a history's order. Of two orders, the lesser is the more plausible.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Flaws {
     /// Those of one client, and messages read before they were sent.
     all: usize,
     /// Operations that completed before they began, and clients with concurrent operations.
     of_one_client: usize,
+    /// Some message is read before it is sent, but not by the times.
+    times_contradict: bool,
 }
 
 fn flaws(history: &History) -> Flaws {
@@ -199,24 +204,31 @@ fn flaws(history: &History) -> Flaws {
         }
     }
     let mut busy: FxHashMap<ProcessId, u32> = FxHashMap::default();
-    let invoked = history.totals.invoke > 0;
-    let mut flaws = Flaws::default();
+    let never_began = match history.totals.invoke {
+        0 => 0,
+        _ => history.uninvoked,
+    };
+    let mut flaws = Flaws {
+        all: never_began,
+        of_one_client: never_began,
+        times_contradict: false,
+    };
     for op in data() {
         let is_later = |sent: &Moment| {
             sent.seq > op.completed.seq && !ties::is_tie(history, *sent, op.completed)
         };
-        let early = read_by(history, op).filter(|it| sent.get(it).is_some_and(is_later));
-        let early = early.count();
-        // Without an invocation an operation is taken to have begun before everything.
         let (began, over) = (op.invoked, op.completed);
-        let never_began = invoked && began.seq == 0 && over.seq > 0 && began.time == over.time;
+        let sends = read_by(history, op).filter_map(|message| sent.get(&message).copied());
+        for send in sends.filter(is_later) {
+            flaws.all += 1;
+            flaws.times_contradict |= (0..over.time).contains(&{ send.time });
+        }
         // In the order of completions; those that never ended come last.
         let busy = busy.insert(op.process, over.seq).filter(|_| began.seq > 0);
         let known = history.process(op.process) != Process::Unknown;
         let at_once = known && busy.is_some_and(|until| began.seq < until);
-        let of_one_client = usize::from(never_began) + usize::from(at_once);
-        flaws.of_one_client += of_one_client;
-        flaws.all += early + of_one_client;
+        flaws.of_one_client += usize::from(at_once);
+        flaws.all += usize::from(at_once);
     }
     flaws
 }

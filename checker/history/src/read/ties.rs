@@ -2,12 +2,12 @@
 //!
 //! A clock that ticks once a millisecond gives many such events. No total order of them is safe:
 //! if two clients each complete one operation and invoke the next, any order puts one completion
-//! before the other client's invocation. So the invocations are backdated instead, which only
-//! removes real-time order.
+//! before the other client's invocation. So the invocations are backdated instead. An operation may
+//! then overlap the previous one of its own client, which hides what only that order would prove.
 
 use rustc_hash::FxHashMap;
 
-use crate::{History, KeyId, Moment, Op, Process, ProcessId, RunKind, Value};
+use crate::{Function, History, KeyId, Moment, Op, Process, ProcessId, RunKind, Value};
 
 /// Whether nothing but the file orders two events.
 pub(super) fn is_tie(history: &History, one: Moment, other: Moment) -> bool {
@@ -47,25 +47,48 @@ fn backdated(history: &History) -> Vec<(usize, u32)> {
     if history.indexed {
         return Vec::new();
     }
+    let ops = history.ops();
+    let moments = |op: &Op| [op.invoked, op.completed].into_iter().filter(is_timed);
+    let start = ops.iter().flat_map(moments).map(|at| at.time).min();
     let mut ties: FxHashMap<i64, Tie> = FxHashMap::default();
-    for op in history.ops() {
+    for op in ops {
         let only = Some(op.process).filter(|&it| history.process(it) != Process::Unknown);
-        // A `seq` of 0 stands for an unknown invocation.
-        let is_known = |at: &Moment| at.seq > 0 && at.time >= 0 && *at != Moment::NEVER;
-        for at in [op.invoked, op.completed].into_iter().filter(is_known) {
+        // After the start, a `seq` of 0 stands for an unknown invocation.
+        for at in moments(op).filter(|at| at.seq > 0 || Some(at.time) == start) {
             let first = at.seq;
             let tie = ties.entry(at.time).or_insert(Tie { first, only });
             tie.first = tie.first.min(first);
             tie.only = tie.only.filter(|_| tie.only == only);
         }
     }
-    let ops = history.ops().iter().enumerate();
-    let backdated = ops.filter_map(|(at, op)| {
-        let invoked = op.invoked;
-        let tie = ties.get(&{ invoked.time })?;
-        (tie.only.is_none() && tie.first < invoked.seq).then_some((at, tie.first))
+    let drains = drains_after_own_completion(ops);
+    let backdated = ops.iter().enumerate().filter_map(|(at, op)| {
+        let Moment { seq, time } = op.invoked;
+        let tie = ties.get(&time).filter(|tie| tie.only.is_none())?;
+        let drain = drains.get(&(op.process, time)).copied();
+        let first = drain.filter(|&drain| drain <= seq).unwrap_or(tie.first);
+        (first < seq).then_some((at, first))
     });
     backdated.collect()
+}
+
+fn is_timed(at: &Moment) -> bool {
+    at.time >= 0 && *at != Moment::NEVER
+}
+
+/// By client and time, the invocation of a `drain` that follows a completion by the same client at the same time.
+/// It must stay there, or it would enclose that operation.
+fn drains_after_own_completion(ops: &[Op]) -> FxHashMap<(ProcessId, i64), u32> {
+    let drains = ops.iter().filter(|op| op.function == Function::Drain);
+    let drains: FxHashMap<_, _> = drains
+        .map(|op| ((op.process, op.invoked.time), op.invoked.seq))
+        .collect();
+    let after = ops.iter().filter_map(|op| {
+        let of = (op.process, op.completed.time);
+        let drain = *drains.get(&of)?;
+        (op.completed.seq < drain).then_some((of, drain))
+    });
+    after.collect()
 }
 
 pub(super) fn sent_by(history: &History, op: &Op) -> impl Iterator<Item = (KeyId, Value)> {

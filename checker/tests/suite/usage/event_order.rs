@@ -84,8 +84,64 @@ fn a_watermark_is_stale_only_if_it_was_requested_after_the_acknowledgement() {
     assert_eq!(logs(1, 15), NOTHING);
     assert_eq!(logs(1, 20), NOTHING);
     assert_eq!(logs(1, 21), ["stale-watermark"]);
-    // A client knows the order of its own events.
+    // One client has all events of that time.
     assert_eq!(logs(0, 20), ["stale-watermark"]);
+}
+
+#[test]
+fn the_first_operation_may_take_no_time() {
+    let ms = |ms| ms * MILLISECOND;
+    let logs = [poll(1, (ms(20), ms(30)), 0), send(0, (ms(10), ms(10)), 0)];
+    assert_eq!(found(&logs), NOTHING);
+}
+
+#[test]
+fn the_first_invocation_is_concurrent_with_those_of_its_time() {
+    let with_epoch = |epoch: i64, mut events: [Json; 2]| {
+        for event in &mut events {
+            event["producer"] = json!([7, epoch]);
+        }
+        events
+    };
+    let logs = |older| {
+        found(&[
+            with_epoch(4, send(0, (10, 30), 1)),
+            poll(2, (40, 50), 0),
+            poll(2, (60, 70), 1),
+            with_epoch(3, send(1, (older, 20), 0)),
+        ])
+    };
+    assert_eq!(logs(10), NOTHING);
+    assert_eq!(logs(11), ["zombie-write"]);
+}
+
+#[test]
+fn a_drain_does_not_enclose_the_poll_before_it() {
+    let drain = |kind: &str, time: i64, value: Json| json!({"process": 5, "type": kind, "f": "drain", "value": value, "time": time});
+    let logs = [
+        &poll(1, (30, 40), 0)[..],
+        &poll(5, (30, 30), 0),
+        &[drain("invoke", 30, json!(null))],
+        &poll(5, (30, 31), 0),
+        &[drain("ok", 32, json!({"x": [0, 1]}))],
+        &send(0, (1, 2), 0),
+    ];
+    let verdict = verdict(&logs.concat(), &Options::default());
+    assert_eq!(names(&verdict), NOTHING);
+}
+
+#[test]
+fn jitter_does_not_keep_a_stream_from_its_verdict() {
+    let s = |seconds: i64| seconds * 1_000 * MILLISECOND;
+    let events = [
+        poll(1, (s(1), s(2)), 0),
+        send(0, (s(3), s(4)), 0),
+        send(2, (s(4) - 50, s(5)), 1),
+        poll(1, (s(6), s(7)), 1),
+    ];
+    let stream = text(&events.concat());
+    let verdict = check_reader(stream.as_bytes(), "-", &Options::default());
+    assert_eq!(names(&verdict.expect("it can be read")), ["G1c-realtime"]);
 }
 
 #[test]
