@@ -163,7 +163,8 @@ fn driver_file(
     listeners: &[[SocketAddr; 4]],
     proxy: Option<SocketAddr>,
 ) -> anyhow::Result<String> {
-    let program = std::env::current_exe().context("cannot find the harness's own executable")?;
+    let program = harness_base::invocation::executable()
+        .context("cannot find the harness's own executable")?;
     let program = quoted(
         program
             .to_str()
