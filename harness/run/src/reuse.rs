@@ -2,7 +2,7 @@
 //!
 //! Each run has new topics, and a folder with its own part of the brokers' logs. The cluster is
 //! replaced when the brokers' settings change, after a run that it did not recover from, and after
-//! each run of an application.
+//! each run of an application. Reuse can be suspended, because some failures need warm brokers.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -63,6 +63,8 @@ pub struct ReusedCluster {
     /// The brokers' default of `min.insync.replicas`, which internal topics have. It is the first
     /// run's, so that no later run's topic weakens what the others are promised.
     min_isr: Option<i32>,
+    /// Whether each run gets a new cluster.
+    is_single_use: bool,
 }
 
 struct Running {
@@ -85,7 +87,14 @@ impl ReusedCluster {
             observer,
             running: None,
             min_isr: None,
+            is_single_use: false,
         }
+    }
+
+    /// Gives each further run a new cluster, as `harness replay` does, or goes back to reuse.
+    /// Returns whether that is a change.
+    pub fn set_single_use(&mut self, is_single_use: bool) -> bool {
+        std::mem::replace(&mut self.is_single_use, is_single_use) != is_single_use
     }
 
     /// Whether a signal has asked for a shutdown.
@@ -149,6 +158,9 @@ impl ReusedCluster {
         let (forward, observer) = (self.observer.clone(), self.observer.clone());
         let notices = std::sync::Arc::new(move |text: &str| forward(Event::Notice(text)));
         let _redirection = notice::redirect(Scope::Process, notices);
+        // An application's topics, groups and transactional ids have the same names in each run.
+        let is_reusable = config.workload.command().is_none() || config.is_external();
+        let is_reusable = is_reusable && !self.is_single_use;
         let (tokio, shutdown, running) = self.provide(config, schedule)?;
         let runs = running.folder.path().with_extension("runs");
         // Whoever wanted the last run's folder has moved it.
@@ -175,8 +187,6 @@ impl ReusedCluster {
                     run.inspect(move |_| sharing.leave())
                 });
         let outcome: anyhow::Result<Vec<_>> = tokio.block_on(join_all(each)).into_iter().collect();
-        // An application's topics, groups and transactional ids have the same names in each run.
-        let is_reusable = config.workload.command().is_none() || config.is_external();
         let is_healthy = is_reusable
             && outcome.as_ref().is_ok_and(|all| {
                 let topics = Vec::from_iter(all.iter().flat_map(|it| it.summary.topics.clone()));
@@ -200,7 +210,9 @@ impl ReusedCluster {
     ) -> anyhow::Result<(&tokio::runtime::Runtime, &ShutdownSignal, &mut Running)> {
         let mut config = config.clone();
         let min_isr = &mut config.topic.min_insync_replicas;
-        *min_isr = *self.min_isr.get_or_insert(*min_isr);
+        if !self.is_single_use {
+            *min_isr = *self.min_isr.get_or_insert(*min_isr);
+        }
         let (config, cluster) = (&config, &config.cluster);
         // Limits on versions need proxies.
         let limits = config.workload.flags.0.get(MAX_VERSIONS.name);
@@ -208,9 +220,10 @@ impl ReusedCluster {
             cluster.brokers,
             cluster.durability,
             cluster.broker_config,
-            limits
+            limits,
+            self.is_single_use
         ]);
-        if self.running.iter().any(|it| it.settings != settings) {
+        if self.is_single_use || self.running.iter().any(|it| it.settings != settings) {
             self.take_down();
         }
         // It may enter namespaces, which is possible only before the first thread is started.
@@ -232,7 +245,10 @@ impl ReusedCluster {
             let folder = Folder::create(&clusters_dir(&config.out), config.seed);
             let folder =
                 folder.with_context(|| format!("{} is not writable", config.out.display()))?;
-            let needs = with_every_kind(schedule, &self.kinds);
+            let needs = match self.is_single_use {
+                true => schedule.clone(),
+                false => with_every_kind(schedule, &self.kinds),
+            };
             let started = tokio.block_on(RealCluster::start(config, &needs, &source, &folder));
             // The folder stays, with the logs and with what `harness heal` needs.
             let cluster = started.with_context(|| {

@@ -60,6 +60,12 @@ pub trait Experiments {
     /// Takes note that the last failure is of the best plan so far.
     fn accept(&mut self, trial: &Trial);
 
+    /// Gives each further run a new cluster, as a replay has. Returns whether that changes
+    /// anything.
+    fn use_new_clusters(&mut self) -> bool {
+        false
+    }
+
     /// Returns a seed that no earlier trial had.
     fn fresh_seed(&mut self) -> u64;
 
@@ -79,6 +85,8 @@ pub(crate) mod tests {
         pub fails: F,
         pub runs_left: u64,
         pub seed: u64,
+        /// Every run fails, until the runs get new clusters.
+        pub fails_when_reused: bool,
     }
 
     pub fn model<F: Fn(&Trial) -> bool>(fails: F) -> Model<F> {
@@ -86,6 +94,7 @@ pub(crate) mod tests {
             fails,
             runs_left: 100_000,
             seed: 0,
+            fails_when_reused: false,
         }
     }
 
@@ -98,7 +107,7 @@ pub(crate) mod tests {
             let mut results = Vec::new();
             for trial in trials.iter().take(self.runs_left as usize) {
                 self.runs_left -= 1;
-                results.push(Some((self.fails)(trial)));
+                results.push(Some(self.fails_when_reused || (self.fails)(trial)));
                 if until_failure && results.last() == Some(&Some(true)) {
                     break;
                 }
@@ -111,6 +120,10 @@ pub(crate) mod tests {
         }
 
         fn accept(&mut self, _: &Trial) {}
+
+        fn use_new_clusters(&mut self) -> bool {
+            std::mem::take(&mut self.fails_when_reused)
+        }
 
         fn fresh_seed(&mut self) -> u64 {
             self.seed += 1;

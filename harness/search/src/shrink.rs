@@ -66,7 +66,7 @@ impl Effort {
 pub struct Shrunk {
     /// The smallest plan, and a seed with which it failed.
     pub best: Trial,
-    /// How often it fails on fresh runs.
+    /// How often it fails with fresh seeds, each on a new cluster.
     pub rate: Rate,
     /// False if time ran out before every candidate was tried.
     pub finished: bool,
@@ -119,6 +119,7 @@ pub fn shrink(
     }
     let finished = shrinker.has_time();
     let Shrinker { best, .. } = shrinker;
+    experiments.use_new_clusters();
     let rate = experiments.measure(&best.plan, effort.confirm);
     Shrunk {
         best,
@@ -158,9 +159,22 @@ impl Shrinker<'_> {
         helped
     }
 
+    fn accept_one_of(&mut self, pass: Pass<'_>, tries: u64) -> bool {
+        let mut failure = self.first_failure(pass, tries);
+        // Warm brokers may fail without a fault where new ones do not. Any plan would then fail.
+        let has_no_fault = failure.iter().any(|it| it.plan.faults.is_empty());
+        if has_no_fault && self.experiments.use_new_clusters() {
+            failure = self.first_failure(pass, tries);
+        }
+        let Some(trial) = failure else { return false };
+        self.experiments.accept(&trial);
+        self.best = trial;
+        true
+    }
+
     /// The candidates take turns, which favours those that fail most often. The first round has
     /// the seed that failed, with which a simulation stays close to that run.
-    fn accept_one_of(&mut self, pass: Pass<'_>, tries: u64) -> bool {
+    fn first_failure(&mut self, pass: Pass<'_>, tries: u64) -> Option<Trial> {
         let (mut candidates, mut seed) = (pass(&self.best.plan), self.best.seed);
         candidates.dedup();
         candidates.retain(|it| self.effort.may_need_time || !it.faults.is_empty());
@@ -177,12 +191,10 @@ impl Shrinker<'_> {
             }
             let results = self.experiments.run(batch, true);
             if let Some(at) = results.iter().position(|it| *it == Some(true)) {
-                self.best = batch[at].clone();
-                self.experiments.accept(&self.best);
-                return true;
+                return Some(batch[at].clone());
             }
         }
-        false
+        None
     }
 
     fn restore(&mut self, earlier: Trial, rate: Rate) {
@@ -346,6 +358,22 @@ mod tests {
         assert!(!plan.settings.get(&ZOMBIES));
         assert!(flaky(&shrunk.best) && shrunk.finished);
         assert!((13..=14).contains(&shrunk.rate.failed) && shrunk.rate.runs == 40);
+    }
+
+    #[test]
+    fn a_plan_that_fails_only_on_a_reused_cluster_is_no_result() {
+        let needs_kill =
+            |trial: &Trial| trial.plan.kinds().iter().any(|it| *it != FaultKind::Pause);
+        let mut experiments = model(needs_kill);
+        experiments.fails_when_reused = true;
+        let shrunk = shrink(large(), FLAGS, Effort::REAL, &mut experiments);
+        assert_eq!(shrunk.best.plan.kinds(), [FaultKind::Kill]);
+
+        // Where no fault is tried away first, the rate still tells the truth.
+        let mut experiments = model(|_: &Trial| false);
+        experiments.fails_when_reused = true;
+        let rate = shrink(large(), FLAGS, Effort::APPLICATION, &mut experiments).rate;
+        assert_eq!((rate.failed, rate.runs), (0, 3));
     }
 
     #[test]

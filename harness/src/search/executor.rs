@@ -250,6 +250,14 @@ impl Executor {
         self.simulations.is_interrupted() || self.cluster.iter().any(ReusedCluster::is_interrupted)
     }
 
+    /// Gives each further run a new cluster, or goes back to reuse. Returns whether that is a
+    /// change, which it is not if the harness starts no cluster.
+    pub fn set_single_use(&mut self, is_single_use: bool) -> bool {
+        let is_own = self.subject.args.runtime() != RuntimeName::External;
+        let cluster = self.cluster.as_mut().filter(|_| is_own);
+        cluster.is_some_and(|it| it.set_single_use(is_single_use))
+    }
+
     /// Starts or joins a real cluster, and asks what it supports.
     pub fn features(&mut self) -> anyhow::Result<Option<Features>> {
         let Some(cluster) = &mut self.cluster else {

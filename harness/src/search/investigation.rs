@@ -253,6 +253,10 @@ impl Experiments for Investigation<'_> {
         }
     }
 
+    fn use_new_clusters(&mut self) -> bool {
+        self.executor.set_single_use(true)
+    }
+
     fn fresh_seed(&mut self) -> u64 {
         self.next_seed += 1;
         self.next_seed

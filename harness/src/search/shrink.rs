@@ -163,6 +163,7 @@ pub fn shrink(
     let shrunk = harness_search::shrink::shrink(trial, flags::ALL, effort, &mut investigation);
     let (runs, seconds) = (investigation.runs, investigation.elapsed().as_secs_f64());
     let error = investigation.error.take();
+    executor.set_single_use(false);
     best.map(store).transpose()?;
     let file = ShrinkFile {
         rate: shrunk.rate,
