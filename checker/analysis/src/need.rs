@@ -72,7 +72,7 @@ impl Need {
             }
             Need::RecordKeys => "there was no compacted topic with record keys",
             Need::Tombstones => "no tombstone was sent to a compacted topic",
-            Need::BrokerProcesses => "the run did not control the broker processes",
+            Need::BrokerProcesses => "the harness did not restart or pause a broker",
         }
     }
 }

@@ -127,6 +127,9 @@ impl fmt::Display for Artifacts {
         }
         let with = if self.seeded_bugs { "with" } else { "without" };
         write!(f, ", built {with} seeded bugs")?;
+        if self.seeded_bugs {
+            write!(f, " that are off unless chosen")?;
+        }
         match &self.choice {
             Choice::Itself(Some(why)) => write!(f, " ({why})"),
             _ => Ok(()),

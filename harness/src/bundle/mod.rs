@@ -85,6 +85,7 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
         let shown = harness_base::program::quoted(&shown.to_string());
         to_stdout!("It has the whole schedule. For a small one, first: {harness} shrink {shown}");
     }
+    to_stdout!("Add the broker's version, and any file that README.md says it lacks.");
     to_stdout!("Secrets are masked. Host names and addresses in the logs are not.");
     Ok(())
 }

@@ -96,6 +96,13 @@ pub(super) fn report(
     if files.contains(&"schedule.toml") {
         parts.push("## To reproduce it".to_owned());
         parts.push(block("sh", "harness --schedule schedule.toml"));
+        let needed = files_left_out(run);
+        if !needed.is_empty() {
+            let needed = needed.join(", ");
+            parts.push(prose(&format!(
+                "That also reads {needed}, which this archive lacks."
+            )));
+        }
         if PROGRAMS
             .iter()
             .any(|name| run["config"][name].as_str() > Some(""))
@@ -127,6 +134,17 @@ pub(super) fn report(
     parts.join("\n\n") + "\n"
 }
 
+/// The user's files that the run's flags name. They may hold secrets, so a bundle has none.
+fn files_left_out(run: &Json) -> Vec<&str> {
+    let flags = run["flags"].as_array().into_iter().flatten();
+    let flags = flags.filter_map(|it| it.as_str()?.strip_prefix("--")?.split_once('='));
+    let files = flags.filter(|&(flag, value)| match flag {
+        "target" => !["broker", "kafka"].contains(&value),
+        _ => ["driver", "compose", "application"].contains(&flag) || flag.ends_with("config-file"),
+    });
+    files.map(|(_, file)| file).collect()
+}
+
 /// The client library of a run on a real cluster.
 fn client(run: &Json) -> Option<String> {
     let config = &run["config"];
@@ -152,6 +170,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_files_that_a_replay_needs_are_named() {
+        let flags = ["--target=mine.toml", "--client-config-file=c", "--seed=1"];
+        assert_eq!(files_left_out(&json!({"flags": flags})), ["mine.toml", "c"]);
+        assert!(files_left_out(&json!({"flags": ["--target=kafka"]})).is_empty());
+    }
 
     #[test]
     fn the_client_that_ran_is_named() {
