@@ -98,10 +98,8 @@ pub(super) fn report(
         parts.push(block("sh", "harness --schedule schedule.toml"));
         let needed = files_left_out(run);
         if !needed.is_empty() {
-            let needed = needed.join(", ");
-            parts.push(prose(&format!(
-                "That also reads {needed}, which this archive lacks."
-            )));
+            parts.push("That also reads these files, which this archive lacks:".to_owned());
+            parts.push(block("text", &needed.join("\n")));
         }
         if PROGRAMS
             .iter()
