@@ -76,8 +76,8 @@ fn is_timed(at: &Moment) -> bool {
     at.time >= 0 && *at != Moment::NEVER
 }
 
-/// By client and time, the invocation of a `drain` that follows a completion by the same client at the same time.
-/// It must stay there, or it would enclose that operation.
+/// By client and time, the invocation of a `drain` that follows a completion by the same client at
+/// the same time. It must stay there, or it would enclose that operation.
 fn drains_after_own_completion(ops: &[Op]) -> FxHashMap<(ProcessId, i64), u32> {
     let drains = ops.iter().filter(|op| op.function == Function::Drain);
     let drains: FxHashMap<_, _> = drains
