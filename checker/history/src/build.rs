@@ -25,6 +25,9 @@ use crate::{
 /// The size of the cache of process ids.
 const RECENT_PROCESSES: usize = 256;
 
+/// A tenth of a second, or 28 hours if the times are in milliseconds.
+const TOO_SHORT_FOR_NANOSECONDS: i64 = 100_000_000;
+
 /// A history under construction.
 #[derive(Default)]
 pub struct Builder {
@@ -269,7 +272,11 @@ impl Builder {
             .span
             .map_or(0, |(first, last)| last.saturating_sub(first));
         // In a coarser unit than nanoseconds, a long step back has the size of clock jitter.
-        history.jumps_back = self.step_back >= CLOCK_JITTER.min(duration / 1_000 + 1);
+        let jitter = match duration < TOO_SHORT_FOR_NANOSECONDS {
+            true => 1,
+            false => CLOCK_JITTER.min(duration / 1_000 + 1),
+        };
+        history.jumps_back = self.step_back >= jitter;
         history.misnumbered = self.disordered;
         history.step_back = self.step_back;
         history.indexed = !self.disordered && !self.unnumbered;

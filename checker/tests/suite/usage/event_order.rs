@@ -159,7 +159,7 @@ fn logs_are_sorted_even_if_their_order_is_possible() {
     let logs = [
         send(0, (10, 20), 0),
         high_watermark(1, (1, 5), 0),
-        poll(2, (40, 50), 0),
+        poll(2, (40, 60_000), 0),
     ];
     assert_eq!(found(&logs), NOTHING);
 }
@@ -169,8 +169,8 @@ fn a_small_step_back_in_a_long_history_is_sorted_if_it_is_impossible() {
     let flushed_late = [
         poll(1, (10, 20), 0),
         send(0, (5, 15), 0),
-        send(0, (900_000, 900_001), 1),
-        poll(1, (900_002, 900_003), 1),
+        send(0, (900_000_000, 900_000_001), 1),
+        poll(1, (900_000_002, 900_000_003), 1),
     ];
     assert_eq!(found(&flushed_late), NOTHING);
 }

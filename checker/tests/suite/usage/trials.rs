@@ -224,6 +224,8 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
     assert!(!result.out.contains("sorted by time"), "{}", result.out);
     // A clock read shortly before the line is written may appear to go backwards.
     let hurried = run.replace("1020000000", "1025000900");
+    // Within 29 ms, that could be a step in milliseconds.
+    let hurried = hurried.replace("1034000000", "2034000000");
     let path = written(&folder, "h.jsonl", &hurried);
     let result = check(&path, &[]);
     assert_eq!(result.code, 0, "{}", result.out);
