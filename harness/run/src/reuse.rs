@@ -2,7 +2,7 @@
 //!
 //! Each run has new topics, and a folder with its own part of the brokers' logs. The cluster is
 //! replaced when the brokers' settings change, after a run that it did not recover from, and after
-//! each run of an application. Reuse can be suspended, because some failures need warm brokers.
+//! each run of an application. Reuse can be suspended, since a replay has no warm brokers.
 
 use std::collections::BTreeMap;
 use std::fs::File;
