@@ -2,7 +2,7 @@
 //! other plan would be a false alarm.
 
 use nemesis_core::wire::Request;
-use nemesis_core::{Action, Capability, Target};
+use nemesis_core::{Action, Capability, FaultKind, Target};
 
 use crate::Plan;
 
@@ -40,19 +40,34 @@ impl Facts {
                 true => 0,
                 false => action.unclean_restarts(self.replicas),
             };
+        let is_new_disk = |action: &&Action| action.kind() == FaultKind::NewDisk;
+        let new_disks = actions.clone().filter(is_new_disk).count();
+        let loses_writes = actions.clone().any(|action| action.kind().loses_unsynced());
+        if new_disks > 0 {
+            // The copies that are left must be whole.
+            return new_disks == 1 && !loses_writes;
+        }
         let min_isr = self.min_isr.min(self.internal_min_isr.unwrap_or(u32::MAX));
-        self.syncs
-            || !actions.clone().any(|it| it.kind().loses_unsynced())
-            || actions.map(unclean_restarts).sum::<u32>() < min_isr
+        self.syncs || !loses_writes || actions.map(unclean_restarts).sum::<u32>() < min_isr
     }
 
     /// Whether the cluster promises to lose no acknowledged write under this plan.
     #[must_use]
     pub fn promises(&self, plan: &Plan) -> bool {
         let action = |id: &u32| &plan.faults[*id as usize - 1].action;
-        let is_redundant = self.replicas >= 3 && self.min_isr >= 2;
-        (plan.episodes().iter()).all(|ids| self.survives(ids.iter().map(action)))
-            && (is_redundant || !plan.kinds().iter().any(|it| it.needs(Capability::Replicas)))
+        let is_survived = |episode: &Vec<u32>| self.survives(episode.iter().map(action));
+        let kinds = plan.kinds();
+        let loses_a_replica = kinds.iter().any(|kind| kind.needs(Capability::Replicas));
+        plan.episodes().iter().all(is_survived) && (!loses_a_replica || self.can_lose_a_replica())
+    }
+
+    /// The reference broker needs only another in-sync replica, which the fault waits for. Kafka
+    /// promises that only for a minimum of 2 (KIP-966).
+    pub(crate) fn can_lose_a_replica(&self) -> bool {
+        match self.recovers_uncleanly {
+            true => self.replicas >= 2,
+            false => self.replicas >= 3 && self.min_isr >= 2,
+        }
     }
 }
 
@@ -83,5 +98,25 @@ mod tests {
         assert!(!facts.survives([&power_loss, &power_loss].into_iter()));
         facts.syncs = true;
         assert!(facts.survives([&power_loss, &power_loss].into_iter()));
+    }
+
+    #[test]
+    fn the_reference_broker_survives_one_new_disk_with_every_minimum() {
+        let mut facts = Facts {
+            replicas: 2,
+            min_isr: 1,
+            ..Facts::default()
+        };
+        let target = Target::Controller;
+        let new_disk = Action::NewDisk { target };
+        let mut plan = Plan::default();
+        plan.push(0, 100, new_disk.clone());
+        assert!(!facts.promises(&plan), "another broker");
+        facts.recovers_uncleanly = true;
+        assert!(facts.promises(&plan));
+        assert!(facts.survives([&new_disk, &kill(), &kill()].into_iter()));
+        assert!(!facts.survives([&new_disk, &new_disk].into_iter()));
+        facts.replicas = 1;
+        assert!(!facts.promises(&plan), "the only copy");
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn check(
     }
     let timed = Vec::from_iter(entries.iter().filter(|it| it.chain.is_none()).cloned());
     nested(text, &timed)?;
-    keeps_a_copy(text, &timed)
+    keeps_a_copy(text, entries)
 }
 
 fn seconds(ms: u64) -> f64 {
@@ -95,8 +95,8 @@ fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
     Ok(())
 }
 
-/// A broker with a new disk catches up only after the outermost fault is healed. Until then no
-/// other fault may destroy data, or a correct cluster could lose all copies.
+/// A broker with a new disk catches up only after the outermost fault or the chain is healed. Until
+/// then no other fault may destroy data, or a correct cluster could lose all copies.
 fn keeps_a_copy(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
     use FaultKind::{BitFlip, Blackout, LoseUnsynced, NewDisk, TornWrites, Truncation};
     let destructive = [
@@ -108,22 +108,26 @@ fn keeps_a_copy(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
         Truncation,
     ];
     let outermost = |entry: &Entry| {
-        let outer = entries
-            .iter()
-            .find(|it| it.fault.holds_around(&entry.fault));
+        let mut timed = entries.iter().filter(|other| other.chain.is_none());
+        let outer = timed.find(|other| other.fault.holds_around(&entry.fault));
         outer.unwrap_or(entry).fault.id
+    };
+    let overlap = |one: &Entry, other: &Entry| match (one.chain, other.chain) {
+        (None, None) => outermost(one) == outermost(other),
+        (Some((chain, _)), Some((other_chain, _))) => chain == other_chain,
+        _ => false,
     };
     let kind = |entry: &Entry| entry.fault.action.kind();
     for new_disk in entries.iter().filter(|entry| kind(entry) == NewDisk) {
         let rival = entries.iter().find(|other| {
             other.fault.id != new_disk.fault.id
                 && destructive.contains(&kind(other))
-                && outermost(other) == outermost(new_disk)
+                && overlap(other, new_disk)
         });
         if let Some(rival) = rival {
             let what = format!(
                 "new-disk and {} (line {}) together can destroy every copy of a record; put one \
-                 after the other, and not inside the same fault",
+                 after the other, and not inside the same fault or chain",
                 kind(rival),
                 text.line(&rival.whole)
             );

@@ -13,7 +13,7 @@ use harness_search::{Experiments, Plan, Trial};
 use super::args::shown_time;
 use super::executor::{Executor, Ran, Subject, main_phase_ms};
 use super::{Refusal, files, findings, infrastructure};
-use crate::options::{RunOptions, chains_of, flags, schedule_of};
+use crate::options::{Ambush, RunOptions, chains_of, flags, schedule_of};
 use crate::runs::{ReplayArgs, ReplayTargets, ReplayTimes, repeat, replay};
 
 /// A stored run that failed, ready to be run again.
@@ -118,7 +118,10 @@ fn split(args: &RunOptions) -> anyhow::Result<(Settings, Trial)> {
         "fail-fast",
     ];
     settings.retain(|it| !replaced.contains(&it.flag.name));
-    settings.retain(|it| !it.is(&flags::AMBUSH) || plan.chains.is_empty());
+    let ambush = settings.get(&flags::AMBUSH);
+    if !plan.chains.is_empty() && !ambush.is_some_and(Ambush::watches_brokers) {
+        settings.retain(|setting| !setting.is(&flags::AMBUSH));
+    }
     // The default rate follows from the length of the run, which shrinking changes.
     if args.get(&flags::RATE).is_none()
         && args.get(&flags::WORKLOAD) != crate::options::Workload::LargeBatch

@@ -68,6 +68,7 @@ fn reference_timers(is_simulated: bool) -> Vec<Timer> {
             Timer::new("replica-lag-time-max-ms", 1_000..=5_000),
         ],
     });
+    timers.push(Timer::new("producer-id-expiration-ms", 100..=2_000));
     timers
 }
 
@@ -120,6 +121,10 @@ pub fn capabilities(
             flags::REPLICATION_FACTOR.name,
             flags::MIN_INSYNC_REPLICAS.name,
         ]);
+    }
+    if !cluster.kinds.contains(&FaultKind::DiskFull) {
+        // The only ambush that is drawn fills a disk.
+        cluster.fixed.push(flags::AMBUSH.name);
     }
     for flag in flags::ALL {
         let is_possible = flag.needs.iter().all(|it| is_met(*it, args, features));

@@ -160,7 +160,12 @@ impl Action {
                 Self::Impair { .. } | Self::DelayWatermark { .. },
             ) => true,
             _ if self.is_between_brokers() => other.is_between_brokers(),
-            _ => self.kind().stops_brokers() && other.kind().stops_brokers(),
+            _ => self.takes_process_down() && other.takes_process_down(),
         }
+    }
+
+    /// Whether healing it starts or resumes a process.
+    pub(crate) fn takes_process_down(&self) -> bool {
+        self.kind().stops_brokers() || matches!(self, Self::NewDisk { .. })
     }
 }

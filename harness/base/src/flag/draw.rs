@@ -51,6 +51,8 @@ pub enum Theme {
     Services,
     /// Chains around the move of a replica.
     Reassignment,
+    /// Chains in which a broker loses its disk while the other replicas restart.
+    LostDisk,
 }
 
 /// A numeric broker setting, and the values to draw from.

@@ -67,7 +67,7 @@ async fn churn(brokers: &Brokers, addresses: &[(i32, String)]) {
             };
             let sent = match line {
                 Ok(mut line) => {
-                    let sent = produce(&mut line, partition, records.clone()).await;
+                    let sent = produce(&mut line, TOPIC, partition, records.clone()).await;
                     lines.insert(leader, line);
                     sent
                 }
@@ -82,7 +82,12 @@ async fn churn(brokers: &Brokers, addresses: &[(i32, String)]) {
 }
 
 /// Returns whether the leader accepted the batch.
-async fn produce(line: &mut Conn, partition: i32, records: Bytes) -> bool {
+pub(super) async fn produce(
+    line: &mut Conn,
+    topic: &'static str,
+    partition: i32,
+    records: Bytes,
+) -> bool {
     let Ok(version) = line.version_of::<ProduceRequest>(PRODUCE_VERSION_MAX) else {
         return false;
     };
@@ -90,7 +95,7 @@ async fn produce(line: &mut Conn, partition: i32, records: Bytes) -> bool {
         .with_index(partition)
         .with_records(Some(records));
     let topic = TopicProduceData::default()
-        .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
+        .with_name(TopicName(StrBytes::from_static_str(topic)))
         .with_partition_data(vec![data]);
     let request = ProduceRequest::default()
         .with_acks(1)

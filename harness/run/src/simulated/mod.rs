@@ -3,7 +3,9 @@
 mod ambush;
 mod churn;
 mod elections;
+mod full_disk;
 mod lateness;
+mod operator;
 pub(crate) mod settings;
 
 use std::sync::Arc;
@@ -17,14 +19,14 @@ use broker::sim::{Links, World};
 use broker::storage::Storage;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::seed::{self, Use};
-use harness_cluster::runtime::sim::{Crash, Ended, SimCluster, address_of};
+use harness_cluster::runtime::sim::{Ambush, Crash, Ended, LOG_DIR, SimCluster, address_of};
 use harness_cluster::target::DurabilityName;
 use harness_kafka::kafka::Brokers;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::odd::Odd;
 use harness_workload::traffic::Clients;
 use harness_workload::workloads::{ADMINISTER, Activity, SubVia};
-use nemesis_core::{Cluster, NodeId, Ports, Schedule};
+use nemesis_core::{Cluster, Fault, FaultKind, NodeId, Ports, Schedule};
 use rand::Rng as _;
 use serde_json::json;
 use tokio::task::JoinHandle;
@@ -43,7 +45,6 @@ use crate::testbed::Testbed;
 /// Whether a seed repeats exactly. Tokio takes a seed for the order of its tasks only in builds
 /// with `--cfg tokio_unstable`, which this repository's cargo configuration sets.
 pub const IS_DETERMINISTIC: bool = cfg!(tokio_unstable);
-const LOG_DIR: &str = "/data/log";
 
 /// A single-threaded runtime with a paused clock.
 fn runtime(seed: u64) -> std::io::Result<tokio::runtime::Runtime> {
@@ -145,6 +146,8 @@ struct Simulation<'a> {
     /// The longest delivery time that is normal, if nothing in this run delays a consumer.
     delivery_bound: Option<Duration>,
     elections: Arc<AtomicU64>,
+    /// Whether the schedule replaces a disk, after which a partition may need an operator.
+    replaces_disks: bool,
 }
 
 impl<'a> Simulation<'a> {
@@ -179,7 +182,9 @@ impl<'a> Simulation<'a> {
             && !config.workload.flags.get(&ADMINISTER)
             && !config.topic.expires()
             && config.workload.sub_via == SubVia::Assign;
+        let is_new_disk = |fault: &Fault| fault.action.kind() == FaultKind::NewDisk;
         Ok(Self {
+            replaces_disks: schedule.faults.iter().any(is_new_disk),
             config,
             cluster,
             testbed,
@@ -205,7 +210,11 @@ impl Backend for Simulation<'_> {
         Ok([name].into_iter().chain(output).collect())
     }
 
-    fn spawn_background(&self, _: &Recorder, stop: Stop) -> JoinHandle<()> {
+    fn spawn_background(&self, recorder: &Recorder, stop: Stop) -> JoinHandle<()> {
+        if self.replaces_disks {
+            let operator = operator::run(self.cluster.clone(), recorder.clone(), stop.clone());
+            tokio::spawn(operator);
+        }
         // Its own connections, so that the sampler never waits for it.
         let addresses = addresses(&self.cluster);
         let brokers = Brokers::new(addresses.clone());
@@ -230,15 +239,29 @@ impl Backend for Simulation<'_> {
         start: Instant,
         stop: Stop,
     ) -> Option<JoinHandle<()>> {
-        let ambush = self.config.ambush.filter(|it| it.watches_brokers())?;
+        let ambush = self.config.ambush?;
+        if !ambush.watches_brokers() {
+            return None;
+        }
+        // Its own connections, so that it never waits for the sampler.
+        let brokers = Brokers::new(addresses(&self.cluster));
+        let rng = seed::stream(self.config.seed, Use::World, 2);
+        if ambush == Ambush::FullDisk {
+            let scenario = full_disk::FullDisk {
+                cluster: self.cluster.clone(),
+                brokers,
+                recorder: clients.recorder.clone(),
+                rng,
+            };
+            return Some(tokio::spawn(scenario.run(stop)));
+        }
         let ambusher = ambush::Ambusher {
             cluster: self.cluster.clone(),
-            // Its own connections, so that it never waits for the sampler.
-            brokers: Brokers::new(addresses(&self.cluster)),
+            brokers,
             topic: clients.topic.clone(),
             partitions: clients.partitions,
             recorder: clients.recorder.clone(),
-            rng: seed::stream(self.config.seed, Use::World, 2),
+            rng,
             until: start + self.config.workload.time,
         };
         Some(tokio::spawn(ambusher.run(ambush, stop)))

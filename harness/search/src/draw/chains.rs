@@ -4,6 +4,7 @@
 //! provokes one, may keep a broker from hearing of it, hits a broker that takes part in it, and
 //! forces an election, which exposes whatever has gone wrong. Other chains are wholly random.
 
+mod lost_disk;
 mod moves;
 
 use harness_base::flag::Speed;
@@ -468,7 +469,7 @@ impl<'a> Chains<'a> {
     pub fn random(&mut self) -> Vec<Step> {
         let mut kinds = self.kinds.clone();
         kinds.extend(self.rng.some(&self.offered, 0..=2));
-        kinds.retain(|kind| kind.can_be_chained());
+        kinds.retain(|kind| fits_any_chain(*kind));
         let mut steps = Vec::new();
         for at in 0..self.rng.0.random_range(2..=5) {
             let Some(kind) = self.rng.some(&kinds, 1..=1).pop() else {
@@ -537,6 +538,12 @@ impl<'a> Chains<'a> {
         let action = cut.or_else(|| self.aimed(FaultKind::Kill, &target));
         Vec::from_iter(action.map(|it| Step::new(it, for_ms)))
     }
+}
+
+/// Whether a random chain may have faults of this kind. A disk may be replaced only while the ISRs
+/// are known, and a broker that other faults have cut off reports stale ones.
+pub(super) fn fits_any_chain(kind: FaultKind) -> bool {
+    kind.can_be_chained() && kind != FaultKind::NewDisk
 }
 
 /// A leader that is merely frozen or cut off for a moment stays the leader.

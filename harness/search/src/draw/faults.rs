@@ -7,7 +7,7 @@ use nemesis_core::{Action, Chain, FaultKind, Trigger, WireFault};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use super::chains::Chains;
+use super::chains::{Chains, fits_any_chain};
 use super::{Capabilities, services};
 use crate::{Facts, Plan, Step};
 
@@ -49,6 +49,12 @@ pub(super) fn draw(
         Theme::Reassignment => {
             for _ in 0..rounds {
                 let steps = chains.around_reassignment();
+                push(&mut plan, &mut chains, steps);
+            }
+        }
+        Theme::LostDisk => {
+            for _ in 0..rounds {
+                let steps = chains.around_lost_disk();
                 push(&mut plan, &mut chains, steps);
             }
         }
@@ -119,10 +125,10 @@ fn without_replication(step: &mut Step) {
     }
 }
 
-/// Adds a fault of a kind that cannot be part of a chain.
+/// Adds a fault of a kind that random chains leave out.
 fn alone(plan: &mut Plan, chains: &mut Chains<'_>, kind: FaultKind, speed: Speed) {
     let action = chains.action(kind);
-    if kind.can_be_chained() {
+    if fits_any_chain(kind) {
         return;
     }
     let mut longer = plan.clone();

@@ -20,6 +20,9 @@ const ATTEMPTS: u32 = 50;
 /// The share of plans that move replicas, and the stream that decides which.
 const REASSIGNMENT_PERCENT: u32 = 15;
 const REASSIGNMENT_STREAM: u32 = 18;
+/// The same for the plans in which a disk is lost during an outage.
+const LOST_DISK_PERCENT: u32 = 7;
+const LOST_DISK_STREAM: u32 = 19;
 
 /// What a cluster and the user's flags leave to the search.
 #[derive(Clone, Default)]
@@ -103,34 +106,7 @@ pub fn draw_trial(
         return validator.validate(&plan).map(|()| Trial::new(plan, seed));
     }
     let mut of_cluster = Streams(cluster_of(seed), BTreeMap::new());
-    let has = |wanted: fn(FaultKind) -> bool| u32::from(cluster.kinds.iter().any(|it| wanted(*it)));
-    // A real run is too expensive for the themes that rarely find anything, and far cheaper if it
-    // restarts no broker.
-    let (requests, rare) = if cluster.is_simulated {
-        (12, 6)
-    } else {
-        (55, 2)
-    };
-    let mut themes = vec![
-        (rare, Theme::Calm),
-        (60 * has(FaultKind::stops_brokers), Theme::Replication),
-        (requests * has(FaultKind::is_of_the_wire), Theme::Requests),
-        (12 * has(|_| true), Theme::Mixed),
-        (rare * has(FaultKind::stops_brokers), Theme::Outage),
-    ];
-    if services::can_be_hit(&cluster.services, &cluster.kinds) {
-        // As many plans aim at them as at the brokers.
-        let of_brokers = themes.iter().map(|it| it.0).sum::<u32>() - rare;
-        themes.push((of_brokers, Theme::Services));
-    }
-    let mut theme = of_run.get(0).weighted(&themes);
-    if theme != Theme::Services && cluster.kinds.contains(&FaultKind::Reassign) {
-        // The fewer kinds the user has named, the more often each is wanted.
-        let share = (200 / cluster.kinds.len() as u32).clamp(REASSIGNMENT_PERCENT, 100);
-        if of_run.get(REASSIGNMENT_STREAM).percent(share) {
-            theme = Theme::Reassignment;
-        }
-    }
+    let theme = draw_theme(cluster, &mut of_run);
     let empty = Draw {
         theme,
         is_simulated: cluster.is_simulated,
@@ -176,6 +152,52 @@ pub fn draw_trial(
         }
     }
     Err(why)
+}
+
+/// Draws what a plan is mainly about.
+fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
+    let offers =
+        |wanted: fn(FaultKind) -> bool| u32::from(cluster.kinds.iter().any(|kind| wanted(*kind)));
+    // A real run is too expensive for the themes that rarely find anything, and far cheaper if it
+    // restarts no broker.
+    let requests = if cluster.is_simulated { 12 } else { 55 };
+    let rare = if cluster.is_simulated { 6 } else { 2 };
+    let mut themes = vec![
+        (rare, Theme::Calm),
+        (60 * offers(FaultKind::stops_brokers), Theme::Replication),
+        (
+            requests * offers(FaultKind::is_of_the_wire),
+            Theme::Requests,
+        ),
+        (12 * offers(|_| true), Theme::Mixed),
+        (rare * offers(FaultKind::stops_brokers), Theme::Outage),
+    ];
+    if services::can_be_hit(&cluster.services, &cluster.kinds) {
+        // As many plans aim at them as at the brokers.
+        let all: u32 = themes.iter().map(|(weight, _)| weight).sum();
+        themes.push((all - rare, Theme::Services));
+    }
+    let theme = streams.get(0).weighted(&themes);
+    if theme == Theme::Services {
+        return theme;
+    }
+    let mut draws = |kind: FaultKind, least_percent: u32, stream: u32| {
+        // The fewer kinds the user has named, the more often each is wanted.
+        let share = || (200 / cluster.kinds.len() as u32).clamp(least_percent, 100);
+        cluster.kinds.contains(&kind) && streams.get(stream).percent(share())
+    };
+    if draws(
+        FaultKind::Reassign,
+        REASSIGNMENT_PERCENT,
+        REASSIGNMENT_STREAM,
+    ) {
+        return Theme::Reassignment;
+    }
+    // A partition may then wait for an operator, whom only a simulation has.
+    if cluster.is_simulated && draws(FaultKind::NewDisk, LOST_DISK_PERCENT, LOST_DISK_STREAM) {
+        return Theme::LostDisk;
+    }
+    theme
 }
 
 /// Other settings under which a correct cluster must survive the same faults.

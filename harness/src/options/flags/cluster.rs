@@ -93,7 +93,7 @@ harness_base::flags! {
             let brokers = brokers.unwrap_or(draw.given.get(&BROKERS));
             // A replica can move only to a broker that has none.
             let spare = if draw.theme == Theme::Reassignment && brokers <= 3 { 20 } else { 1 };
-            let (replicas, min_isr) = rng.weighted(&[
+            let usual = [
                 (66, (3, 2)),
                 (12, (3, 1)),
                 (4 * unusual, (3, 3)),
@@ -101,7 +101,13 @@ harness_base::flags! {
                 (4 * unusual * spare, (2, 2)),
                 // A single replica promises little unless it syncs.
                 (if syncs { 22 } else { 3 } * unusual, (1, 1)),
-            ]);
+            ];
+            // The lower the minimum, the less the controller remembers of the other replicas.
+            let with_copies = [(4, (3, 1)), (2, (2, 1)), (3, (3, 2)), (1, (2, 2)), (1, (3, 3))];
+            let (replicas, min_isr) = match draw.theme {
+                Theme::LostDisk => rng.weighted(&with_copies),
+                _ => rng.weighted(&usual),
+            };
             draw.replicas = replicas;
             if replicas != 3 {
                 draw.set(&REPLICATION_FACTOR, replicas);

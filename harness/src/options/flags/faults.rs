@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use checker_base::suggest::nearest;
 use clap::ValueEnum;
-use harness_base::flag::{Flag, InHunts, Optional, Shrink};
+use harness_base::flag::{Flag, InHunts, Optional, Shrink, Theme};
 use harness_cluster::runtime::sim::Ambush;
 use nemesis_core::wire::Request;
 
@@ -73,7 +73,18 @@ harness_base::flags! {
 
     /// Repeat a scripted scenario, whose faults wait for events such as an election, to hit moments
     /// that a timed schedule misses.
-    AMBUSH: Optional<Ambush> = Flag::choice("ambush", "NAME");
+    AMBUSH: Optional<Ambush> = Flag::choice("ambush", "NAME")
+        .drawn(|draw, rng| {
+            let percent = match draw.theme {
+                Theme::Calm => 25,
+                Theme::Replication | Theme::Mixed => 8,
+                _ => 0,
+            };
+            if draw.is_simulated && rng.percent(percent) {
+                draw.set(&AMBUSH, Ambush::FullDisk);
+            }
+        })
+        .in_stream(20);
 }
 
 /// How a schedule is printed.

@@ -248,7 +248,7 @@ impl Running<'_> {
             if self.stages.borrow().iter().any(is_held) {
                 return Some(format!("{node:#} already has such a fault"));
             }
-            if action.kind().stops_brokers()
+            if action.takes_process_down()
                 && let Ok(NodeState::Stopped { .. }) = state(&self.context, node).await
             {
                 // Healing would start it, and hide that it has exited.

@@ -32,6 +32,7 @@ pub(super) const NEW_DISK: Definition = Definition {
         Capability::TwoBrokers,
         Capability::Replicas,
     ],
+    can_be_chained: true,
     in_hunts: InHunts::OnReferenceBroker,
     runtimes: Runtimes::managed("exact: the data directory is emptied while the broker is down")
         .external("--compose only, on a private copy of the project")

@@ -28,10 +28,13 @@ pub enum Ambush {
     /// A leader is paused repeatedly, each time for less than its session timeout, so requests
     /// reach it in bursts.
     Stutter,
+    /// A topic fills a broker's disk, and is then deleted, emptied or moved away. The broker must
+    /// accept writes again on the same disk. It happens once, beside the schedule's faults.
+    FullDisk,
 }
 
 impl Ambush {
-    /// Whether it waits for a step inside a broker. The others are chains in the schedule.
+    /// Whether it needs a view into a broker or its disk. The others are chains in the schedule.
     #[must_use]
     pub fn watches_brokers(self) -> bool {
         !matches!(

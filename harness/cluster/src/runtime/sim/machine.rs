@@ -1,12 +1,13 @@
 //! One simulated machine: its disk, and its broker if one is running.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::config::{BrokerConfig, Voter};
+use broker::meta::handle::MetadataHandle;
 use broker::meta::image::Endpoint;
 use broker::node::{Environment, Node};
 use broker::sim::{Fate, Process, World, process};
@@ -50,6 +51,8 @@ pub struct Ended {
 struct Running {
     process: Arc<Process>,
     stop: Option<oneshot::Sender<()>>,
+    /// Set once the broker has started.
+    metadata: Arc<OnceLock<MetadataHandle>>,
 }
 
 pub struct Machine {
@@ -65,6 +68,10 @@ pub struct Machine {
     sync_ms: Arc<AtomicU64>,
     /// A fault is expected to make the broker exit.
     may_end: bool,
+    /// A fault has taken all the disk's free space.
+    is_disk_taken: bool,
+    /// The size of the WAL from which the broker finds the disk full.
+    wal_limit: Option<usize>,
 }
 
 impl Machine {
@@ -88,6 +95,8 @@ impl Machine {
             ended: Vec::new(),
             sync_ms: Arc::default(),
             may_end: false,
+            is_disk_taken: false,
+            wal_limit: None,
         }
     }
 
@@ -149,12 +158,22 @@ impl Machine {
             snapshot_every: SNAPSHOT_EVERY,
         };
         let (stop, stopped) = oneshot::channel();
-        let main = serve(config, ground, stopped);
+        let metadata = Arc::new(OnceLock::new());
+        let main = serve(config, ground, stopped, metadata.clone());
         let process = Process::start(self.address(), move || mount.unmount(), main);
         self.broker = Some(Running {
             process,
             stop: Some(stop),
+            metadata,
         });
+    }
+
+    /// The broker's access to the cluster's metadata, while it runs.
+    pub fn metadata(&self) -> Option<MetadataHandle> {
+        if self.state() != NodeState::Running {
+            return None;
+        }
+        self.broker.as_ref()?.metadata.get().cloned()
     }
 
     /// Crashes the broker, if it is running.
@@ -191,10 +210,13 @@ impl Machine {
             DiskOrder::LosePower { torn: false } => self.crash(Crash::PowerLoss),
             DiskOrder::LosePower { torn: true } => self.crash(Crash::TornWrites),
             DiskOrder::Full(true) => {
-                let used = self.disk.files().iter().map(|(_, size)| size).sum();
-                self.disk.set_capacity(Some(used));
+                self.is_disk_taken = true;
+                self.disk.set_capacity(Some(self.used_bytes()));
             }
-            DiskOrder::Full(false) => self.disk.set_capacity(None),
+            DiskOrder::Full(false) => {
+                self.is_disk_taken = false;
+                self.limit_wal(self.wal_limit);
+            }
             DiskOrder::FailSync(true) => {
                 self.may_end = true;
                 self.disk.fail_next_datasync();
@@ -214,6 +236,30 @@ impl Machine {
         }
     }
 
+    fn used_bytes(&self) -> usize {
+        self.disk.files().iter().map(|(_, size)| size).sum()
+    }
+
+    /// The size of all WAL files.
+    pub fn wal_bytes(&self) -> usize {
+        let mut files = self.disk.files();
+        files.retain(|(path, _)| is_wal_file(path));
+        files.iter().map(|(_, size)| size).sum()
+    }
+
+    /// Gives the disk such a capacity that only `--log-min-free-bytes` are left when the WAL has
+    /// `limit` bytes, provided that the other files keep their size.
+    pub fn limit_wal(&mut self, limit: Option<usize>) {
+        self.wal_limit = limit;
+        if self.is_disk_taken {
+            return;
+        }
+        let other_files = self.used_bytes() - self.wal_bytes();
+        let reserve = self.config.log_min_free_bytes as usize;
+        let capacity = limit.map(|limit| limit + other_files + reserve);
+        self.disk.set_capacity(capacity);
+    }
+
     /// Replaces the disk by an empty one, and returns the bytes that the old one held.
     pub fn replace_disk(&mut self) -> u64 {
         let old = std::mem::replace(&mut self.disk, MemoryStorage::new());
@@ -223,7 +269,7 @@ impl Machine {
     /// Corrupts a random WAL file at a random offset, without the broker's knowledge.
     fn corrupt_wal(&mut self, change: impl FnOnce(&mut Vec<u8>, usize)) {
         let mut files = self.disk.files();
-        files.retain(|(path, size)| *size > 0 && path.extension().is_some_and(|e| e == "wal"));
+        files.retain(|(path, size)| *size > 0 && is_wal_file(path));
         if let Some((path, size)) = files.choose(&mut self.rng) {
             let at = self.rng.random_range(0..*size);
             self.disk.tamper(path, |bytes| change(bytes, at));
@@ -302,12 +348,22 @@ impl Machine {
 
 const STOPPED: &str = "it was asked to shut down";
 
+fn is_wal_file(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "wal")
+}
+
 /// The broker's `main`.
-async fn serve(config: BrokerConfig, ground: Environment, stop: oneshot::Receiver<()>) -> String {
+async fn serve(
+    config: BrokerConfig,
+    ground: Environment,
+    stop: oneshot::Receiver<()>,
+    metadata: Arc<OnceLock<MetadataHandle>>,
+) -> String {
     let node = match Node::start_here(config, ground).await {
         Ok(node) => node,
         Err(error) => return format!("it failed to start: {error}"),
     };
+    metadata.get_or_init(|| node.metadata());
     tokio::select! {
         biased;
         Ok(()) = stop => {}

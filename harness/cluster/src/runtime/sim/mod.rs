@@ -16,9 +16,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use broker::config::BrokerConfig;
+use broker::log::dump::{Found, scan_log_on};
+use broker::meta::handle::MetadataHandle;
 use broker::net;
 use broker::sim::{World, process};
-use broker::storage::Storage as _;
+use broker::storage::Storage;
+use broker::types::{Offset, TopicPartition};
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::peers::PeerProxy;
 use nemesis_core::agent::{AgentCommand, AgentReply};
@@ -39,6 +42,9 @@ pub(super) const RUNTIME: Definition = Definition::new(
     "Complete brokers inside this process, in simulated time and exactly repeatable; see --seeds",
     Platform::Sim,
 );
+
+/// Where a simulated broker keeps its log.
+pub const LOG_DIR: &str = "/data/log";
 
 /// The brokers of one simulation.
 pub struct SimCluster {
@@ -154,6 +160,41 @@ impl SimCluster {
     #[must_use]
     pub fn ended(&self) -> Vec<Ended> {
         self.each().flat_map(|machine| machine.ended()).collect()
+    }
+
+    /// The access to the metadata of the running broker whose image is the newest.
+    #[must_use]
+    pub fn newest_metadata(&self) -> Option<MetadataHandle> {
+        let handles = self.each().filter_map(|machine| machine.metadata());
+        handles.max_by_key(|handle| handle.image().index)
+    }
+
+    /// The log end offsets on one broker's disk, as `broker dump-log` shows them. Returns `None` if
+    /// the log cannot be read.
+    #[must_use]
+    pub fn log_ends(&self, node: NodeId) -> Option<BTreeMap<TopicPartition, Offset>> {
+        let disk: Arc<dyn Storage> = Arc::new(self.disk_of(node).ok()?);
+        let mut ends = BTreeMap::new();
+        let mut note_end = |found: Found<'_>| {
+            if let Found::Partition { tp, log_end, .. } = found {
+                ends.insert(tp, log_end);
+            }
+        };
+        scan_log_on(&disk, LOG_DIR.as_ref(), &mut note_end).ok()?;
+        Some(ends)
+    }
+
+    /// The size of one broker's WAL files.
+    #[must_use]
+    pub fn wal_bytes(&self, node: NodeId) -> usize {
+        self.machine(node).map_or(0, |machine| machine.wal_bytes())
+    }
+
+    /// Makes a broker's disk so small that it is full when the WAL has `limit` bytes.
+    pub fn limit_wal(&self, node: NodeId, limit: Option<usize>) {
+        if let Ok(mut machine) = self.machine(node) {
+            machine.limit_wal(limit);
+        }
     }
 
     /// One broker's disk, for reading.

@@ -43,6 +43,8 @@ impl Ambusher {
                 Ambush::Commits => self.commits().await,
                 // These are chains in the schedule.
                 Ambush::Blips | Ambush::LastStanding | Ambush::Torn | Ambush::Stutter => return,
+                // It runs beside the schedule, whose faults it must not heal.
+                Ambush::FullDisk => return,
             }
             self.heal();
             self.record("healed");
