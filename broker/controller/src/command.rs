@@ -211,8 +211,8 @@ pub enum LogClaim {
     CleanShutdown(BrokerEpoch),
     /// Acknowledged records may be missing: the broker leaves every ISR and ELR.
     Unclean,
-    /// Fsync mode: the log was replaced. Like [`LogClaim::Unclean`], but the broker also stops
-    /// being the last known leader of its partitions.
+    /// The log was replaced. Like [`LogClaim::Unclean`], but the broker also stops being the last
+    /// known leader of its partitions, and no unclean recovery counts on it.
     Lost,
 }
 

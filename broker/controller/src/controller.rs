@@ -8,8 +8,8 @@
 //!   leader changes (including to none);
 //! * I15: a new leader comes from the ISR, else from the ELR. If both are empty (I16: after
 //!   unclean restarts in replicated mode), an unclean recovery names it. Without a last known ELR
-//!   to compare, it is the last known leader, unless its log is known to be lost and there are
-//!   other replicas.
+//!   to compare, it is the last known leader;
+//! * a log that is known to be lost is in none of these sets, unless it is the only replica.
 //!
 //! Only an operator can trigger an unclean election ([`elect_unclean`]). The design follows Kafka's
 //! `PartitionChangeBuilder`. Only `reassignment` changes the set of replicas.
@@ -33,6 +33,8 @@ pub struct Rules<'a> {
     pub min_isr: usize,
     /// Whether the metadata version has the last known ELR.
     pub has_last_known_elr: bool,
+    /// Whether the metadata version leaves lost logs out of an unclean recovery.
+    pub(crate) recovers_without_lost_logs: bool,
     /// Enabled seeded bugs.
     pub bugs: BugSet,
 }
@@ -155,12 +157,34 @@ pub fn leave(
     concerned.then(|| change(old, isr, lost.then_some(broker), rules))
 }
 
-/// Handles a `broker` that re-registered without its log (fsync mode). It leaves the ISR and ELR,
-/// and stops being the last known leader: an out-of-sync replica may hold committed records that it
-/// lacks, so with both sets empty the partition stays offline rather than reuse offsets. A
-/// partition with a single replica has no other replica to wait for.
+/// Handles a `broker` that re-registered without its log. It loses every claim to the partition: an
+/// out-of-sync replica may hold committed records that it lacks, so if no other replica has a claim
+/// the partition stays offline rather than reuse offsets. A partition with a single replica has no
+/// other replica to wait for.
 #[must_use]
 pub fn lose(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<PartitionImage> {
+    if !rules.recovers_without_lost_logs || old.replicas.len() == 1 {
+        return lose_before_format_8(old, broker, rules);
+    }
+    let mut others = old.clone();
+    others.isr.retain(|id| *id != broker);
+    others.elr.retain(|id| *id != broker);
+    others.last_known_elr.retain(|id| *id != broker);
+    if others.last_known_leader == Some(broker) {
+        // An unclean recovery needs a replica that compares the logs.
+        others.last_known_leader = others.last_known_elr.first().copied();
+    }
+    let has_changed = others != *old;
+    has_changed.then(|| change(&others, others.isr.clone(), None, rules))
+}
+
+/// [`lose`] as earlier releases decide it. The broker stays in the last known ELR, so no unclean
+/// recovery may follow the loss of the last leader's log.
+fn lose_before_format_8(
+    old: &PartitionImage,
+    broker: BrokerId,
+    rules: Rules<'_>,
+) -> Option<PartitionImage> {
     if old.replicas.len() == 1 || old.last_known_leader != Some(broker) {
         return leave(old, broker, true, rules);
     }
@@ -349,11 +373,15 @@ fn change(
         _ => (isr, elr),
     };
     let elected = leader != old.leader;
+    let last_known_elr = last_known_elr(old, &isr, lost, rules);
+    // It compares the logs if the last leader has lost its own.
+    let substitute =
+        lost.filter(|id| rules.recovers_without_lost_logs && last_known_elr.contains(id));
     let new = PartitionImage {
-        last_known_elr: last_known_elr(old, &isr, lost, rules),
+        last_known_elr,
         isr,
         elr,
-        last_known_leader: leader.or(old.last_known_leader),
+        last_known_leader: leader.or(old.last_known_leader).or(substitute),
         leader,
         leader_epoch: LeaderEpoch(old.leader_epoch.0 + i32::from(elected)),
         ..supersede(old)

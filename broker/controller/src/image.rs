@@ -77,7 +77,8 @@ pub struct PartitionImage {
     /// minimum. Each had every committed record, and has unless it lost power. Metadata format 6.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_known_elr: Vec<BrokerId>,
-    /// The current or most recent leader, for when ISR and ELR are both empty (KIP-966).
+    /// The current or most recent leader, for when ISR and ELR are both empty (KIP-966). If it has
+    /// lost its log, a member of the last known ELR takes its place, from metadata format 8 on.
     pub last_known_leader: Option<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
@@ -209,7 +210,7 @@ impl BrokerImage {
 }
 
 /// The highest metadata version that this broker supports.
-pub const METADATA_VERSION: u8 = 7;
+pub const METADATA_VERSION: u8 = 8;
 
 /// The cluster metadata as committed up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -306,6 +307,18 @@ impl MetadataImage {
     #[must_use]
     pub fn moves_replicas(&self) -> bool {
         self.metadata_version >= Some(7)
+    }
+
+    /// Whether every broker leaves lost logs out of an unclean recovery.
+    pub(crate) fn recovers_without_lost_logs(&self) -> bool {
+        self.metadata_version >= Some(8)
+    }
+
+    /// Whether no broker can go back to a release that needs every WAL file that its last
+    /// checkpoint names.
+    #[must_use]
+    pub fn removes_wal_files_early(&self) -> bool {
+        self.metadata_version >= Some(8)
     }
 
     /// What a partition without a leader waits for, and how an operator can end that.

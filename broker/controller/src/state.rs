@@ -375,6 +375,7 @@ impl MetadataState {
         let rules = Rules {
             brokers: &self.image.brokers,
             has_last_known_elr: self.image.has_last_known_elr(),
+            recovers_without_lost_logs: self.image.recovers_without_lost_logs(),
             min_isr: topic.min_isr(old),
             bugs: self.bugs,
         };
@@ -441,6 +442,7 @@ impl MetadataState {
             let rules = Rules {
                 brokers: &self.image.brokers,
                 has_last_known_elr: self.image.has_last_known_elr(),
+                recovers_without_lost_logs: self.image.recovers_without_lost_logs(),
                 min_isr: self.image.topics[&at.topic].min_isr(old),
                 bugs: self.bugs,
             };
@@ -488,6 +490,7 @@ impl MetadataState {
         decide: impl Fn(&PartitionImage, Rules<'_>) -> Option<PartitionImage>,
     ) {
         let has_last_known_elr = self.image.has_last_known_elr();
+        let recovers_without_lost_logs = self.image.recovers_without_lost_logs();
         let MetadataImage {
             brokers, topics, ..
         } = Arc::make_mut(&mut self.image);
@@ -497,6 +500,7 @@ impl MetadataState {
                 let rules = Rules {
                     brokers,
                     has_last_known_elr,
+                    recovers_without_lost_logs,
                     min_isr: topic.min_isr(old),
                     bugs: self.bugs,
                 };

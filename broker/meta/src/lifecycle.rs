@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use broker_base::seeded_bug::SeededBug;
 use broker_base::types::{BrokerEpoch, Durability};
 use broker_config::BrokerConfig;
 use broker_controller::command::{Applied, Command, LogClaim};
@@ -60,13 +61,20 @@ pub async fn claim(
         store.set_clean_epoch(None).await?;
     }
     let kept = recovered && startup_state.registered && same;
+    let is_loss_ignored =
+        config.durability == Durability::Replicated && config.bugs.has(SeededBug::NewLogElected);
+    if !kept {
+        return Ok(match is_loss_ignored {
+            false => LogClaim::Lost,
+            true => LogClaim::Unclean,
+        });
+    }
     let was_synced = startup_state.durability == Some(Durability::Fsync);
-    Ok(match (config.durability, startup_state.clean_epoch) {
-        (Durability::Fsync, _) if kept && was_synced => LogClaim::Recovered,
-        (Durability::Fsync, _) if !kept => LogClaim::Lost,
-        (_, Some(epoch)) if kept => LogClaim::CleanShutdown(epoch),
-        _ => LogClaim::Unclean,
-    })
+    if was_synced && config.durability == Durability::Fsync {
+        return Ok(LogClaim::Recovered);
+    }
+    let marker = startup_state.clean_epoch;
+    Ok(marker.map_or(LogClaim::Unclean, LogClaim::CleanShutdown))
 }
 
 /// Registers this broker, then sends heartbeats. Returns the reason why its membership ended.
@@ -253,14 +261,12 @@ mod tests {
         LogFound { id, empty }
     }
 
-    const MODES: [(Durability, LogClaim); 2] = [
-        (Durability::Fsync, LogClaim::Lost),
-        (Durability::Replicated, LogClaim::Unclean),
-    ];
+    const MODES: [Durability; 2] = [Durability::Fsync, Durability::Replicated];
 
     #[tokio::test]
     async fn a_marker_covers_one_shutdown_and_a_new_disk_claims_nothing() {
-        for (durability, nothing) in MODES {
+        let nothing = LogClaim::Lost;
+        for durability in MODES {
             let disk = MemoryStorage::new();
             let incarnation = async |recovered: bool, stopped_at: Option<i64>| {
                 let claimed =
@@ -306,7 +312,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_different_log_claims_nothing_if_empty_and_is_refused_otherwise() {
-        for (durability, nothing) in MODES {
+        let nothing = LogClaim::Lost;
+        for durability in MODES {
             let disk = MemoryStorage::new();
             let on = (&disk, durability);
             let first = incarnation(on, true, log(1, true), None).await;

@@ -3,6 +3,7 @@
 //! If the whole ISR and ELR restart uncleanly, the partition stays offline. Every replica then
 //! reports its log end offset to the last known leader in a fetch request, and that proposes the
 //! longest log of the last known ELR. In KIP-966 the controller asks, with a request of its own.
+//! A replica with a new disk is no member of that ELR, and a member acts for a leader that has one.
 //!
 //! That log is complete if fewer than `min.insync.replicas` brokers have lost power:
 //! * each member's log began with all committed records, and one member has only crashed;

@@ -719,5 +719,14 @@ macro_rules! with_seeded_bugs {
             shown: ["tests/cluster/reassignment.rs": "SeededBug::NewReplicaForgetsProducers"],
             why_hidden: Some("a batch must be deleted before its producer retries it"),
         }
+        /// M81: in `replicated` mode, a new disk counts as a mere unclean restart.
+        81 NewLogElected "new-log-elected" {
+            rule: "A new log is not elected while another replica may have records.",
+            decided: "meta/src/lifecycle.rs", breaks: ["I6", "I16"], needs: Replicated,
+            anomalies: ["lost-write", "inconsistent-offsets"], nemeses: ["new-disk", "kill"],
+            shown: ["tests/cluster/lost_disk.rs": "SeededBug::NewLogElected"],
+            flags: &["--min-insync-replicas", "1"],
+            why_hidden: Some("the other replicas must restart while the leader has no disk"),
+        }
     } };
 }

@@ -20,6 +20,10 @@ impl Actor {
             }
             self.may_be_incomplete = !meta.isr.contains(&settings.me);
         }
+        if meta.recovered_by.is_some() {
+            // Another replica may compare the logs now, whose fetcher must learn of this one.
+            self.has_position = false;
+        }
         let effects = self.core.adopt(meta, &self.log, now);
         self.apply_effects(effects);
     }
