@@ -3,17 +3,23 @@
 //! A block is reserved in the metadata log (KIP-730) before its first id is used, so two brokers,
 //! or two incarnations of one broker, never allocate the same id. The rest of a block is discarded
 //! when a broker stops: ids have 63 bits and need not be dense.
+//!
+//! A partition takes the highest ids for the newest producers, and never forgets those. So blocks
+//! are small, and a broker discards one that the others have left far behind.
 
 use std::time::Duration;
 
 use broker_base::types::{BrokerId, ProducerId};
 use broker_controller::command::{Applied, Command};
 use broker_meta::handle::{MetadataHandle, ProposeError};
+use broker_replication::producers::NEWEST_PRODUCERS_KEPT;
 use broker_runtime::locks::{AsyncMutex, Lock};
 use kafka_protocol::ResponseError;
 
-/// Ids reserved at a time, as in Kafka.
-pub const BLOCK_SIZE: i32 = 1000;
+/// Ids reserved at a time.
+pub const BLOCK_SIZE: i32 = 50;
+/// An id is not handed out once this many higher ones are reserved.
+const MAX_LAG: i64 = NEWEST_PRODUCERS_KEPT as i64 / 2;
 /// Timeout for getting a block of ids from the controller. Clients retry.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,7 +49,8 @@ impl ProducerIds {
     /// When a new block is needed and the controller does not grant one; a later call may succeed.
     pub async fn next(&self) -> Result<ProducerId, ProposeError> {
         let mut block = self.block.lock().await;
-        if block.is_empty() {
+        let lag = self.meta.image().next_producer_id - block.start;
+        if block.is_empty() || lag > MAX_LAG {
             *block = self.reserve().await?;
         }
         let id = block.start;
@@ -94,7 +101,7 @@ mod tests {
     /// A controller that grants blocks and counts them.
     fn controller(epoch: Option<BrokerEpoch>) -> (MetadataHandle, tokio::task::JoinHandle<i64>) {
         let (proposals, mut inbox) = mpsc::channel::<Proposal>(16);
-        let (_image, image) = broker_meta::latest::channel(Arc::new(MetadataImage::default()));
+        let (images, image) = broker_meta::latest::channel(Arc::new(MetadataImage::default()));
         let (_epoch, epoch) = broker_meta::latest::channel(epoch);
         let (_controller, controller) = broker_meta::latest::channel(None);
         let task = tokio::spawn(async move {
@@ -108,6 +115,10 @@ mod tests {
                     count,
                 };
                 next += i64::from(count);
+                images.send_replace(Arc::new(MetadataImage {
+                    next_producer_id: next,
+                    ..MetadataImage::default()
+                }));
                 proposal.reply.send(Ok(granted)).expect("the caller waits");
             }
             next
@@ -142,7 +153,22 @@ mod tests {
         }
         assert_eq!(seen.len(), 1500);
         drop(supply);
-        assert_eq!(controller.await.expect("no panic"), 2000, "two blocks");
+        assert_eq!(controller.await.expect("no panic"), 1500, "no id is wasted");
+    }
+
+    #[tokio::test]
+    async fn a_broker_that_rarely_allocates_does_not_hand_out_old_ids() {
+        let (meta, _controller) = controller(Some(BrokerEpoch(7)));
+        let quiet = ProducerIds::new(BrokerId(1), meta.clone());
+        let busy = ProducerIds::new(BrokerId(2), meta);
+        let mut highest = 0;
+        for _ in 0..40 {
+            let id = quiet.next().await.expect("granted").get();
+            assert!(highest - id <= MAX_LAG, "{id} after {highest}");
+            for _ in 0..100 {
+                highest = busy.next().await.expect("granted").get();
+            }
+        }
     }
 
     #[tokio::test]

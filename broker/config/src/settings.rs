@@ -412,7 +412,7 @@ pub static SETTINGS: &[Setting] = &[
         "Longest transaction.timeout.ms that a producer may ask for",
         transactions.max_timeout: |v| millis(v, 1), show_millis),
     setting!("producer-id-expiration-ms", Some("producer.id.expiration.ms"), Int, "MS",
-        "A partition forgets a producer after so long without a batch or an open transaction",
+        "A producer expires on a partition after so long without a batch or an open transaction",
         producer_id_expiration: |v| integer(v, 1, i32::MAX as u64).map(Duration::from_millis),
         show_millis),
     setting!("producer-id-expiration-check-interval-ms",

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use broker_base::seeded_bug::BugSet;
+use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{Offset, ProducerId, TransactionNumber};
 use broker_log::{LogSnapshot, ReadError};
 use broker_records::batch;
@@ -63,7 +63,9 @@ pub(super) struct Producers {
     /// Part of the log is corrupt. Such a state is never snapshotted; it is rebuilt after the
     /// repair.
     partial: bool,
-    /// Producers that wrote nothing from this offset on have expired.
+    /// Producers that wrote nothing from this offset on count as expired, even if they are kept.
+    idle_below: Offset,
+    /// The value of `idle_below` when expiry last removed anything.
     expired_below: Offset,
     transactions: Transactions,
     bugs: BugSet,
@@ -81,6 +83,7 @@ impl Producers {
             unwritten: 0,
             written_at: Offset::ZERO,
             partial: false,
+            idle_below: Offset::ZERO,
             expired_below: Offset::ZERO,
             transactions: Transactions::default().with_bugs(bugs),
             bugs,
@@ -182,6 +185,12 @@ impl Producers {
         Ok(Marker::parse(header, &batch))
     }
 
+    /// Records that no id from `next` on had been allocated when any state was lost.
+    pub fn limit_loss(&mut self, next: ProducerId) {
+        self.newest.limit_loss(next);
+        self.committed.limit_loss(next);
+    }
+
     /// Whether the producer's sequence numbers are known.
     pub fn knows(&self, id: ProducerId) -> bool {
         self.newest.get(id).is_some()
@@ -276,6 +285,11 @@ impl Producers {
             return self.fold_marker(&marker, header.base_offset);
         }
         self.fold_batch(header, header.base_offset);
+        if header.record_count == 0 {
+            // Only the log cleaner writes empty batches.
+            self.newest.note_compaction();
+            self.committed.note_compaction();
+        }
         match sequenced(header) {
             Some(batch) => {
                 self.newest.fold(&batch, header.base_offset);
@@ -309,6 +323,7 @@ impl Producers {
         self.uncommitted
             .retain(|(batch, base_offset)| end_of(batch, *base_offset) <= to);
         self.committed_to = self.committed_to.min(to);
+        self.idle_below = self.idle_below.min(to);
         self.newest = self.committed.clone();
         for (batch, base_offset) in &self.uncommitted {
             self.newest.fold(batch, *base_offset);
@@ -338,26 +353,40 @@ impl Producers {
         batches.chain(self.transactions.last_markers()).collect()
     }
 
-    /// Forgets the producers that have written nothing from the committed offset `below` on, and
-    /// have no open transaction. Returns how many.
+    /// Expires the producers that have written nothing from the committed offset `below` on, and
+    /// have no open transaction. The newest ones keep their sequence numbers. Returns of how many
+    /// anything was removed.
     pub fn expire(&mut self, below: Offset) -> usize {
+        self.idle_below = self.idle_below.max(below);
         let transactions = self.transactions.newest();
-        let is_idle = |id: &ProducerId| {
-            let last = self.newest.get(*id).and_then(|it| it.batches().last());
-            last.is_none_or(|it| it.last_offset < below) && transactions.is_idle_since(*id, below)
-        };
-        let known = self
-            .newest
-            .ids()
-            .chain(transactions.markers().keys().copied());
-        let idle = BTreeSet::from_iter(known.filter(is_idle));
-        for id in &idle {
-            self.newest.expire(*id);
-            self.committed.expire(*id);
-            self.transactions.expire(*id);
-            self.expired_below = self.expired_below.max(below);
+        let with_markers = BTreeSet::from_iter(transactions.markers().keys().copied());
+        let known = self.newest.ids().chain(with_markers.iter().copied());
+        let idle = BTreeSet::from_iter(known.filter(|id| self.is_idle_since(*id, below)));
+        // Uncommitted batches may be truncated, so their producers do not count as newer ones.
+        let lowest_kept = self.committed.lowest_kept();
+        let keeps_none = self.bugs.has(SeededBug::ExpiryAcceptsAnySequence);
+        let mut expired = 0;
+        for id in idle {
+            let is_dropped = Some(id) < lowest_kept || keeps_none;
+            if is_dropped {
+                self.newest.expire(id);
+                self.committed.expire(id);
+            }
+            if is_dropped || with_markers.contains(&id) {
+                self.transactions.expire(id);
+                self.expired_below = self.idle_below;
+                expired += 1;
+            }
         }
-        idle.len()
+        expired
+    }
+
+    /// Whether the producer has neither a batch nor a marker from `offset` on, and no open
+    /// transaction.
+    fn is_idle_since(&self, id: ProducerId, offset: Offset) -> bool {
+        let last_batch = self.newest.get(id).and_then(|entry| entry.batches().last());
+        last_batch.is_none_or(|batch| batch.last_offset < offset)
+            && self.transactions.newest().is_idle_since(id, offset)
     }
 
     /// Frees the aborted transactions below `at`, whose records are deleted or compacted away.
@@ -405,7 +434,8 @@ impl Producers {
         let transactions = self.transactions.newest();
         let (open, markers) = (transactions.open(), transactions.markers());
         let transactional = open.keys().chain(markers.keys()).copied();
-        let ids: BTreeSet<_> = self.newest.ids().chain(transactional).collect();
+        let mut ids: BTreeSet<_> = self.newest.ids().chain(transactional).collect();
+        ids.retain(|id| !self.is_idle_since(*id, self.idle_below));
         let describe = |id| {
             let (entry, open, marker) = (self.newest.get(id), open.get(&id), markers.get(&id));
             let epoch = (entry.map(|entry| entry.epoch()))

@@ -12,15 +12,16 @@
 //!
 //! The rules are those of Kafka 4.x (`ProducerAppendInfo`, `ProducerStateEntry`), with one
 //! difference. Kafka accepts any first sequence from an unknown producer, because its state may
-//! have expired. We do so only if state may have been lost
-//! ([`ProducerStates::may_have_forgotten`]); otherwise an unknown producer must start at 0. Without
-//! this, if the first of two pipelined initial batches failed, the second would be accepted and the
-//! first rejected forever.
+//! have expired. So if the first of two pipelined batches fails, it stores the second, and the
+//! first can never follow (KAFKA-15591). Here an unknown producer must start at 0, unless that very
+//! producer may have been dropped or lost.
 //!
-//! Memory is bounded within the fold: beyond [`PRODUCERS_REMEMBERED`] producers, the one that wrote
-//! least recently is evicted.
+//! Producers are dropped for two reasons. Beyond [`PRODUCERS_REMEMBERED`], the fold evicts the one
+//! that wrote least recently. And the shell expires idle ones (`producer.id.expiration.ms`), each
+//! replica by itself. Both spare the [`NEWEST_PRODUCERS_KEPT`] highest ids, which are the ones
+//! allocated last. An unknown id among those has therefore never written. Every replica can tell
+//! that from its own state, even one that has copied a compacted log.
 //!
-//! The shell also expires idle producers (`producer.id.expiration.ms`), each replica by itself.
 //! Transactions are a separate fold, in `broker-txn`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -39,6 +40,14 @@ const STORED_VERSION: u8 = 1;
 
 /// Producers retained per partition: about 3 MB.
 pub const PRODUCERS_REMEMBERED: usize = 10_000;
+
+/// The number of producers with the highest ids, which a partition neither expires nor evicts.
+pub const NEWEST_PRODUCERS_KEPT: usize = 1_000;
+
+/// The second byte of [`ProducerStates::store`]. Earlier releases read the last two alike.
+const STORED_WHOLE: u8 = 0;
+const STORED_WITH_LOSS: u8 = 1;
+const STORED_WITH_DROPS: u8 = 2;
 
 /// The producer fields of a record batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -104,7 +113,12 @@ pub struct ProducerStates {
     producers: BTreeMap<ProducerId, ProducerEntry>,
     /// Producers ordered by the offset of their latest batch.
     by_age: BTreeSet<(Offset, ProducerId)>,
-    forgotten: bool,
+    /// The state of unknown producers was lost, such as those of an unreadable batch.
+    has_lost: bool,
+    /// The ids from this one on were allocated after that loss.
+    lost_below: Option<ProducerId>,
+    /// Producers below the newest ones may have been expired or evicted.
+    has_dropped: bool,
     /// Enabled seeded bugs.
     bugs: BugSet,
 }
@@ -141,10 +155,8 @@ impl ProducerStates {
     #[must_use]
     pub fn for_log_starting_at(log_start: Offset) -> Self {
         Self {
-            producers: BTreeMap::new(),
-            by_age: BTreeSet::new(),
-            forgotten: log_start > Offset::ZERO,
-            bugs: BugSet::NONE,
+            has_lost: log_start > Offset::ZERO,
+            ..Self::default()
         }
     }
 
@@ -153,26 +165,75 @@ impl ProducerStates {
     pub fn forget(&mut self) {
         self.producers.clear();
         self.by_age.clear();
-        self.forgotten = true;
+        self.note_loss();
     }
 
-    /// Forgets one producer, whose next batch is then accepted with any sequence number.
+    fn note_loss(&mut self) {
+        self.has_lost = true;
+        self.lost_below = None;
+    }
+
+    /// Records that no id from `next` on had been allocated when any state was lost.
+    pub fn limit_loss(&mut self, next: ProducerId) {
+        self.lost_below = Some(next);
+    }
+
+    /// Records that the log is compacted, and so lacks the producers that its cleaner had dropped.
+    pub fn note_compaction(&mut self) {
+        self.has_dropped = true;
+    }
+
+    /// The lowest id among the [`NEWEST_PRODUCERS_KEPT`] highest, if there are that many.
+    #[must_use]
+    pub fn lowest_kept(&self) -> Option<ProducerId> {
+        let mut from_highest = self.producers.keys().rev();
+        from_highest.nth(NEWEST_PRODUCERS_KEPT - 1).copied()
+    }
+
+    fn is_below_kept(&self, id: ProducerId) -> bool {
+        self.lowest_kept().is_some_and(|lowest| id < lowest)
+    }
+
+    /// Forgets one producer, whose next batch is then accepted with any sequence number. Unless it
+    /// is below [`Self::lowest_kept`], so is that of every other unknown producer.
     pub fn expire(&mut self, id: ProducerId) {
-        if let Some(newest) = self
-            .producers
-            .remove(&id)
-            .and_then(|mut it| it.batches.pop_back())
-        {
-            self.by_age.remove(&(newest.base_offset, id));
-            self.forgotten = true;
+        if !self.producers.contains_key(&id) {
+            return;
         }
+        if !self.is_below_kept(id) {
+            self.note_loss();
+        }
+        self.drop_producer(id);
+    }
+
+    fn drop_producer(&mut self, id: ProducerId) {
+        let entry = self.producers.remove(&id);
+        if let Some(newest) = entry.as_ref().and_then(|entry| entry.batches.back()) {
+            self.by_age.remove(&(newest.base_offset, id));
+        }
+        self.has_dropped = true;
+    }
+
+    /// Drops the producer that wrote least recently, of those that may be dropped.
+    fn evict(&mut self) {
+        let lowest_kept = self.lowest_kept();
+        let mut by_age = self.by_age.iter().map(|(_, id)| *id);
+        if let Some(oldest) = by_age.find(|id| Some(*id) < lowest_kept) {
+            self.drop_producer(oldest);
+        }
+    }
+
+    /// Whether this unknown producer may have written to the partition before.
+    fn may_have_written(&self, id: ProducerId) -> bool {
+        let may_be_lost = self.has_lost && self.lost_below.is_none_or(|next| id < next);
+        may_be_lost || self.has_dropped && self.is_below_kept(id)
     }
 
     /// An empty state that accepts any first sequence, as left by M26.
     #[must_use]
     pub fn forgetful() -> Self {
         Self {
-            forgotten: true,
+            has_lost: true,
             ..Self::default()
         }
     }
@@ -190,9 +251,7 @@ impl ProducerStates {
             return Verdict::Malformed;
         }
         let Some(entry) = self.producers.get(&batch.producer_id) else {
-            // A compacted log has no batch of the producers that its cleaner had evicted.
-            let is_full = self.producers.len() >= PRODUCERS_REMEMBERED;
-            if batch.base_sequence == 0 || self.forgotten || is_full {
+            if batch.base_sequence == 0 || self.may_have_written(batch.producer_id) {
                 return Verdict::Accept;
             }
             return Verdict::OutOfOrderSequence { expected: 0 };
@@ -289,11 +348,8 @@ impl ProducerStates {
             max_timestamp_ms: batch.max_timestamp_ms,
         });
         self.by_age.insert((base_offset, batch.producer_id));
-        if self.producers.len() > PRODUCERS_REMEMBERED
-            && let Some((_, oldest)) = self.by_age.pop_first()
-        {
-            self.producers.remove(&oldest);
-            self.forgotten = true;
+        if self.producers.len() > PRODUCERS_REMEMBERED {
+            self.evict();
         }
     }
 
@@ -303,7 +359,11 @@ impl ProducerStates {
     pub fn store(&self, below: Offset) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u8(STORED_VERSION);
-        out.put_u8(self.forgotten.into());
+        out.put_u8(match (self.has_lost, self.has_dropped) {
+            (true, _) => STORED_WITH_LOSS,
+            (false, true) => STORED_WITH_DROPS,
+            (false, false) => STORED_WHOLE,
+        });
         for (id, entry) in &self.producers {
             let old = |batch: &&AppendedBatch| batch.last_offset < below;
             let batches: Vec<_> = entry.batches.iter().filter(old).collect();
@@ -331,8 +391,10 @@ impl ProducerStates {
         if from.len() < 2 || from.get_u8() != STORED_VERSION {
             return None;
         }
+        let missing = from.get_u8();
         let mut states = Self {
-            forgotten: from.get_u8() != 0,
+            has_lost: missing == STORED_WITH_LOSS,
+            has_dropped: missing != STORED_WHOLE,
             ..Self::default()
         };
         while !from.is_empty() {
@@ -363,11 +425,10 @@ impl ProducerStates {
         Some(states)
     }
 
-    /// Whether state was lost to deletion or eviction, so that an unknown producer may have written
-    /// before.
+    /// Whether state was lost or dropped, so that some unknown producer may have written before.
     #[must_use]
     pub fn may_have_forgotten(&self) -> bool {
-        self.forgotten
+        self.has_lost || self.has_dropped
     }
 
     /// The offset after the last retained batch.

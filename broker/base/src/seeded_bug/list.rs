@@ -728,5 +728,14 @@ macro_rules! with_seeded_bugs {
             flags: &["--min-insync-replicas", "1"],
             why_hidden: Some("the other replicas must restart while the leader has no disk"),
         }
+        /// M82: once a producer has expired, any first sequence is accepted, as in Apache Kafka.
+        82 ExpiryAcceptsAnySequence "expiry-accepts-any-sequence" {
+            rule: "The newest producers keep their sequence numbers when they expire (KAFKA-15591).",
+            decided: "replica/src/sequences.rs", breaks: ["I20"], needs: Any,
+            anomalies: ["sequence-refused", "lost-write"], nemeses: ["error-code"],
+            shown: ["replica/src/actor/expiry_test.rs": "SeededBug::ExpiryAcceptsAnySequence"],
+            flags: &["--broker-config", "producer-id-expiration-ms=500", "--pipeline", "5",
+                     "--new-producer-every", "1"],
+        }
     } };
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::SeededBug;
-use broker_base::types::Offset;
+use broker_base::types::{Offset, ProducerId};
 use broker_log::ReadError;
 use broker_replication::producers::ProducerStates;
 use tracing::{debug, warn};
@@ -64,12 +64,25 @@ impl Actor {
                 None
             }
         };
+        self.limit_producer_loss();
+    }
+
+    /// A producer that gets its id from now on cannot be among those whose state was lost.
+    fn limit_producer_loss(&mut self) {
+        let next = self.shared.meta.image().next_producer_id;
+        // Before the first allocation, any producer in the log has chosen its own id.
+        if let Some(producers) = &mut self.producers
+            && next > 0
+        {
+            producers.limit_loss(ProducerId(next));
+        }
     }
 
     /// Resets the producer state for a log that will start at `at`.
     pub(super) fn reset_producers(&mut self, at: Offset) {
         let empty = ProducerStates::for_log_starting_at(at);
         self.producers = Some(Producers::of(empty, self.bugs()));
+        self.limit_producer_loss();
     }
 
     /// Rebuilds missing or partial producer state once the damage behind it is gone.
@@ -102,7 +115,7 @@ impl Actor {
         uphold(Invariant::ProducersAreFolded, bugs, folded);
     }
 
-    /// Forgets the producers whose last batch arrived more than `after` ago. Kafka goes by the
+    /// Expires the producers whose last batch arrived more than `after` ago. Kafka goes by the
     /// batch's timestamp, and so forgets a running producer of old records, whose retry it then
     /// stores twice.
     pub(super) fn expire_producers(&mut self, after: Duration) {
