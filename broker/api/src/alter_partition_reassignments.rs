@@ -3,10 +3,12 @@
 //!
 //! Version notes: v1 can forbid a change of the replication factor.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_controller::command::{Command, Rejected};
 use broker_controller::controller;
+use futures_util::{StreamExt, stream};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
@@ -19,6 +21,10 @@ use tokio::time::Instant;
 
 use crate::proposal::{Refusal, refuse};
 use crate::{Context, Pending, encode, proposal};
+
+/// Proposals in flight. They share the metadata log's syncs, and every broker applies them in one
+/// pass over the topic's partitions.
+const AT_A_TIME: usize = 64;
 
 /// Handles AlterPartitionReassignments.
 #[must_use]
@@ -38,13 +44,11 @@ pub fn handle(
         if code != 0 {
             return encode(&response, version);
         }
-        let may_change_factor = request.allow_replication_factor_change;
+        let mut outcomes = reassign_all(&ctx, &request, deadline).await.into_iter();
         for topic in request.topics {
             let mut result = ReassignableTopicResponse::default();
-            for requested in &topic.partitions {
-                let (code, message) = proposal::code_and_message(
-                    reassign(&ctx, &topic.name, requested, may_change_factor, deadline).await,
-                );
+            for (requested, outcome) in topic.partitions.iter().zip(&mut outcomes) {
+                let (code, message) = proposal::code_and_message(outcome);
                 result.partitions.push(
                     ReassignablePartitionResponse::default()
                         .with_partition_index(requested.partition_index)
@@ -56,6 +60,33 @@ pub fn handle(
         }
         encode(&response, version)
     })
+}
+
+/// Returns the outcome for each partition of the request, in its order.
+async fn reassign_all(
+    ctx: &Context,
+    request: &AlterPartitionReassignmentsRequest,
+    deadline: Instant,
+) -> Vec<Result<(), Refusal>> {
+    let may_change_factor = request.allow_replication_factor_change;
+    let mut distinct = BTreeSet::new();
+    let mut decisions = Vec::new();
+    for topic in &request.topics {
+        for requested in &topic.partitions {
+            distinct.insert((&topic.name, requested.partition_index));
+            decisions.push(reassign(
+                ctx,
+                &topic.name,
+                requested,
+                may_change_factor,
+                deadline,
+            ));
+        }
+    }
+    // Of two entries for one partition, the later must win.
+    let has_duplicates = distinct.len() < decisions.len();
+    let at_a_time = if has_duplicates { 1 } else { AT_A_TIME };
+    stream::iter(decisions).buffered(at_a_time).collect().await
 }
 
 async fn reassign(
