@@ -271,7 +271,7 @@ pub static SETTINGS: &[Setting] = &[
         "Records that may wait to be written before produce requests have to wait",
         log_queue_bytes: |v| integer(v, 1 << 20, 1 << 40), show),
     setting!("log-min-free-bytes", None, Long, "BYTES",
-        "Appends are refused while the disk has less than this free; reads go on",
+        "Appends leave this much of the disk free, or more if reclaiming space needs it",
         log_min_free_bytes: |v| integer(v, 0, 1 << 50), show),
     setting!("log-scrub-bytes-per-second", None, Long, "BYTES",
         "How fast the log on disk is looked through for damage, round and round; 0: not at all",

@@ -6,7 +6,8 @@
 //! partition with unlimited retention), they are copied to the end of the WAL. The WAL thus stays
 //! within about twice its live size, and each byte is written at most twice on average. Files with
 //! bytes of a deleted topic are cleaned the same way (`erasure`). So is a small WAL after
-//! compaction, whose dead bytes would otherwise fill no file.
+//! compaction, whose dead bytes would otherwise fill no file, and any WAL on a disk that is short
+//! of space (`reclaiming`).
 //!
 //! The cleaner also moves the older part of each index into pages (`splice`).
 //!
@@ -29,6 +30,7 @@ use crate::frame::{PAYLOAD_MAX, Payload, Record, batches_at, decode_record};
 use crate::metrics::LogMetrics;
 use crate::receipt::Receipt;
 use crate::relocation::Relocations;
+use crate::space::Room;
 use crate::splice::{self, PAGE_EXTENTS};
 use crate::wal::{Frame, Wal};
 use crate::wal_files::WalFiles;
@@ -36,6 +38,9 @@ use crate::wal_jobs::{Job, JobOutcome};
 use crate::wal_state::WalState;
 
 mod copying;
+mod reclaiming;
+
+use reclaiming::Reclaiming;
 
 /// Extents moved into pages in one step, unless one partition has more.
 const PAGED_PER_STEP: usize = 16 << 10;
@@ -97,6 +102,7 @@ pub(super) struct WalCleaner {
     erasing: Option<Lsn>,
     /// The files below this LSN are being given up after compaction.
     shrinking: Option<Lsn>,
+    reclaiming: Reclaiming,
     /// A log was compacted since the last check, and since the last sync.
     compacted: bool,
     needs_sync: bool,
@@ -123,6 +129,7 @@ impl WalCleaner {
             remains,
             erasing: None,
             shrinking: None,
+            reclaiming: Reclaiming::default(),
             compacted: (wal_state.partitions.values()).any(|it| it.cleaner.cleaned().get() > 0),
             needs_sync: false,
             frames: 0,
@@ -148,6 +155,9 @@ impl WalCleaner {
         self.shrunk |= payload.may_free_space() && !is_own;
         // The batch that could not be copied may now be deleted, or repaired from the leader.
         self.stuck &= !payload.may_free_space() || is_own;
+        if !is_own && !matches!(record, Record::Moved { .. } | Record::Checkpoint(_)) {
+            self.reclaiming.written_by_partitions += payload.frame_len();
+        }
         match record {
             Record::Append { batches, .. } => self.appended += batches.len(),
             Record::CleanerCheckpoint { .. } => (self.compacted, self.needs_sync) = (true, true),
@@ -203,57 +213,73 @@ impl WalCleaner {
     }
 
     /// Performs the next step that is due. Returns whether it enqueued anything.
-    pub fn work(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>, full: bool) -> bool {
+    pub fn work(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>, room: Room) -> bool {
         if std::mem::take(&mut self.needs_sync) {
             wal.sync_soon();
         }
         self.write_pointer(wal);
-        if !full && self.page_out(enqueue) {
+        self.remove_when_durable(wal);
+        let may_write = room.for_cleaner > 0;
+        if may_write && self.page_out(enqueue) {
             return true;
         }
-        if self.in_flight.is_some() || self.removing {
+        if self.in_flight.is_some() || self.removing || self.reclaiming.awaits_sync() {
             return false;
         }
-        if !full && self.copying_to <= self.folded && self.retry_set_aside(enqueue).is_some() {
+        if may_write && self.copying_to <= self.folded && self.retry_set_aside(enqueue).is_some() {
             return true;
         }
         if self.advance_erasure(wal, enqueue) {
             return true;
         }
-        let since = self.folded.get() - self.last.0.get().min(self.folded.get());
-        if since + self.frames * FRAME_REPLAY_COST
-            >= self
-                .config
-                .checkpoint_bytes
-                .max(CHECKPOINT_PAYOFF * self.last.1)
-        {
+        if self.is_checkpoint_due() {
             return self.queue_checkpoint(wal, enqueue);
         }
-        if !std::mem::take(&mut self.shrunk) {
+        let has_shrunk = std::mem::take(&mut self.shrunk);
+        if !has_shrunk && !room.is_full() {
             return false;
         }
-        if !full && self.begin_shrinking(wal, enqueue) {
+        self.free_space(wal, enqueue, room)
+    }
+
+    /// Whether a start would have too much to replay.
+    fn is_checkpoint_due(&self) -> bool {
+        let (end, size) = self.last;
+        let bytes_since = self.folded.get().saturating_sub(end.get());
+        let replay_cost = bytes_since + self.frames * FRAME_REPLAY_COST;
+        replay_cost >= self.config.checkpoint_bytes.max(CHECKPOINT_PAYOFF * size)
+    }
+
+    /// Takes the next step towards removing a file. Returns whether it enqueued anything.
+    fn free_space(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>, room: Room) -> bool {
+        let may_write = room.for_cleaner > 0;
+        let has_begun = may_write && self.begin_shrinking(wal, enqueue)
+            || self.plan_reclaiming(wal, enqueue, room);
+        if has_begun {
             self.shrunk = true;
             return true;
         }
         let floor = self.floor(wal);
-        let room = floor.get() - self.config.files.first().get();
-        let erased = self.erasing.is_some_and(|below| below <= floor);
+        let removable = floor.get() - self.config.files.first().get();
+        if self.reclaiming.is_running() && removable > 0 {
+            return self.give_up_files(wal, enqueue, floor);
+        }
+        let is_erased = self.erasing.is_some_and(|below| below <= floor);
         let has_shrunk = self.shrinking.take_if(|below| *below <= floor).is_some();
         let kept = self.config.files.kept();
         let is_released = !kept.is_empty() && !kept.is_subset(&self.to_keep(floor));
-        if erased
-            || is_released
-            || has_shrunk
-            || room >= self.config.roll_bytes.max(CHECKPOINT_PAYOFF * self.last.1)
-        {
+        let (_, checkpoint_bytes) = self.last;
+        let pays_off = removable
+            >= self
+                .config
+                .roll_bytes
+                .max(CHECKPOINT_PAYOFF * checkpoint_bytes);
+        if is_erased || is_released || has_shrunk || pays_off {
             return self.queue_checkpoint(wal, enqueue);
         }
         let wants_to_copy = self.is_worth_copying(wal);
-        let copied = !full
-            && wants_to_copy
-            && self.copying_to <= self.folded
-            && self.copy_oldest(wal, enqueue);
+        let may_copy = may_write && self.copying_to <= self.folded;
+        let copied = wants_to_copy && may_copy && self.copy_oldest(wal, enqueue, room);
         // There may be more to copy, or a partition's writer had the turn.
         self.shrunk |= wants_to_copy;
         copied
@@ -363,7 +389,13 @@ impl WalCleaner {
         match done {
             JobOutcome::Synced { .. } | JobOutcome::Evicted => None,
             JobOutcome::PointerWritten(Ok(())) => {
-                let InFlight { floor, kept, .. } = self.in_flight.take()?;
+                let InFlight {
+                    floor,
+                    kept,
+                    pointer,
+                    ..
+                } = self.in_flight.take()?;
+                self.reclaiming.checkpointed = pointer.as_of;
                 self.shrunk = true;
                 self.to_retry = self
                     .wal_state

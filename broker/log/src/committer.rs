@@ -24,7 +24,9 @@ use crate::extent::Cached;
 use crate::frame::Payload;
 use crate::metrics::LogMetrics;
 use crate::receipt::Receipt;
+use crate::space::{Room, Space};
 use crate::wal::{Frame, Resource, Wal, WalError};
+use crate::wal_files::WalFiles;
 
 /// Maximum size of a group. A larger frame forms its own group.
 const GROUP_BYTES_MAX: usize = 16 << 20;
@@ -47,6 +49,8 @@ struct Queue {
     /// A background job has finished and its outcome has not been collected.
     job_finished: bool,
     next: Lsn,
+    /// An append that would begin after this LSN would take from the disk's reserve.
+    append_limit: Lsn,
     /// The resource whose shortage currently blocks writes.
     exhausted: Option<Resource>,
     /// Why the queue was closed.
@@ -73,10 +77,17 @@ pub(super) struct CommitterConfig {
     pub durability: Durability,
     pub cache_bytes: usize,
     pub queue_bytes: usize,
-    /// Returns whether the disk has too little free space for appends.
-    pub disk_is_full: Box<dyn Fn() -> bool + Send + Sync>,
+    pub space: Space,
+    pub files: Arc<WalFiles>,
     pub on_fatal: OnFatal,
     pub metrics: Arc<LogMetrics>,
+}
+
+impl CommitterConfig {
+    /// The size of a WAL that ends at `end`.
+    fn wal_bytes(&self, end: Lsn) -> u64 {
+        end.get().saturating_sub(self.files.first().get())
+    }
 }
 
 /// The queue and its driver's state. Shared by all partitions of a store.
@@ -97,6 +108,7 @@ pub(super) struct Committer {
 impl Committer {
     pub fn new(config: CommitterConfig, wal: Wal, cleaner: WalCleaner) -> Arc<Self> {
         let end = wal.written();
+        let room = config.space.measure(config.wal_bytes(end));
         Arc::new(Self {
             config,
             queue: Mutex::new(
@@ -105,7 +117,9 @@ impl Committer {
                     frames: Vec::new(),
                     job_finished: false,
                     next: end,
-                    exhausted: None,
+                    append_limit: Lsn(end.get().saturating_add(room.for_appends)),
+                    // The driver then polls, and so runs the cleaner before anything is written.
+                    exhausted: room.is_full().then_some(Resource::Space),
                     closed: None,
                     finished: None,
                 },
@@ -151,13 +165,27 @@ impl Committer {
     /// Enqueues a record and returns the LSN of its frame. On a full disk, appends are rejected;
     /// other records are small and wait for space.
     pub fn enqueue(&self, payload: Payload, receipt: Receipt) -> Result<Lsn, EnqueueError> {
+        let needs_room = receipt.cached.is_some();
+        self.push(payload, receipt, needs_room)
+    }
+
+    fn push(
+        &self,
+        payload: Payload,
+        receipt: Receipt,
+        needs_room: bool,
+    ) -> Result<Lsn, EnqueueError> {
         let bytes = payload.frame_len();
         let mut queue = self.queue();
         if let Some(reason) = &queue.closed {
             return Err(EnqueueError::Closed(reason.clone()));
         }
-        if let Some(exhausted) = queue.exhausted.filter(|_| receipt.cached.is_some()) {
+        if let Some(exhausted) = queue.exhausted.filter(|_| needs_room) {
             return Err(EnqueueError::Exhausted(exhausted));
+        }
+        // The queue can hold more than the whole reserve.
+        if needs_room && queue.next > queue.append_limit {
+            return Err(EnqueueError::Exhausted(Resource::Space));
         }
         if let Some(owner) = &receipt.owner
             && owner.deleted.load(Ordering::Acquire)
@@ -260,7 +288,7 @@ impl Committer {
             if closed && empty && !more {
                 return;
             }
-            if full {
+            if full && !more {
                 let _ = tokio::time::timeout(FULL_POLL, self.queued.notified()).await;
             } else if empty && !more {
                 self.queued.notified().await;
@@ -302,7 +330,7 @@ impl Committer {
         if let Err(error) = writer.collect_outcomes() {
             writer.failed = true;
             drop(writer);
-            return self.handle_outcome(Err(error));
+            return self.handle_outcome(Err(error), self.measure());
         }
         let count = writer.next_group();
         let began = tokio::time::Instant::now();
@@ -318,24 +346,39 @@ impl Committer {
             self.config.metrics.commit_micros.record(micros);
         }
         self.complete(&mut writer, done);
-        let cleaned = outcome.is_ok() && self.run_cleaner(&mut writer);
+        let room = self.measure();
+        let cleaned = outcome.is_ok() && self.run_cleaner(&mut writer, room);
         self.publish(&writer.wal);
         let jobs = writer.wal.jobs.any_inline();
         let more = !writer.pending.is_empty() || cleaned || jobs;
         drop(writer);
-        self.handle_outcome(outcome) && more
+        self.handle_outcome(outcome, room) && more
+    }
+
+    fn wal_bytes(&self) -> u64 {
+        let written = Lsn(self.written.load(Ordering::Acquire));
+        self.config.wal_bytes(written)
+    }
+
+    fn measure(&self) -> Room {
+        self.config.space.measure(self.wal_bytes())
+    }
+
+    /// The free bytes at which appends stop.
+    pub fn reserve(&self) -> u64 {
+        self.config.space.reserve(self.wal_bytes())
     }
 
     /// Runs one step of the cleaner. Returns whether it enqueued anything.
-    fn run_cleaner(&self, writer: &mut Writer) -> bool {
-        let full = self.queue().exhausted.is_some();
+    fn run_cleaner(&self, writer: &mut Writer, room: Room) -> bool {
         let mut enqueue = |payload: Payload, receipt| {
             let len = payload.frame_len();
-            let lsn = self.enqueue(payload, receipt).ok()?;
+            // The cleaner keeps to its own share of the reserve.
+            let lsn = self.push(payload, receipt, false).ok()?;
             Some((lsn, Lsn(lsn.get() + len)))
         };
         let Writer { wal, cleaner, .. } = writer;
-        cleaner.work(wal, &mut enqueue, full)
+        cleaner.work(wal, &mut enqueue, room)
     }
 
     /// Durably writes the log's `first` record, so that a log without records is known to be
@@ -404,16 +447,16 @@ impl Committer {
     }
 
     /// Handles the outcome of a commit. Returns whether to continue immediately.
-    fn handle_outcome(&self, outcome: Result<(), WalError>) -> bool {
+    fn handle_outcome(&self, outcome: Result<(), WalError>, room: Room) -> bool {
+        let is_written = outcome.is_ok();
         let (exhausted, failed) = match &outcome {
-            Ok(()) => (
-                (self.config.disk_is_full)().then_some(Resource::Space),
-                None,
-            ),
+            Ok(()) => (room.is_full().then_some(Resource::Space), None),
             Err(WalError::Exhausted { what, .. }) => (Some(*what), None),
             Err(error @ WalError::Failed { .. }) => (None, Some(error.to_string())),
         };
+        let written = self.written.load(Ordering::Acquire);
         let mut queue = self.queue();
+        queue.append_limit = Lsn(written.saturating_add(room.for_appends));
         let had = std::mem::replace(&mut queue.exhausted, exhausted);
         if let Some(reason) = &failed {
             queue.closed = Some(reason.clone());
@@ -435,12 +478,12 @@ impl Committer {
             (self.config.on_fatal)(reason);
             self.room.notify_waiters();
         }
-        failed.is_none() && exhausted.is_none()
+        is_written
     }
 
     /// Checks now whether the disk has too little free space for appends.
     pub fn disk_is_full(&self) -> bool {
-        self.queue().exhausted == Some(Resource::Space) || (self.config.disk_is_full)()
+        self.queue().exhausted == Some(Resource::Space) || self.measure().is_full()
     }
 }
 

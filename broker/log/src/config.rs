@@ -19,7 +19,7 @@ pub struct LogConfig {
     pub dir: PathBuf,
     /// When a write counts as held.
     pub durability: Durability,
-    /// The size in bytes at which the WAL rolls to a new file.
+    /// The size in bytes at which the WAL rolls to a new file. On a small disk it rolls sooner.
     pub wal_roll_bytes: u64,
     /// Bytes between checkpoints, which bounds replay. Eight times the checkpoint's own size is
     /// used if that is larger.
@@ -30,7 +30,8 @@ pub struct LogConfig {
     pub cache_bytes: usize,
     /// Queued bytes at which [`LogStore::wait_for_room`] starts to wait.
     pub queue_bytes: usize,
-    /// Appends are rejected while the disk has fewer free bytes than this.
+    /// Appends are rejected while the disk has fewer free bytes than this. Unless it is 0, they
+    /// also leave the room that the WAL cleaner needs.
     pub min_free_bytes: u64,
     /// The enabled seeded bugs.
     pub bugs: BugSet,

@@ -44,6 +44,7 @@ mod recovery;
 mod relocation;
 mod retention;
 mod snapshot;
+mod space;
 mod splice;
 mod store;
 mod wal;

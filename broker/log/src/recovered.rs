@@ -72,11 +72,6 @@ impl RecoveredLog {
                 end: Lsn(0),
             },
         };
-        if let (Some(lowest), Some((first, path))) = (start.wal_state.lowest(), files.first())
-            && lowest < *first
-        {
-            return Err(missing(path, *first));
-        }
         let mut wal_state = start.wal_state;
         let origin = ReplayRange {
             from: start.as_of,
@@ -86,6 +81,12 @@ impl RecoveredLog {
         let wal = replay(storage, &files, (origin, bugs), |lsn, record| {
             wal_state.fold(lsn, record, None)
         })?;
+        // The checkpoint may name files whose batches were copied or deleted after it.
+        if let (Some(lowest), Some((first, path))) = (wal_state.lowest(), files.first())
+            && lowest < *first
+        {
+            return Err(missing(path, *first));
+        }
         let claimed = claims.0.max(claims.1).max(Some(start.end));
         if let Some(end) = claimed.filter(|end| *end > wal.end) {
             // There are no WAL files, so replay could not detect this.

@@ -75,9 +75,8 @@ pub(super) struct StoreInner {
     pub(crate) relocations: Arc<Relocations>,
     /// See `LogStore::enable_compaction`.
     pub(crate) splices_enabled: Arc<AtomicBool>,
-    /// Size of a WAL file, and the disk space that must stay free.
+    /// Size of a WAL file.
     pub(crate) roll_bytes: u64,
-    pub(crate) min_free_bytes: u64,
     pub(crate) found: LogFound,
     pub(crate) clean_shutdown: Option<BrokerEpoch>,
     pub(crate) torn_tail: Option<TornTail>,

@@ -32,6 +32,7 @@ use crate::recovered::RecoveredLog;
 use crate::recovery::TornTail;
 use crate::relocation::Relocations;
 use crate::shared::{Partitions, Slot, StoreInner};
+use crate::space::Space;
 use crate::wal::{Wal, cut_tail};
 use crate::wal_files::WalFiles;
 use crate::wal_state::WalState;
@@ -130,7 +131,9 @@ impl LogStore {
             relocations.clone(),
             splices_enabled.clone(),
         );
-        let committer = committer(&config, parts, shared, &recovered, on_fatal);
+        let space = Space::new(storage.clone(), &config);
+        let roll_bytes = space.file_bytes;
+        let committer = committer(&config, space, parts, shared, &recovered, on_fatal);
         if let (None, Some(identity)) = (existing, config.identity) {
             // Write a record first: an identity without any record means that the WAL files were
             // lost.
@@ -151,8 +154,7 @@ impl LogStore {
             erasure,
             relocations,
             splices_enabled,
-            roll_bytes: config.wal_roll_bytes,
-            min_free_bytes: config.min_free_bytes,
+            roll_bytes,
             clean_shutdown: recovered.clean_shutdown,
             torn_tail: recovered.wal.torn.clone(),
             flipped: recovered.wal.flipped.clone(),
@@ -268,7 +270,8 @@ impl LogStore {
         let Some((bytes, wait)) = inner.erasure.cost() else {
             return false;
         };
-        let needed = inner.min_free_bytes + bytes.min(FILES_AHEAD.saturating_mul(inner.roll_bytes));
+        let needed =
+            inner.committer.reserve() + bytes.min(FILES_AHEAD.saturating_mul(inner.roll_bytes));
         if waited < wait || bytes > 0 && self.free_space().is_some_and(|free| free < needed) {
             return true;
         }
@@ -356,6 +359,13 @@ impl LogStore {
         self.inner.files.may_keep.store(true, Ordering::Relaxed);
     }
 
+    /// Lets the WAL cleaner remove files that the last checkpoint still names, when the disk is
+    /// short of space. Earlier releases cannot open the result.
+    pub fn enable_early_removal(&self) {
+        let files = &self.inner.files;
+        files.may_remove_early.store(true, Ordering::Relaxed);
+    }
+
     /// The store's metrics.
     #[must_use]
     pub fn metrics(&self) -> &LogMetrics {
@@ -391,15 +401,16 @@ impl LogStore {
 /// Builds the committer, which continues where replay ended.
 fn committer(
     config: &LogConfig,
+    space: Space,
     (storage, files, metrics): (Arc<dyn Storage>, Arc<WalFiles>, Arc<LogMetrics>),
     (erasure, relocations, splices_enabled): (Arc<Erasure>, Arc<Relocations>, Arc<AtomicBool>),
     recovered: &RecoveredLog,
     on_fatal: OnFatal,
 ) -> Arc<Committer> {
-    let rules = (config.durability, config.wal_roll_bytes, config.bugs);
+    let rules = (config.durability, space.file_bytes, config.bugs);
     let end = recovered.wal.end;
     let wal = Wal::new(
-        storage.clone(),
+        storage,
         &config.dir,
         files.clone(),
         rules,
@@ -413,7 +424,7 @@ fn committer(
             splices_enabled,
             files: files.clone(),
             metrics: metrics.clone(),
-            roll_bytes: config.wal_roll_bytes,
+            roll_bytes: space.file_bytes,
             checkpoint_bytes: config.checkpoint_bytes,
         },
         recovered.wal_state.fork(),
@@ -425,7 +436,8 @@ fn committer(
             durability: config.durability,
             cache_bytes: config.cache_bytes,
             queue_bytes: config.queue_bytes,
-            disk_is_full: disk_probe(storage.clone(), config),
+            space,
+            files,
             on_fatal,
             metrics: metrics.clone(),
         },
@@ -490,14 +502,6 @@ fn make_appendable(storage: &dyn Storage, recovered: &RecoveredLog) -> io::Resul
         rewrite(&*storage.open(&path, true)?, from)?;
     }
     Ok(bases)
-}
-
-fn disk_probe(
-    storage: Arc<dyn Storage>,
-    config: &LogConfig,
-) -> Box<dyn Fn() -> bool + Send + Sync> {
-    let (dir, least) = (config.dir.clone(), config.min_free_bytes);
-    Box::new(move || storage.free_space(&dir).is_ok_and(|free| free < least))
 }
 
 /// The production handler for a failed WAL.

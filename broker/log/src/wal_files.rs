@@ -119,6 +119,8 @@ pub(super) struct WalFiles {
     kept: ArcSwap<BTreeSet<Lsn>>,
     /// See `LogStore::enable_kept_files`.
     pub may_keep: AtomicBool,
+    /// See `LogStore::enable_early_removal`.
+    pub may_remove_early: AtomicBool,
     bytes_read: AtomicU64,
     /// Open files, in order of opening. Locked only to open or drop one.
     opened: Mutex<VecDeque<Arc<WalFile>>>,
@@ -131,6 +133,7 @@ impl WalFiles {
             files: ArcSwap::from_pointee(files.collect()),
             kept: ArcSwap::default(),
             may_keep: AtomicBool::default(),
+            may_remove_early: AtomicBool::default(),
             bytes_read: AtomicU64::default(),
             storage,
             dir: dir.to_owned(),

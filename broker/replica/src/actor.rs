@@ -269,8 +269,7 @@ impl Actor {
                 log_start,
                 taken,
             } => {
-                if self.follow(&answer, &records) {
-                    self.advance_log_start(log_start);
+                if self.follow(&answer, &records, log_start) {
                     self.settling.push(taken);
                 } else {
                     let _ = taken.send(FollowOutcome::Refused);

@@ -400,6 +400,27 @@ fn first_batch(epoch: i32) -> Bytes {
 }
 
 #[test]
+fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
+    let disk = MemoryStorage::new();
+    let config = LogConfig::new("log".into());
+    let on_fatal = Box::new(|why: &str| panic!("{why}"));
+    let store = LogStore::open_manual(config, Arc::new(disk.clone()), on_fatal).unwrap();
+    let mut bench = bench_on(store, BugSet::NONE);
+    bench.image(meta(2, 1, 1, &[1, 2]));
+    let said = |first, leader_hw| LeaderSaid::Records {
+        first: Some((Offset(first), LeaderEpoch(1))),
+        leader_hw: Offset(leader_hw),
+    };
+    bench.respond(said(0, 0), stored(0, 1), 0);
+    disk.set_capacity(Some(1 << 20));
+    bench.commit();
+    assert!(bench.store.disk_is_full());
+    bench.respond(said(2, 4), stored(2, 1), 2);
+    assert_eq!(bench.end(), 2, "the records are refused");
+    assert_eq!(bench.actor.log.log_start(), Offset(2));
+}
+
+#[test]
 fn a_repair_fetch_implies_nothing_about_later_records() {
     let mut bench = damaged();
     bench.image(meta(2, 2, 2, &[1, 2]));

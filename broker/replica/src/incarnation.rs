@@ -248,6 +248,9 @@ impl Incarnation {
         if image.keeps_wal_files() {
             self.manager.store.enable_kept_files();
         }
+        if image.removes_wal_files_early() {
+            self.manager.store.enable_early_removal();
+        }
         self.remove_deleted(image).await;
         let mut topics_changed = self.remove_reassigned(image).await;
         topics_changed |= self.routing_differs(image);

@@ -737,5 +737,14 @@ macro_rules! with_seeded_bugs {
             flags: &["--broker-config", "producer-id-expiration-ms=500", "--pipeline", "5",
                      "--new-producer-every", "1"],
         }
+        /// M83: the WAL cleaner copies nothing while the disk is full.
+        83 FullDiskStaysFull "full-disk-stays-full" {
+            rule: "A full disk accepts writes again once its live data fits.",
+            decided: "log/src/space.rs", breaks: ["L1"], needs: Any,
+            anomalies: ["stalled"], nemeses: ["none"],
+            shown: ["log/src/tests/reclaiming.rs": "SeededBug::FullDiskStaysFull"],
+            sim_flags: &["--ambush", "full-disk"],
+            sim_only: Some("only a simulation gives a disk a capacity that a topic can fill"),
+        }
     } };
 }

@@ -14,6 +14,7 @@ use crate::error::ReadError;
 use crate::extent::{Extent, READ_COST};
 use crate::frame::Payload;
 use crate::snapshot::LogSnapshot;
+use crate::space::Room;
 use crate::wal::Wal;
 
 /// Bytes of batches copied in one step: as many as were written since the last, within these
@@ -24,7 +25,8 @@ impl WalCleaner {
     pub(super) fn is_worth_copying(&self, wal: &Wal) -> bool {
         let (all, dead) = self.usage(wal);
         let least = (2 * self.config.roll_bytes).max(2 * CHECKPOINT_PAYOFF * self.last.1);
-        let is_forced = self.erasing.is_some() || self.shrinking.is_some();
+        let is_forced =
+            self.erasing.is_some() || self.shrinking.is_some() || self.reclaiming.is_running();
         !self.stuck
             && self.config.files.first() < wal.current_base()
             && (is_forced || dead > (all / 2).max(least))
@@ -32,22 +34,27 @@ impl WalCleaner {
 
     /// Copies live batches from the oldest file that has any to the end of the WAL. Returns whether
     /// it copied any.
-    pub(super) fn copy_oldest(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
+    pub(super) fn copy_oldest(&mut self, wal: &Wal, enqueue: Enqueue<'_>, room: Room) -> bool {
         let Some(lowest) = self.wal_state.lowest() else {
             return false;
         };
         let end = self.config.files.after(lowest).min(wal.current_base());
-        let mut left = std::mem::take(&mut self.appended).clamp(MOVE_BYTES.0, MOVE_BYTES.1);
+        let mut left = self.bytes_to_copy(room);
+        let mut space = room.for_cleaner;
         let states = self.wal_state.partitions.iter();
         let pinning = states.filter(|(_, it)| it.index.lowest().is_some_and(|lsn| lsn < end));
         let mut copied = false;
         for tp in pinning.map(|(tp, _)| *tp).collect::<Vec<_>>() {
             match self.copy_run(tp, end, &mut left) {
-                Ok((payload, bytes)) if self.relocate(tp, payload.clone(), enqueue) => {
-                    self.config.metrics.copied_bytes.add(bytes as u64);
-                    copied = true;
+                // A frame that meets a full disk would block every later one, deletions too.
+                Ok((payload, _)) if payload.frame_len() > space => break,
+                Ok((payload, bytes)) => {
+                    space -= payload.frame_len();
+                    if self.relocate(tp, payload, enqueue) {
+                        self.config.metrics.copied_bytes.add(bytes as u64);
+                        copied = true;
+                    }
                 }
-                Ok(_) => {}
                 Err(error) => {
                     tracing::error!(partition = %tp, %error, "a WAL file cannot be given up");
                     self.stuck = true;
@@ -58,6 +65,19 @@ impl WalCleaner {
             }
         }
         copied
+    }
+
+    /// The size of the next step.
+    fn bytes_to_copy(&mut self, room: Room) -> usize {
+        let (least, most) = MOVE_BYTES;
+        let appended = std::mem::take(&mut self.appended);
+        let wanted = match room.is_full() {
+            true => most,
+            false => appended.clamp(least, most),
+        };
+        // A step ends with the batch that exceeds its size.
+        let affordable = usize::try_from(room.for_cleaner / 2).unwrap_or(usize::MAX);
+        wanted.min(affordable).max(1)
     }
 
     /// A record that copies the partition's first run of batches below `end`, and their size. They

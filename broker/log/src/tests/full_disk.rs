@@ -68,7 +68,7 @@ fn some_room_is_left_for_others() {
     disk.set_capacity(Some(10_000));
     let settings = LogConfig {
         min_free_bytes: 4000,
-        ..config(4096)
+        ..config(2000)
     };
     let (store, _) = open(&disk, settings).unwrap();
     let (mut log, mut model) = (take(&store, tp(1, 0)), ModelLog::default());

@@ -8,6 +8,7 @@ mod damage;
 mod full_disk;
 mod readers;
 mod reassignment;
+mod reclaiming;
 mod records;
 mod seeded;
 pub(super) mod support;

@@ -126,6 +126,7 @@ pub fn open(disk: &MemoryStorage, config: LogConfig) -> Result<(LogStore, Fatal)
     let store = LogStore::open_manual(config, Arc::new(disk.clone()), on_fatal)?;
     store.enable_compaction();
     store.enable_kept_files();
+    store.enable_early_removal();
     Ok((store, fatal))
 }
 

@@ -10,14 +10,38 @@ use tracing::{error, info, warn};
 use super::Actor;
 use crate::sequences::Producers;
 
+/// What became of a fetch response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Applied,
+    /// All but its records was applied.
+    DiskFull,
+    Refused,
+}
+
 impl Actor {
-    /// Applies a leader's fetch response to the log. Returns whether that succeeded.
-    pub(super) fn follow(&mut self, answer: &FetchAnswer, records: &Bytes) -> bool {
+    /// Applies a leader's fetch response to the log, and adopts the leader's `log_start`. Returns
+    /// whether that succeeded.
+    pub(super) fn follow(
+        &mut self,
+        answer: &FetchAnswer,
+        records: &Bytes,
+        log_start: Offset,
+    ) -> bool {
+        let outcome = self.apply_response(answer, records);
+        if outcome != Outcome::Refused {
+            // On a full disk, deleting old records is what makes room for the new ones.
+            self.advance_log_start(log_start);
+        }
+        outcome == Outcome::Applied
+    }
+
+    fn apply_response(&mut self, answer: &FetchAnswer, records: &Bytes) -> Outcome {
         let step = self.core.follow(answer, &self.log);
         // A response to a repair fetch implies nothing about the records after the damage.
         let again = self.log.is_damaged();
         let done = match step {
-            FollowStep::Ignore => return true,
+            FollowStep::Ignore => return Outcome::Applied,
             FollowStep::Refuse => {
                 match answer.said {
                     LeaderSaid::Diverging(_) => error!(
@@ -28,17 +52,17 @@ impl Actor {
                     ),
                     _ => warn!(partition = %self.tp, ?answer, "the answer contradicts this log"),
                 }
-                return false;
+                return Outcome::Refused;
             }
             FollowStep::Keep => Ok(()),
             FollowStep::Append if again => match self.repair(records) {
                 Ok(true) => Ok(()),
-                Ok(false) => return false,
+                Ok(false) => return Outcome::Refused,
                 Err(error) => Err(error),
             },
             FollowStep::RestartAt(at) if again && at <= self.log.written_end() => {
                 if !self.skip_deleted_damage(at) {
-                    return false;
+                    return Outcome::Refused;
                 }
                 Ok(())
             }
@@ -54,17 +78,24 @@ impl Actor {
                 _ => self.restart_at(at, &[]),
             },
         };
-        if let Err(error) = done {
+        if let Err(error) = &done {
             warn!(partition = %self.tp, %error, "the leader's records are not taken over");
-            return false;
         }
+        let outcome = match done {
+            Ok(()) => Outcome::Applied,
+            // The logs agree as far as this one goes, as after a response without records.
+            Err(AppendError::DiskFull { .. }) if step == FollowStep::Append && !again => {
+                Outcome::DiskFull
+            }
+            Err(_) => return Outcome::Refused,
+        };
         let leader_hw = match answer.said {
             LeaderSaid::Records { leader_hw, .. } if !again => Some(leader_hw),
             _ => None,
         };
         let effects = self.core.followed(leader_hw, &self.log);
         self.apply_effects(effects);
-        true
+        outcome
     }
 
     /// Empties the log and starts it at `at`. Without the leader's `producers` as of there, this
