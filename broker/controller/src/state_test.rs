@@ -631,3 +631,6 @@ mod admin;
 
 #[path = "state_reassignment_test.rs"]
 mod reassignment;
+
+#[path = "state_lost_log_test.rs"]
+mod lost_log;

@@ -121,6 +121,48 @@ fn of_too_many_producers_the_one_that_wrote_longest_ago_is_forgotten() {
 }
 
 #[test]
+fn eviction_spares_the_newest_ids_and_a_new_producer_still_starts_at_zero() {
+    let mut states = ProducerStates::default();
+    let many = i64::try_from(PRODUCERS_REMEMBERED).unwrap();
+    // The highest id writes first.
+    for (offset, producer) in (0..).zip((0..=many).rev()) {
+        append(&mut states, &batch(producer, 0, 0, 1), offset);
+    }
+    let evicted = many - i64::try_from(NEWEST_PRODUCERS_KEPT).unwrap();
+    let refused = Verdict::OutOfOrderSequence { expected: 0 };
+    let restored = ProducerStates::restore(&states.store(Offset(many + 1))).unwrap();
+    for states in [states, restored] {
+        assert!(states.get(ProducerId(many)).is_some());
+        assert!(states.get(ProducerId(evicted)).is_none());
+        assert_eq!(states.validate(&batch(evicted, 0, 1, 1)), Verdict::Accept);
+        assert_eq!(states.validate(&batch(many + 1, 0, 1, 1)), refused);
+    }
+}
+
+#[test]
+fn an_old_producer_starts_at_zero_while_none_was_dropped() {
+    let mut states = ProducerStates::default();
+    for producer in 1..=2_000 {
+        append(&mut states, &batch(producer, 0, 0, 1), producer);
+    }
+    let overtaking = batch(0, 0, 1, 1);
+    let refused = Verdict::OutOfOrderSequence { expected: 0 };
+    assert_eq!(states.validate(&overtaking), refused);
+    states.note_compaction();
+    assert_eq!(states.validate(&overtaking), Verdict::Accept);
+}
+
+#[test]
+fn a_loss_of_state_does_not_concern_ids_that_are_allocated_later() {
+    // What an earlier release has stored once any producer had expired.
+    let mut states = ProducerStates::restore(&[1, 1]).unwrap();
+    states.limit_loss(ProducerId(50));
+    assert_eq!(states.validate(&batch(49, 0, 1, 1)), Verdict::Accept);
+    let refused = Verdict::OutOfOrderSequence { expected: 0 };
+    assert_eq!(states.validate(&batch(50, 0, 1, 1)), refused);
+}
+
+#[test]
 fn m28_forgets_a_batch_that_is_still_in_flight() {
     let verdicts = [BugSet::NONE, BugSet::NONE.with(SeededBug::DedupeWindow1)].map(|bugs| {
         let mut states = ProducerStates::default().with_bugs(bugs);

@@ -5,6 +5,7 @@ mod compaction;
 mod compatibility;
 mod deletion;
 mod groups;
+mod lost_disk;
 mod mutual_tls;
 mod order;
 mod reassignment;

@@ -203,6 +203,69 @@ fn m80_stores_the_retry_again() {
 }
 
 #[test]
+fn an_expired_producer_goes_on_after_its_compacted_partition_has_moved() {
+    let nodes = Nodes::start_with(3, |config| {
+        config.producer_id_expiration = Duration::from_millis(100);
+        config.cleaner.backoff = Duration::from_millis(20);
+    });
+    let mut client = nodes.client();
+    let settings = [
+        ("cleanup.policy", "compact"),
+        ("max.compaction.lag.ms", "1"),
+    ];
+    client.create_topic_with(TOPIC, 1, 1, &settings);
+    move_topic(&mut client, TOPIC, &[1]);
+    let record = keyed_batch(&[(Some("k"), Some("v"))], 1_000);
+    client.produce(TOPIC, 0, -1, idempotent(&record, 0));
+    let partition = describe_producers_request::TopicRequest::default()
+        .with_name(TopicName(TOPIC.into()))
+        .with_partition_indexes(vec![0]);
+    let describe = DescribeProducersRequest::default().with_topics(vec![partition]);
+    wait_until("the producer to expire", || {
+        let response = client.round_trip(1, 0, &describe);
+        response.topics[0].partitions[0].active_producers.is_empty()
+    });
+    client.produce(TOPIC, 0, -1, record.clone());
+    wait_until("its record to be replaced", || {
+        client.record_offsets(TOPIC, 0) == [1]
+    });
+    move_topic(&mut client, TOPIC, &[2]);
+    assert_eq!(client.produce(TOPIC, 0, -1, idempotent(&record, 1)), 2);
+    nodes.stop();
+}
+
+#[test]
+fn one_request_moves_many_partitions_and_its_last_entry_for_each_counts() {
+    const PARTITIONS: i32 = 150;
+    let nodes = Nodes::start(3);
+    let mut client = nodes.client();
+    client.create_topic(TOPIC, PARTITIONS, 1);
+    let entry = |partition, to| reassignment(TOPIC, partition, Some(&[to])).topics.remove(0);
+    let all = (0..PARTITIONS).map(|partition| entry(partition, 2));
+    let unknown = entry(PARTITIONS, 2);
+    let twice = vec![entry(0, 1), entry(0, 3)];
+    for topics in [all.chain([unknown]).collect(), twice] {
+        let request = reassignment(TOPIC, 0, None).with_topics(topics);
+        let response = client.round_trip(1, 0, &request);
+        assert_eq!(response.responses.len(), request.topics.len());
+        for result in response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+        {
+            let exists = result.partition_index < PARTITIONS;
+            assert_eq!(result.error_code == 0, exists, "{result:?}");
+        }
+    }
+    wait_until("the moves", || ongoing(&mut client).is_empty());
+    for partition in client.describe(1, TOPIC).partitions {
+        let target = if partition.partition_index == 0 { 3 } else { 2 };
+        assert_eq!(plain(&partition.replica_nodes), [target]);
+    }
+    nodes.stop();
+}
+
+#[test]
 fn an_open_transaction_moves_with_its_partition_and_both_coordinators() {
     let nodes = Nodes::start(3);
     let mut client = nodes.client();

@@ -95,6 +95,20 @@ impl Nodes {
         files
     }
 
+    /// Broker `id`'s access to the cluster's metadata.
+    pub fn metadata(&self, id: i32) -> broker::meta::handle::MetadataHandle {
+        self.running[&id].node.metadata()
+    }
+
+    /// Forces an election through the new leader, as `broker elect-unclean` does.
+    pub fn elect_unclean(&self, partition: broker::types::TopicPartition, id: i32) {
+        let Running { node, runtime } = &self.running[&id];
+        let leader = BrokerId(id);
+        let command = broker::meta::command::Command::ElectUnclean { partition, leader };
+        let elected = runtime.block_on(node.metadata().propose(command));
+        elected.expect("it has no leader");
+    }
+
     /// How often broker `id` has replaced damaged records.
     pub fn mended(&self, id: i32) -> u64 {
         self.running[&id].node.log_metrics().mended.get()

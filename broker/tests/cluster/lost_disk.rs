@@ -1,0 +1,105 @@
+//! All brokers are killed, and the last leader returns with an empty disk after the others.
+
+use std::time::Duration;
+
+use broker::chaos::seeded_bug::{BugSet, SeededBug};
+use broker::types::{BrokerId, Durability, TopicPartition};
+
+use crate::support::nodes::Nodes;
+use crate::support::records::{batch, numbered};
+use crate::support::wait::wait_until;
+
+const TOPIC: &str = "orders";
+const RECORDS: usize = 100;
+
+struct Outage {
+    nodes: Nodes,
+    partition: TopicPartition,
+    /// The broker with the new disk, and one that has kept its own.
+    emptied: i32,
+    survivor: i32,
+}
+
+fn outage(durability: Durability, min_isr: &str, bugs: BugSet) -> Outage {
+    let mut nodes = Nodes::start_with(3, move |config| {
+        config.durability = durability;
+        config.bugs = bugs;
+        // The dead leader stays in the ISR while the others register.
+        config.broker_session_timeout = Duration::from_secs(120);
+    });
+    let mut client = nodes.client();
+    client.create_topic_with(TOPIC, 1, 3, &[("min.insync.replicas", min_isr)]);
+    wait_until("a full ISR", || client.isr(TOPIC, 0) == [1, 2, 3]);
+    client.produce(TOPIC, 0, -1, batch(&numbered("a", RECORDS)));
+    let emptied = client.leader(TOPIC, 0).expect("a leader");
+    let image = || nodes.metadata(emptied).image();
+    wait_until("the newest format", || image().removes_wal_files_early());
+    let topic = image().topic_ids[TOPIC];
+    let partition = TopicPartition {
+        topic,
+        partition: 0,
+    };
+    let others = Vec::from_iter((1..=3).filter(|id| *id != emptied));
+    (1..=3).for_each(|id| nodes.kill(id));
+    others.iter().for_each(|id| nodes.restart(*id));
+    let survivor = others[0];
+    let is_back = |nodes: &Nodes, id: i32| {
+        let image = nodes.metadata(survivor).image();
+        let live_epoch = image.live_broker(BrokerId(id)).map(|broker| broker.epoch);
+        live_epoch.is_some() && live_epoch == nodes.metadata(id).broker_epoch()
+    };
+    wait_until("their return", || {
+        others.iter().all(|id| is_back(&nodes, *id))
+    });
+    nodes.replace_disk(emptied);
+    nodes.restart(emptied);
+    wait_until("its return", || is_back(&nodes, emptied));
+    Outage {
+        nodes,
+        partition,
+        emptied,
+        survivor,
+    }
+}
+
+impl Outage {
+    fn leader(&self) -> Option<BrokerId> {
+        let image = self.nodes.metadata(self.survivor).image();
+        image.partition(self.partition).expect("it exists").leader
+    }
+
+    fn assert_nothing_is_lost(self) {
+        let mut client = self.nodes.client();
+        wait_until("a full ISR", || client.isr(TOPIC, 0) == [1, 2, 3]);
+        wait_until("every record", || {
+            client.read_all(TOPIC, 0).len() == RECORDS
+        });
+        self.nodes.stop();
+    }
+}
+
+#[test]
+fn with_a_minimum_of_one_the_partition_waits_for_an_operator() {
+    for durability in [Durability::Replicated, Durability::Fsync] {
+        let outage = outage(durability, "1", BugSet::NONE);
+        assert_eq!(outage.leader(), None);
+        outage
+            .nodes
+            .elect_unclean(outage.partition, outage.survivor);
+        outage.assert_nothing_is_lost();
+    }
+}
+
+#[test]
+fn with_a_higher_minimum_the_other_replicas_recover() {
+    for min_isr in ["2", "3"] {
+        outage(Durability::Replicated, min_isr, BugSet::NONE).assert_nothing_is_lost();
+    }
+}
+
+#[test]
+fn m81_elects_the_empty_log() {
+    let bugs = BugSet::NONE.with(SeededBug::NewLogElected);
+    let outage = outage(Durability::Replicated, "1", bugs);
+    assert_eq!(outage.leader(), Some(BrokerId(outage.emptied)));
+}
