@@ -11,6 +11,8 @@ mod ci;
 mod clients;
 #[path = "simulation/compaction.rs"]
 mod compaction;
+#[path = "simulation/disks.rs"]
+mod disks;
 #[path = "simulation/faults.rs"]
 mod faults;
 #[path = "simulation/flags.rs"]

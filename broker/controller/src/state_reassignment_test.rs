@@ -185,7 +185,7 @@ fn a_replica_that_returns_has_another_assignment_epoch() {
     let returned = Some(world.partition().partition_epoch);
     assert_eq!(epoch(&world), returned);
     let snapshot = world.state.encode();
-    assert_eq!(snapshot[0], 7);
+    assert_eq!(snapshot[0], METADATA_VERSION);
     assert_eq!(MetadataState::decode(&snapshot).unwrap(), world.state);
     world.alter(&[1, 2]).unwrap();
     assert_eq!(epoch(&world), returned);

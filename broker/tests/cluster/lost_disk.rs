@@ -1,6 +1,4 @@
-//! All brokers are killed, and the last leader returns with an empty disk after the others.
-
-use std::time::Duration;
+//! Both replicas of a partition are killed, and the last leader returns with an empty disk.
 
 use broker::chaos::seeded_bug::{BugSet, SeededBug};
 use broker::types::{BrokerId, Durability, TopicPartition};
@@ -24,12 +22,10 @@ fn outage(durability: Durability, min_isr: &str, bugs: BugSet) -> Outage {
     let mut nodes = Nodes::start_with(3, move |config| {
         config.durability = durability;
         config.bugs = bugs;
-        // The dead leader stays in the ISR while the others register.
-        config.broker_session_timeout = Duration::from_secs(120);
     });
     let mut client = nodes.client();
-    client.create_topic_with(TOPIC, 1, 3, &[("min.insync.replicas", min_isr)]);
-    wait_until("a full ISR", || client.isr(TOPIC, 0) == [1, 2, 3]);
+    client.create_topic_with(TOPIC, 1, 2, &[("min.insync.replicas", min_isr)]);
+    wait_until("a full ISR", || client.isr(TOPIC, 0).len() == 2);
     client.produce(TOPIC, 0, -1, batch(&numbered("a", RECORDS)));
     let emptied = client.leader(TOPIC, 0).expect("a leader");
     let image = || nodes.metadata(emptied).image();
@@ -39,21 +35,23 @@ fn outage(durability: Durability, min_isr: &str, bugs: BugSet) -> Outage {
         topic,
         partition: 0,
     };
-    let others = Vec::from_iter((1..=3).filter(|id| *id != emptied));
-    (1..=3).for_each(|id| nodes.kill(id));
-    others.iter().for_each(|id| nodes.restart(*id));
-    let survivor = others[0];
+    let mut isr = client.isr(TOPIC, 0).into_iter();
+    let survivor = isr.find(|id| *id != emptied).expect("a follower");
+    nodes.kill(survivor);
+    wait_until("the leader to be alone", || {
+        client.isr(TOPIC, 0) == [emptied]
+    });
+    nodes.kill(emptied);
+    nodes.restart(survivor);
     let is_back = |nodes: &Nodes, id: i32| {
         let image = nodes.metadata(survivor).image();
         let live_epoch = image.live_broker(BrokerId(id)).map(|broker| broker.epoch);
         live_epoch.is_some() && live_epoch == nodes.metadata(id).broker_epoch()
     };
-    wait_until("their return", || {
-        others.iter().all(|id| is_back(&nodes, *id))
-    });
+    wait_until("the follower", || is_back(&nodes, survivor));
     nodes.replace_disk(emptied);
     nodes.restart(emptied);
-    wait_until("its return", || is_back(&nodes, emptied));
+    wait_until("the new disk", || is_back(&nodes, emptied));
     Outage {
         nodes,
         partition,
@@ -70,7 +68,7 @@ impl Outage {
 
     fn assert_nothing_is_lost(self) {
         let mut client = self.nodes.client();
-        wait_until("a full ISR", || client.isr(TOPIC, 0) == [1, 2, 3]);
+        wait_until("a full ISR", || client.isr(TOPIC, 0).len() == 2);
         wait_until("every record", || {
             client.read_all(TOPIC, 0).len() == RECORDS
         });
@@ -91,9 +89,9 @@ fn with_a_minimum_of_one_the_partition_waits_for_an_operator() {
 }
 
 #[test]
-fn with_a_higher_minimum_the_other_replicas_recover() {
-    for min_isr in ["2", "3"] {
-        outage(Durability::Replicated, min_isr, BugSet::NONE).assert_nothing_is_lost();
+fn with_a_higher_minimum_the_other_replica_recovers() {
+    for durability in [Durability::Replicated, Durability::Fsync] {
+        outage(durability, "2", BugSet::NONE).assert_nothing_is_lost();
     }
 }
 

@@ -223,6 +223,18 @@ fn two_new_disks_inside_one_fault_are_refused() {
 }
 
 #[test]
+fn a_chain_may_have_one_new_disk() {
+    let fault = |kind: &str| {
+        let target = "target = { role = 'controller' }";
+        format!("[[chain.fault]]\nfor-ms = 5\nkind = '{kind}'\n{target}\n")
+    };
+    let chain = "[[chain]]\nat-ms = 10\n".to_owned() + &fault("new-disk") + &fault("kill");
+    let two_chains = chain.clone() + &chain;
+    assert_eq!(parse(&two_chains).expect("read").check(&LIMITS), Ok(()));
+    assert_error(message(&(chain + &fault("new-disk"))), 6, "every copy");
+}
+
+#[test]
 fn an_http_fault_with_a_wrong_field_is_refused_at_its_line() {
     let fault = "[[fault]]\nat-ms = 0\nfor-ms = 1\nkind = 'http-error'\npercent = 5\n";
     for (fields, text) in [
