@@ -3,11 +3,12 @@
 //!
 //! An effect that cannot be verified is an error: the fault is healed and the run ends as an
 //! infrastructure failure. A fault whose target role is vacant is reported as `skipped`.
+//!
+//! After a stop request, an interrupt or an error, no fault begins a step that cannot be undone.
 
 mod chained;
 #[cfg(test)]
 mod foreign_test;
-mod halt;
 mod hold;
 mod manual;
 mod observed;
@@ -30,12 +31,12 @@ use crate::cluster::{Cluster, ClusterError};
 use crate::effect::process::restart_exited;
 use crate::effect::{Context, Effect, Failure, Measured, NOTHING};
 use crate::fault::{Fault, Resolved};
+use crate::halt::{Halt, InterruptCheck};
 use crate::journal::{Journal, Lease, unix_ms};
 use crate::kind::FaultKind;
 use crate::node::NodeId;
 use crate::roles::{Roles, Vacant};
 use crate::schedule::Schedule;
-use halt::Halt;
 pub use manual::ManualFaults;
 use order::{Order, Progress};
 
@@ -201,6 +202,7 @@ pub struct Executor {
     pub observer: Arc<dyn Observer>,
     /// Records active faults on disk.
     pub journal: Arc<Journal>,
+    is_interrupted: InterruptCheck,
 }
 
 impl Executor {
@@ -217,7 +219,20 @@ impl Executor {
             clients: None,
             observer,
             journal,
+            is_interrupted: Arc::new(|| false),
         }
+    }
+
+    /// Makes faults call `is_interrupted` just before each step that cannot be undone, and leave
+    /// the step out if it returns true. A stop request does the same, but has to be passed on by a
+    /// task, and [`ManualFaults`] have none.
+    #[must_use]
+    pub fn with_interrupt_check(
+        mut self,
+        is_interrupted: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.is_interrupted = Arc::new(is_interrupted);
+        self
     }
 
     /// Executes a schedule whose main phase began at `start`. When `stop` becomes true, active
@@ -265,6 +280,7 @@ impl Executor {
             let halt = Halt {
                 asked: stop.clone(),
                 failed: halted.clone(),
+                is_interrupted: self.is_interrupted.clone(),
             };
             FaultTask {
                 order: Order::of(fault, &schedule.faults, chains),
@@ -319,6 +335,7 @@ impl Executor {
                 roles,
                 clients: self.clients.clone(),
                 foreign,
+                halt: halt.clone(),
             },
             fault: fault.clone(),
             tag: format!("f{}", fault.id),
@@ -351,7 +368,7 @@ type Outcome = (Option<ExecutedFault>, Option<NemesisError>);
 
 impl FaultTask {
     async fn run(mut self, halt: &watch::Sender<bool>) -> Outcome {
-        let outcome = self.steps().await;
+        let outcome = self.steps(halt).await;
         if outcome.1.is_some() {
             // Before the marks, which let the next fault begin.
             let _ = halt.send(true);
@@ -362,15 +379,16 @@ impl FaultTask {
         outcome
     }
 
-    async fn steps(&mut self) -> Outcome {
+    async fn steps(&mut self, failed: &watch::Sender<bool>) -> Outcome {
         if !self.due().await {
             return (None, None);
         }
         let context = self.context.clone();
-        let Some(resolved) = self.resolve(&context).await else {
-            if self.halt.now() {
-                return (None, None);
-            }
+        let resolved = self.resolve(&context).await;
+        if self.halt.now() {
+            return (None, None);
+        }
+        let Some(resolved) = resolved else {
             let why = format!(
                 "no {} within {} s",
                 self.fault.describe(),
@@ -379,7 +397,7 @@ impl FaultTask {
             self.report_skipped(&why);
             return (Some(self.executed(Vec::new(), Some(why))), None);
         };
-        let (skipped, error) = match self.execute(&context, &resolved).await {
+        let (skipped, error) = match self.execute(&context, &resolved, failed).await {
             Ok(skipped) => (skipped, None),
             Err(error) => (None, Some(error)),
         };
@@ -431,6 +449,7 @@ impl FaultTask {
         &mut self,
         context: &Context,
         resolved: &Resolved,
+        failed: &watch::Sender<bool>,
     ) -> Result<Option<String>, NemesisError> {
         let Resolved {
             targets,
@@ -452,9 +471,20 @@ impl FaultTask {
             self.mark(Progress::Active);
             self.hold(until).await;
         }
-        if let Err(Failure::NoTarget(why)) = &applied {
-            let about = Map::from_iter([("why".to_owned(), json!(context.with_names(why)))]);
-            self.report(StepKind::Skipped, targets, &about, None);
+        match &applied {
+            Ok(_) => {}
+            Err(Failure::NoTarget(why)) => {
+                let about = Map::from_iter([("why".to_owned(), json!(context.with_names(why)))]);
+                self.report(StepKind::Skipped, targets, &about, None);
+            }
+            // Healing may take long, and other faults must do nothing irreversible meanwhile. They
+            // are woken only afterwards, so that they are not healed at the same time.
+            Err(_) => {
+                failed.send_if_modified(|has_failed| {
+                    *has_failed = true;
+                    false
+                });
+            }
         }
         effect.heal(context).await.map_err(|f| self.not_healed(f))?;
         self.report(StepKind::Healed, targets, about, None);
@@ -477,7 +507,9 @@ impl FaultTask {
         {
             self.measured.insert(UNAVAILABLE.to_owned(), json!(node));
         }
-        let gone = gone.map_err(|failure| self.not_healed(failure))?;
+        let mut gone = gone.map_err(|failure| self.not_healed(failure))?;
+        let concluded = resolved.effect.conclude(context, &mut gone).await;
+        concluded.map_err(|failure| self.not_healed(failure))?;
         let (targets, about) = (&resolved.targets, &resolved.about);
         self.report(StepKind::Verified, targets, about, Some(&gone));
         let released = self.executor.journal.release(self.fault.id);

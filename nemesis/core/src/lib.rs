@@ -33,6 +33,7 @@ mod effect;
 pub mod executor;
 pub mod fault;
 mod faults;
+mod halt;
 pub mod http;
 pub mod journal;
 pub mod kind;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::agent::{AgentCommand, AgentReply, AgentRequest, Probe, ProbeResult};
 use crate::clients::ClientControl;
 use crate::cluster::{Cluster, ClusterError, NodeState};
+use crate::halt::Halt;
 use crate::node::{Listener, NodeId};
 use crate::roles::Roles;
 
@@ -24,7 +25,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 /// The `requires` value of a fault that has no requirement.
 pub(crate) const NOTHING: &str = "nothing";
-const HEALING_BACKOFF: Duration = Duration::from_millis(100);
+pub(crate) const HEALING_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The result of a measurement, as recorded in the history.
 pub(crate) type Measured = Result<Value, Failure>;
@@ -88,6 +89,11 @@ pub(crate) trait Effect: Send + Sync {
 
     /// Verifies by one measurement that the fault is gone. The executor retries it.
     async fn verify_healed(&self, context: &Context) -> Measured;
+
+    /// Takes a last step after healing was verified, and may add to that measurement.
+    async fn conclude(&self, _: &Context, _verified: &mut Value) -> Result<(), Failure> {
+        Ok(())
+    }
 }
 
 /// A fault that makes no sense for its target, and is skipped for this reason.
@@ -124,9 +130,19 @@ pub(crate) struct Context {
     pub clients: Option<Arc<dyn ClientControl>>,
     /// The brokers are not the reference broker, so nothing is assumed about when they exit.
     pub foreign: bool,
+    pub halt: Halt,
 }
 
 impl Context {
+    /// Skips the rest of a fault if the run is ending. Call it before a step that cannot be undone,
+    /// with nothing to await in between. The executor does so before [`Effect::apply`].
+    pub fn skip_if_halted(&self) -> Result<(), Failure> {
+        if self.halt.now() {
+            return Err(Failure::NoTarget("the run is ending".to_owned()));
+        }
+        Ok(())
+    }
+
     /// Removes whatever a node's agent installed for one fault.
     pub async fn remove_rules(&self, node: NodeId, tag: &str) -> Result<(), Failure> {
         let tag = Some(tag.to_owned());

@@ -15,8 +15,8 @@ use crate::roles::ReplicaSet;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a broker must stay in every ISR. Just after its restart, the metadata may still list it
 /// on the strength of its previous process.
-const SETTLE: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const SETTLE: Duration = Duration::from_secs(2);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn state(context: &Context, node: NodeId) -> Result<NodeState, Failure> {
     with_timeout(node, "state", context.cluster.state(node)).await

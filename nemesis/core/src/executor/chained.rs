@@ -161,6 +161,9 @@ impl Running<'_> {
         if let Some(why) = self.obstacle(&task.fault.action, &resolved.changed).await {
             return task.skip(why);
         }
+        if task.halt.now() {
+            return Applied::Never;
+        }
         let name = context.roles.partition_name(self.chain.partition);
         let state = self.observed.borrow().state.clone();
         let chain = json!({

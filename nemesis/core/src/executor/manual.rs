@@ -4,10 +4,10 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::halt::Halt;
 use super::{ExecutedFault, Executor, FaultTask, NemesisError, RESOLVE_TIMEOUT, StepKind};
 use crate::effect::NOTHING;
 use crate::fault::{Action, Fault, Resolved};
+use crate::halt::Halt;
 use crate::node::NodeId;
 
 /// Nobody knows how long such a fault lasts. This is the length of its lease.
@@ -22,6 +22,8 @@ pub struct ManualFaults {
     active: Vec<(FaultTask, Resolved, Option<String>)>,
     healed: Vec<ExecutedFault>,
     last_id: u32,
+    /// True while the others are healed after one could not be.
+    failed: watch::Sender<bool>,
 }
 
 impl ManualFaults {
@@ -35,6 +37,7 @@ impl ManualFaults {
             active: Vec::new(),
             healed: Vec::new(),
             last_id: 0,
+            failed: watch::Sender::new(false),
         }
     }
 
@@ -52,14 +55,19 @@ impl ManualFaults {
             topic,
             ..Fault::new(id, at_ms, LONGEST_MS, action)
         };
-        let never = watch::channel(false).1;
+        let (_, never) = watch::channel(false);
         let halt = Halt {
-            asked: never.clone(),
-            failed: never,
+            asked: never,
+            failed: self.failed.subscribe(),
+            is_interrupted: self.executor.is_interrupted.clone(),
         };
         let mut task = self.executor.task(&fault, (self.start, halt), self.foreign);
         let context = task.context.clone();
-        let Some(mut resolved) = task.resolve(&context).await else {
+        let resolved = task.resolve(&context).await;
+        if task.halt.now() {
+            return Err("the run was interrupted, and injects no more faults".to_owned());
+        }
+        let Some(mut resolved) = resolved else {
             let (what, seconds) = (fault.describe(), RESOLVE_TIMEOUT.as_secs());
             return Err(format!(
                 "no broker had this role within {seconds} s ({what}); check that it exists"
@@ -115,10 +123,12 @@ impl ManualFaults {
         let mut ids = Vec::new();
         for (mut task, resolved, why) in active {
             let context = task.context.clone();
+            self.failed.send_replace(error.is_some());
             error = error.or(task.finish(&context, &resolved).await.err());
             ids.push(task.fault.id);
             self.healed.push(task.executed(resolved.targets, why));
         }
+        self.failed.send_replace(false);
         ids.sort_unstable();
         error.map_or(Ok(ids), Err)
     }

@@ -413,6 +413,7 @@ struct TruncationEffect {
 impl Effect for TruncationEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         with_timeout(self.node, "kill", context.cluster.kill(self.node)).await?;
+        context.skip_if_halted()?;
         command(context, self.node, DiskOrder::CutTail).await
     }
 

@@ -88,16 +88,20 @@ impl NewDiskEffect {
         ))
     }
 
-    /// Waits until the disk can be replaced safely.
+    /// Waits until the disk can be replaced safely, unless the run ends first.
     async fn until_safe(&self, context: &Context) -> Result<(), Failure> {
         let deadline = Instant::now() + context.cluster.healing_limit();
-        while let Some(why) = self.danger(context).await {
+        loop {
+            let danger = self.danger(context).await;
+            context.skip_if_halted()?;
+            let Some(why) = danger else {
+                return Ok(());
+            };
             if Instant::now() >= deadline {
                 return Err(Failure::NoTarget(why));
             }
             sleep(POLL_INTERVAL).await;
         }
-        Ok(())
     }
 }
 

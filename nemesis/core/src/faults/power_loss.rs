@@ -3,6 +3,8 @@
 //! The fault is active when the process is gone and its machine is unreachable. It is healed when
 //! the restarted broker responds. The history records how much each disk lost.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use async_trait::async_trait;
 use rand::Rng;
 use serde_json::json;
@@ -80,8 +82,8 @@ impl Behavior for PowerLoss {
     }
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
-        let (nodes, torn) = (vec![resolution.node()], self.torn);
-        Some(Box::new(PowerLossEffect { nodes, torn }))
+        let nodes = vec![resolution.node()];
+        Some(Box::new(PowerLossEffect::new(nodes, self.torn)))
     }
 }
 
@@ -108,28 +110,52 @@ impl Behavior for Blackout {
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         let nth = |node: &NodeId| resolution.context.nth(*node);
         resolution.targets = self.nodes.iter().map(nth).collect();
-        let (nodes, torn) = (resolution.targets.clone(), self.torn);
-        Some(Box::new(PowerLossEffect { nodes, torn }))
+        let nodes = resolution.targets.clone();
+        Some(Box::new(PowerLossEffect::new(nodes, self.torn)))
     }
 }
 
 struct PowerLossEffect {
     nodes: Vec<NodeId>,
     torn: bool,
+    /// How many of the nodes have lost power. The others are spared if the run ends meanwhile.
+    powered_off: AtomicUsize,
+}
+
+impl PowerLossEffect {
+    fn new(nodes: Vec<NodeId>, torn: bool) -> Self {
+        Self {
+            nodes,
+            torn,
+            powered_off: AtomicUsize::new(0),
+        }
+    }
+
+    fn powered_off(&self) -> &[NodeId] {
+        &self.nodes[..self.powered_off.load(Ordering::Relaxed)]
+    }
 }
 
 #[async_trait]
 impl Effect for PowerLossEffect {
+    fn has_spared(&self, node: NodeId) -> bool {
+        !self.powered_off().contains(&node)
+    }
+
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let command = DiskOrder::LosePower { torn: self.torn };
-        for node in &self.nodes {
+        for (index, node) in self.nodes.iter().enumerate() {
             with_timeout(*node, "power loss", context.cluster.disk(*node, command)).await?;
+            self.powered_off.store(index + 1, Ordering::Relaxed);
+            if context.halt.now() {
+                break;
+            }
         }
         Ok(())
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        for node in &self.nodes {
+        for node in self.powered_off() {
             verify_stopped(context, *node).await?;
             if context.is_service(*node) {
                 continue;
@@ -142,7 +168,7 @@ impl Effect for PowerLossEffect {
             }
         }
         let mut details = json!({"process": "gone", "torn": self.torn});
-        for node in &self.nodes {
+        for node in self.powered_off() {
             if let Some(report) = report(context, *node).await? {
                 details[context.with_names(&node.to_string())] = json!({
                     "lost-writes": report.lost_writes,

@@ -6,6 +6,9 @@
 //!
 //! A request may be lost or refused while other faults are active, so healing repeats its request
 //! until it is acknowledged. An assignment need not last, since a balancer may change it again.
+//!
+//! Once the run is ending, healing only takes back what the fault has asked for. It removes no
+//! replica that the partition had before, and elects no leader.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -168,11 +171,26 @@ fn admin(context: &Context) -> &dyn Admin {
 }
 
 impl ReassignEffect {
+    /// The replicas that healing asks for. `None` cancels the move.
+    fn last_assignment(&self, context: &Context) -> Option<&[NodeId]> {
+        let after = self.asked.after.as_deref()?;
+        Some(if context.halt.now() {
+            &self.before
+        } else {
+            after
+        })
+    }
+
     /// Sends the request that ends the fault, unless the cluster has responded to it.
-    async fn end(&self, admin: &dyn Admin) -> bool {
+    async fn end(&self, context: &Context) -> bool {
+        // The request would only repeat the first one, and begin the move if that one was lost.
+        let is_repetition = self.asked.after.as_ref() == Some(&self.asked.during);
+        if is_repetition && context.halt.now() {
+            return true;
+        }
         if !self.has_ended.load(Ordering::Relaxed) {
-            let after = self.asked.after.as_deref();
-            let result = admin.reassign(self.partition, after).await;
+            let replicas = self.last_assignment(context);
+            let result = admin(context).reassign(self.partition, replicas).await;
             let is_open = matches!(result, Err(AdminError::Indeterminate(_)));
             self.has_ended.store(!is_open, Ordering::Relaxed);
         }
@@ -196,18 +214,20 @@ impl ReassignEffect {
         let limit = limit.max(admin.recovery_limit());
         let (mut last, mut changed_at, mut listed_at) = (None, Instant::now(), Instant::now());
         while changed_at.elapsed() < limit {
-            let is_over =
-                self.end(admin).await && admin.is_reassigning(self.partition).await == Some(false);
+            let is_over = self.end(context).await
+                && admin.is_reassigning(self.partition).await == Some(false);
             if !is_over {
                 listed_at = Instant::now();
             }
             if let Some(state) = admin.state(self.partition).await {
-                let is_final =
-                    self.is_final(&state.replicas) || listed_at.elapsed() > VISIBLE_WITHIN;
+                let is_taken_back = context.halt.now() && state.replicas == self.before;
+                let is_final = self.is_final(&state.replicas)
+                    || is_taken_back
+                    || listed_at.elapsed() > VISIBLE_WITHIN;
                 if is_over && is_final && state.replicas.len() != self.before.len() {
                     // A late or overlapping request has had the last word, or ours was refused
                     // while a broker was down.
-                    let whole = self.asked.after.as_ref().unwrap_or(&self.before);
+                    let whole = self.last_assignment(context).unwrap_or(&self.before);
                     let _ = admin.reassign(self.partition, Some(whole)).await;
                     listed_at = Instant::now();
                 } else if is_over && is_final && state.isr.len() >= state.replicas.len() {
@@ -223,11 +243,15 @@ impl ReassignEffect {
         None
     }
 
-    async fn elect(&self, admin: &dyn Admin, node: NodeId) -> bool {
+    async fn elect(&self, context: &Context, node: NodeId) -> bool {
+        let admin = admin(context);
         let began = Instant::now();
         while began.elapsed() < VISIBLE_WITHIN {
             let state = admin.state(self.partition).await;
-            if state.is_some_and(|it| it.leader == Some(node)) {
+            if context.halt.now() {
+                break;
+            }
+            if state.is_some_and(|state| state.leader == Some(node)) {
                 return true;
             }
             if let Err(AdminError::Refused(_)) = admin.elect_preferred(self.partition).await {
@@ -261,6 +285,7 @@ impl Effect for ReassignEffect {
                 }
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
+            context.skip_if_halted()?;
         }
     }
 
@@ -276,7 +301,7 @@ impl Effect for ReassignEffect {
             if let Some(state) = admin.state(self.partition).await.filter(shows_it) {
                 // Outside a chain nothing holds the move open, and a small log is soon copied.
                 if self.asked.after.is_none() {
-                    self.end(admin).await;
+                    self.end(context).await;
                 }
                 return Ok(json!({"replicas": state.replicas, "isr": state.isr}));
             }
@@ -288,7 +313,7 @@ impl Effect for ReassignEffect {
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
         if self.may_have_begun.load(Ordering::Relaxed) {
-            self.end(admin(context)).await;
+            self.end(context).await;
         }
         Ok(())
     }
@@ -310,7 +335,7 @@ impl Effect for ReassignEffect {
         let first = state.replicas.first().copied();
         let mut measured = json!({"finished": true, "replicas": state.replicas});
         if let Some(node) = first
-            && self.elect(admin, node).await
+            && self.elect(context, node).await
         {
             measured["elected"] = json!(node);
             measured["records-read"] = json!(admin.read(self.partition).await);

@@ -1,7 +1,8 @@
 //! Restarts of brokers: a graceful shutdown, a rolling restart, and killing each new leader in
 //! turn.
 //!
-//! Each fault is healed when every broker that it took down responds again.
+//! Each fault is healed when every broker that it took down responds again. Once the run is ending,
+//! no further broker is taken down.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -199,13 +200,16 @@ impl Effect for RollingEffect {
             let round = json!({"node": node, "exit-code": code, "ms": took});
             let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
             rounds.push(round);
+            if context.halt.now() {
+                break;
+            }
         }
         Ok(())
     }
 
-    async fn verify_active(&self, _: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
-        if rounds.len() >= self.order.len() {
+        if rounds.len() >= self.order.len() || context.halt.now() {
             Ok(json!({"restarted": *rounds}))
         } else {
             Err(Failure::Measured(format!("only {rounds:?} restarted")))
@@ -314,6 +318,9 @@ impl Effect for ChaseEffect {
                 // Restart it before its successor is killed, so that two brokers are never down for
                 // long.
                 start(context, node).await?;
+                if context.halt.now() {
+                    break;
+                }
                 node = next;
             }
         }
@@ -324,7 +331,9 @@ impl Effect for ChaseEffect {
         let hit = self.hit();
         let last = hit.last().copied().unwrap_or(self.first);
         let state = state(context, last).await?;
-        if matches!(state, NodeState::Stopped { .. }) && hit.len() as u32 >= self.times {
+        let is_complete =
+            matches!(state, NodeState::Stopped { .. }) && hit.len() as u32 >= self.times;
+        if is_complete || context.halt.now() {
             return Ok(json!({"killed": hit}));
         }
         let why = format!(

@@ -1,18 +1,25 @@
-//! Ends the waits of a fault early.
+//! Tells a fault to end early: its waits end, and it begins nothing that cannot be undone.
+
+use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-/// The two reasons to end early: a stop request, and the failure of another fault.
+/// Returns whether the user has interrupted the run.
+pub(crate) type InterruptCheck = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// The reasons to end early: a stop request, the failure of a fault, and an interrupt.
 #[derive(Clone)]
-pub(super) struct Halt {
+pub(crate) struct Halt {
     pub asked: watch::Receiver<bool>,
     pub failed: watch::Receiver<bool>,
+    /// It ends no wait. The stop request that follows an interrupt does.
+    pub is_interrupted: InterruptCheck,
 }
 
 impl Halt {
     pub fn now(&self) -> bool {
-        *self.asked.borrow() || *self.failed.borrow()
+        *self.asked.borrow() || *self.failed.borrow() || (self.is_interrupted)()
     }
 
     /// Returns false if the sleep was interrupted.
