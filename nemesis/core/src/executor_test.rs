@@ -1,6 +1,8 @@
 //! Tests the executor against a fake cluster. Its probes reflect its rules, processes and delays,
 //! and it can be configured to misbehave.
 
+#[path = "executor/interrupt_test.rs"]
+mod interrupt;
 #[path = "executor/reassign_test.rs"]
 mod reassign;
 

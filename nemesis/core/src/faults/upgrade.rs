@@ -3,11 +3,16 @@
 //!
 //! The fault is active when the process is gone and its release has been replaced. It is healed
 //! when the broker responds and is back in every ISR, or has had ample time for that.
+//!
+//! Finishing the upgrade cannot be undone. The last step does it only if the run is not ending, and
+//! every broker has rejoined the cluster. A release may also convert the data when it first starts,
+//! so a broker does not get the second release once the run is ending.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use super::definition::{Behavior, Definition, InHunts, Runtimes};
 use super::restart::StopEffect;
@@ -15,9 +20,10 @@ use super::{Action, Upgrade};
 use crate::admin::ClusterChange;
 use crate::capability::Capability;
 use crate::cluster::ProcessCommand;
-use crate::effect::process::until_in_sync;
+use crate::effect::process::{POLL_INTERVAL, SETTLE, until_in_sync, verify_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured};
+use crate::effect::{Context, Effect, Failure, HEALING_BACKOFF, Measured};
+use crate::executor::ExecutedFault;
 use crate::node::NodeId;
 use crate::shape::Target;
 
@@ -67,50 +73,185 @@ impl Behavior for Upgrade {
         Some(Box::new(UpgradeEffect {
             node,
             stop: StopEffect::new(node),
-            change: match self.back {
-                true => ClusterChange::Downgrade(node),
-                false => ClusterChange::Upgrade(node),
-            },
-            must_finish: AtomicBool::new(self.finish),
+            back: self.back,
+            finish: self.finish,
+            stage: Mutex::new(Stage::Unchanged),
         }))
     }
+}
+
+/// The fields that a step adds to the measurement of its healing.
+const FINISHED: &str = "finished";
+const NOT_FINISHED_BECAUSE: &str = "not-finished-because";
+const RELEASE_UNCHANGED: &str = "release-unchanged";
+
+impl ExecutedFault {
+    /// Returns the reason why the last step of an upgrade did not try to finish it, if it did not.
+    #[must_use]
+    pub fn why_upgrade_is_unfinished(&self) -> Option<&str> {
+        self.measured["verified"][NOT_FINISHED_BECAUSE].as_str()
+    }
+
+    /// Whether a step of an upgrade has left its broker with the release that it had before.
+    #[must_use]
+    pub fn has_left_release_unchanged(&self) -> bool {
+        self.measured["verified"][RELEASE_UNCHANGED] == true
+    }
+}
+
+/// How far a step has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The broker has the release that it had before.
+    Unchanged,
+    /// The command that replaces the release has not succeeded, or its effect was not verified.
+    Unverified,
+    /// The broker is down, and its release has been replaced.
+    Replaced,
+    /// The broker has been started with that release.
+    Started,
 }
 
 struct UpgradeEffect {
     node: NodeId,
     stop: StopEffect,
-    change: ClusterChange,
-    must_finish: AtomicBool,
+    back: bool,
+    finish: bool,
+    stage: Mutex<Stage>,
+}
+
+impl UpgradeEffect {
+    fn stage(&self) -> MutexGuard<'_, Stage> {
+        self.stage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until the upgrade may be finished. The error is the reason why it may not.
+    async fn until_finishable(&self, context: &Context) -> Result<(), String> {
+        let has_succeeded = *self.stage() == Stage::Started;
+        let deadline = Instant::now() + 2 * context.cluster.healing_limit();
+        let mut whole_since = None;
+        loop {
+            let missing = missing_broker(context).await;
+            if context.halt.now() {
+                return Err("the run was ending".to_owned());
+            }
+            if !has_succeeded {
+                return Err("its last step failed".to_owned());
+            }
+            match missing {
+                Some(why) if Instant::now() >= deadline => return Err(why),
+                Some(_) => whole_since = None,
+                None => {
+                    let since = whole_since.get_or_insert_with(Instant::now);
+                    if since.elapsed() >= SETTLE {
+                        return Ok(());
+                    }
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Finishes the upgrade. A cluster may refuse that until it has noticed every new release, so
+    /// the command is repeated. Each attempt has the conditions of the first.
+    async fn finish(&self, context: &Context) -> Result<(), Failure> {
+        let deadline = Instant::now() + context.cluster.healing_limit();
+        loop {
+            let Err(error) = context.cluster.change(ClusterChange::FinishUpgrade).await else {
+                return Ok(());
+            };
+            if Instant::now() >= deadline {
+                return Err(error.into());
+            }
+            sleep(HEALING_BACKOFF).await;
+            if self.until_finishable(context).await.is_err() {
+                return Err(error.into());
+            }
+        }
+    }
+}
+
+/// Describes a broker that has not rejoined the cluster, if there is one.
+async fn missing_broker(context: &Context) -> Option<String> {
+    let nodes = context.cluster.nodes();
+    for &node in &nodes {
+        if verify_responsive(context, node).await.is_err() {
+            return Some(format!("{node:#} does not respond"));
+        }
+    }
+    let Some(sets) = context.roles.replica_sets().await else {
+        return Some("the cluster does not report its in-sync replicas".to_owned());
+    };
+    for set in &sets {
+        let mut replicas = set.replicas.iter();
+        if let Some(node) = replicas.find(|node| !set.in_sync.contains(node)) {
+            return Some(format!("{node:#} is not in the ISR of {}", set.partition));
+        }
+    }
+    // A broker without a replica shows only in Metadata, and a standby not even there.
+    if context.cluster.standbys() > 0 {
+        return None;
+    }
+    let mut members = context.roles.admin()?.brokers().await;
+    members.extend(sets.iter().flat_map(|set| &set.in_sync));
+    let unlisted = nodes.iter().find(|node| !members.contains(node))?;
+    Some(format!("Metadata does not list {unlisted:#}"))
 }
 
 #[async_trait]
 impl Effect for UpgradeEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let applied = async {
-            self.stop.apply(context).await?;
-            Ok(context.cluster.change(self.change).await?)
+        self.stop.apply(context).await?;
+        let change = if self.back {
+            ClusterChange::Downgrade(self.node)
+        } else {
+            context.skip_if_halted()?;
+            ClusterChange::Upgrade(self.node)
         };
-        let applied = applied.await;
-        self.must_finish
-            .fetch_and(applied.is_ok(), Ordering::Relaxed);
-        applied
+        *self.stage() = Stage::Unverified;
+        Ok(context.cluster.change(change).await?)
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        self.stop.verify_active(context).await
+        let measured = self.stop.verify_active(context).await?;
+        *self.stage() = Stage::Replaced;
+        Ok(measured)
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        let is_replaced = *self.stage() == Stage::Replaced;
+        if is_replaced && !self.back && context.halt.now() {
+            let downgrade = ClusterChange::Downgrade(self.node);
+            // After an error the broker is started all the same: a later rollback tries again.
+            let stage = match context.cluster.change(downgrade).await {
+                Ok(()) => Stage::Unchanged,
+                Err(_) => Stage::Unverified,
+            };
+            *self.stage() = stage;
+        } else if is_replaced {
+            *self.stage() = Stage::Started;
+        }
         self.stop.heal(context).await
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        let mut measured = until_in_sync(context, self.node).await?;
-        if self.must_finish.load(Ordering::Relaxed) {
-            context.cluster.change(ClusterChange::FinishUpgrade).await?;
-            self.must_finish.store(false, Ordering::Relaxed);
-            measured["finished"] = json!(true);
+        until_in_sync(context, self.node).await
+    }
+
+    async fn conclude(&self, context: &Context, verified: &mut Value) -> Result<(), Failure> {
+        if *self.stage() == Stage::Unchanged {
+            verified[RELEASE_UNCHANGED] = json!(true);
         }
-        Ok(measured)
+        if !self.finish {
+            return Ok(());
+        }
+        if let Err(why) = self.until_finishable(context).await {
+            verified[FINISHED] = json!(false);
+            verified[NOT_FINISHED_BECAUSE] = json!(context.with_names(&why));
+            return Ok(());
+        }
+        self.finish(context).await?;
+        verified[FINISHED] = json!(true);
+        Ok(())
     }
 }
