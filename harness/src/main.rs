@@ -8,7 +8,7 @@ use std::panic::catch_unwind;
 use std::process::ExitCode;
 
 use harness_base::exit::Exit;
-use harness_base::supervisor;
+use harness_base::{interrupt, supervisor, to_stderr};
 use harness_cluster::artifacts::Role;
 
 fn main() -> ExitCode {
@@ -28,7 +28,12 @@ fn main() -> ExitCode {
         }
         None => {}
     }
+    if let Err(error) = interrupt::install() {
+        to_stderr!("error: cannot install signal handlers: {error}");
+        return ExitCode::from(Exit::Internal.code());
+    }
     // A panic has already been printed, and the next start cleans up what it left behind.
     let exit = catch_unwind(|| harness::main(std::env::args_os()));
+    interrupt::conclude();
     ExitCode::from(exit.unwrap_or(Exit::Internal).code())
 }

@@ -6,6 +6,7 @@
 //! * [`output`], [`mod@notice`], [`exit`], [`invocation`], [`source`]: printing, progress, exit
 //!   codes, the program's name, and errors in TOML files
 //! * [`process`], [`signals`], [`threads`]: child processes and blocking work
+//! * [`interrupt`]: what Ctrl-C does
 //! * [`program`], [`supervisor`]: a user's programs
 
 #[macro_use]
@@ -18,6 +19,7 @@ pub mod exit;
 pub mod flag;
 pub mod folder;
 pub mod history;
+pub mod interrupt;
 pub mod invocation;
 pub mod keys;
 pub mod payload;

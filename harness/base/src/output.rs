@@ -64,7 +64,7 @@ fn write_printable(text: &str) {
 /// The line at the bottom of the terminal that is redrawn in place. Empty if there is none.
 static STATUS: Mutex<String> = Mutex::new(String::new());
 /// Moves to the first column, and erases the line.
-const ERASE_LINE: &str = "\r\x1b[K";
+pub(crate) const ERASE_LINE: &str = "\r\x1b[K";
 
 /// Replaces the status line on standard error, which must be a terminal that is wider than the
 /// line. An empty line removes it.

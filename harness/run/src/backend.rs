@@ -42,6 +42,9 @@ pub(crate) trait Backend {
     /// Names the run's topics, and journals them on an external cluster.
     fn claim_topics(&self) -> anyhow::Result<Vec<String>>;
 
+    /// Notes that the run has created a topic under the application's own name, outside its claim.
+    fn note_application_topic(&self, _name: &str) {}
+
     /// Replaces planned settings by those that the cluster reports for `topic`. Returns notes on
     /// what it did not apply.
     async fn query_settings(&self, _settings: &mut Json, _topic: &Topic) -> Vec<String> {

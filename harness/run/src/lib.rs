@@ -4,6 +4,7 @@
 //! * `phases`: the run loop, for real and simulated clusters alike. **Start here**
 //! * `backend`: what differs between the two; `real` and `simulated` implement it
 //! * `source`, `testbed`: which cluster is under test, and the connections to it
+//! * `shutdown`, `leftovers`: ending a run early, and what that leaves for `harness heal`
 //! * `reuse`: many runs on one real cluster
 //! * `recovery`, `audit`: whether the cluster has recovered, and what its disks hold
 //! * `replicas`: what each replica holds, where disks cannot be read
@@ -22,6 +23,7 @@ mod driver;
 pub mod environment;
 mod event;
 pub mod footprint;
+mod leftovers;
 mod locks;
 mod outcome;
 mod phases;
@@ -47,6 +49,7 @@ pub use config::{
 };
 pub use driver::OpenDriver;
 pub use event::{Event, Observer};
+pub use leftovers::report_leftovers_in;
 pub use outcome::{MemoryHistory, Outcome, Summary};
 pub use phases::{FAILOVER_LIMIT, Order, Reply};
 pub use replicas::COMPARE_REPLICAS;

@@ -5,7 +5,7 @@
 //! the history is always finished and checked.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use checker_history::observation::TESTBED_FAILURE;
 use harness_base::folder::Folder;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
+use harness_base::interrupt::{self, Leftover, Reminder};
 use harness_base::payload;
 use harness_base::seed::{self, Use};
 use harness_base::threads::{lock, on_thread};
@@ -50,7 +51,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     concealed::wipe_command_line();
     let tokio = runtime()?;
     let outcome = tokio.block_on(async {
-        let shutdown = listen(observer.clone()).await?;
+        let shutdown = listen(observer.clone())?;
         run_on(
             config,
             schedule,
@@ -71,7 +72,7 @@ pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     tokio.context("cannot start the async runtime")
 }
 
-pub async fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
+pub fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
     let shutdown = ShutdownSignal::listen(move |level| observer(Event::Interrupted(level)));
     shutdown.context("cannot install signal handlers")
 }
@@ -205,6 +206,8 @@ struct RealRun<'a> {
     sharing: &'a Sharing,
     /// A note for each kind of fault that was named, but is not in the schedule.
     unscheduled: Vec<String>,
+    /// One for each topic that the application has named, and that only this run removes.
+    application_topics: Mutex<Vec<Reminder>>,
 }
 
 impl RealCluster {
@@ -330,6 +333,7 @@ impl<'a> RealRun<'a> {
             testbed: &on.testbed,
             journal: on.journal.clone(),
             unscheduled: unscheduled(config, schedule),
+            application_topics: Mutex::default(),
             identity: drawn ^ jiff::Timestamp::now().as_nanosecond() as u64,
         }
     }
@@ -427,6 +431,17 @@ impl Backend for RealRun<'_> {
             claim.add(&footprint::names(self.config, &names))?;
         }
         Ok(names)
+    }
+
+    fn note_application_topic(&self, name: &str) {
+        if let Some(claim) = &self.testbed.claim {
+            let what = format!(
+                "the run has created topic {name} at {}; delete it",
+                claim.bootstrap()
+            );
+            let reminder = interrupt::remind_of(Leftover::ForTheUser(what));
+            lock(&self.application_topics).push(reminder);
+        }
     }
 
     async fn query_settings(&self, settings: &mut Json, topic: &Topic) -> Vec<String> {

@@ -239,7 +239,7 @@ impl ReusedCluster {
         };
         let shutdown = match &mut self.shutdown {
             Some(shutdown) => shutdown,
-            none => none.insert(tokio.block_on(real::listen(self.observer.clone()))?),
+            none => none.insert(real::listen(self.observer.clone())?),
         };
         if let Some(source) = source {
             let folder = Folder::create(&clusters_dir(&config.out), config.seed);

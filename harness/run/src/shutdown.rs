@@ -1,13 +1,11 @@
 //! Early shutdown of a run. The first SIGINT, SIGTERM or SIGHUP shuts it down gracefully, and the
-//! second aborts it. Both clean up.
+//! second aborts it. Both clean up, as far as [`interrupt`] leaves time for that.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
+use harness_base::interrupt::{self, Interrupted};
 use harness_base::threads::lock;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 /// How far a run has been asked to shut down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,55 +20,61 @@ pub enum Shutdown {
     Abort,
 }
 
-/// Signals this close together count as one: a signal to the process group arrives both directly
-/// and through the parent of a series.
-const DEBOUNCE: Duration = Duration::from_millis(500);
+impl From<Interrupted> for Shutdown {
+    fn from(interrupted: Interrupted) -> Self {
+        match interrupted {
+            Interrupted::Once => Self::Graceful,
+            _ => Self::Abort,
+        }
+    }
+}
 
 /// The shutdown state of a run; clones share it.
-// No `watch` channel: waiting on one draws from tokio's seeded generator, and shifts simulations.
 #[derive(Clone, Default)]
-pub struct ShutdownSignal(Arc<(Mutex<Shutdown>, Notify)>);
+pub struct ShutdownSignal {
+    state: Arc<State>,
+    /// False in a simulation, whose history must not depend on a signal.
+    follows_signals: bool,
+}
+
+// No `watch` channel: waiting on one draws from tokio's seeded generator, and shifts simulations.
+#[derive(Default)]
+struct State {
+    level: Mutex<Shutdown>,
+    changed: Notify,
+}
 
 impl ShutdownSignal {
-    /// Handles the process's signals from now on, in a task of the current runtime.
-    pub fn listen(on_signal: impl Fn(Shutdown) + Send + 'static) -> std::io::Result<Self> {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut hangup = signal(SignalKind::hangup())?;
-        let shutdown = Self::default();
-        let state = shutdown.clone();
-        tokio::spawn(async move {
-            let mut last: Option<Instant> = None;
-            loop {
-                tokio::select! {
-                    biased;
-                    _ = interrupt.recv() => {}
-                    _ = terminate.recv() => {}
-                    _ = hangup.recv() => {}
-                }
-                if last.is_some_and(|last| last.elapsed() < DEBOUNCE) {
-                    continue;
-                }
-                last = Some(Instant::now());
-                let next = match state.get() {
-                    Shutdown::Running => Shutdown::Graceful,
-                    _ => Shutdown::Abort,
-                };
-                on_signal(next);
-                state.request(next);
-            }
-        });
+    /// Follows the process's signals from now on.
+    pub fn listen(on_signal: impl Fn(Shutdown) + Send + Sync + 'static) -> std::io::Result<Self> {
+        let shutdown = Self {
+            state: Arc::default(),
+            follows_signals: true,
+        };
+        let listener = shutdown.clone();
+        interrupt::listen(move |interrupted| {
+            listener.request(interrupted.into());
+            on_signal(interrupted.into());
+        })?;
         Ok(shutdown)
     }
 
     pub(crate) fn request(&self, level: Shutdown) {
-        let mut now = lock(&self.0.0);
-        *now = level.max(*now);
-        self.0.1.notify_waiters();
+        let mut current = lock(&self.state.level);
+        if level > *current {
+            *current = level;
+            self.state.changed.notify_waiters();
+        }
     }
 
     pub(crate) fn get(&self) -> Shutdown {
-        *lock(&self.0.0)
+        // The listener runs a moment after the signal, and no step may begin in between.
+        if self.follows_signals
+            && let Some(interrupted) = interrupt::so_far()
+        {
+            self.request(interrupted.into());
+        }
+        *lock(&self.state.level)
     }
 
     /// Whether any shutdown was requested.
@@ -82,7 +86,7 @@ impl ShutdownSignal {
     /// Waits until at least `level` is requested.
     pub async fn reached(&self, level: Shutdown) {
         loop {
-            let changed = self.0.1.notified();
+            let changed = self.state.changed.notified();
             if self.get() >= level {
                 return;
             }

@@ -13,6 +13,7 @@ use nemesis_core::FaultKind;
 
 use crate::config::Config;
 use crate::driver::OpenDriver;
+use crate::leftovers::report_leftovers_in;
 
 pub(crate) enum ClusterSource {
     Managed(ManagedRuntime),
@@ -28,6 +29,7 @@ pub fn journal_dir(out: &Path) -> PathBuf {
 
 /// Removes what killed runs left behind.
 fn heal_killed_runs(out: &Path) -> anyhow::Result<()> {
+    report_leftovers_in(out);
     for line in block_on(runtime::heal(&journal_dir(out), false))??.removed {
         notice!("removed what a killed run left behind: {line}");
     }

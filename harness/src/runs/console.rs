@@ -36,9 +36,9 @@ fn brief_line(event: Event<'_>) -> Option<&str> {
         Event::Notice(text) => Some(text),
         Event::Interrupted(Shutdown::Graceful) => Some(
             "interrupted: healing faults, then a final read, the check and clean-up (interrupt \
-             again to clean up at once)",
+             again to end within ten seconds)",
         ),
-        Event::Interrupted(_) => Some("interrupted again: cleaning up at once"),
+        Event::Interrupted(_) => Some("interrupted again: cleaning up for a few seconds at most"),
         _ => None,
     }
 }

@@ -7,13 +7,14 @@ use harness_base::threads::block_on;
 use harness_cluster::runtime;
 use harness_cluster::runtime::doctor::{Finding, Health};
 use harness_kafka::secure::claim;
-use harness_run::journal_dir;
+use harness_run::{journal_dir, report_leftovers_in};
 
 use super::availability::Availability;
 
 /// Removes what killed runs left behind.
 #[must_use]
 pub fn heal(out: &Path, json: bool) -> Exit {
+    report_leftovers_in(out);
     let (healed, left) = match block_on(heal_all(&journal_dir(out))) {
         Ok(Ok(done)) => done,
         Ok(Err(error)) => {

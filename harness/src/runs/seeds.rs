@@ -4,18 +4,18 @@
 //! takes no other run with it, and namespaces can be entered only once.
 
 use std::collections::BTreeMap;
-use std::process::Stdio;
+use std::io::ErrorKind;
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, OnceLock};
 
 use anyhow::Context as _;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
+use harness_base::interrupt::{self, ChildKind};
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called, executable};
 use harness_kafka::secure::concealed;
-use harness_run::{Event, Outcome, Shutdown, ShutdownSignal};
+use harness_run::{Event, Outcome, ShutdownSignal, report_leftovers_in};
 use nemesis_core::Schedule;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 
 use super::store::{self, Start};
 use super::{console, repeat};
@@ -60,9 +60,8 @@ pub struct Runner {
     parallelism: usize,
     /// Whether the output of child processes is hidden.
     quiet: bool,
-    /// Forwards signals to children. Set up with the first child, so Ctrl-C still ends a
-    /// simulation.
-    signals: OnceLock<std::io::Result<(tokio::runtime::Runtime, ShutdownSignal)>>,
+    /// Set up with the first child, so the first Ctrl-C still ends a simulation.
+    signals: OnceLock<std::io::Result<ShutdownSignal>>,
 }
 
 impl Runner {
@@ -76,7 +75,7 @@ impl Runner {
     }
 
     pub fn is_interrupted(&self) -> bool {
-        matches!(self.signals.get(), Some(Ok((_, shutdown))) if shutdown.is_requested())
+        matches!(self.signals.get(), Some(Ok(shutdown)) if shutdown.is_requested())
     }
 
     /// Runs the jobs, and passes each result with its index to `each`, in the order of the jobs.
@@ -137,7 +136,7 @@ impl Runner {
         })
     }
 
-    /// Runs one job. Returns `None` if a signal ended it before it had begun.
+    /// Runs one job. Returns `None` if a signal ended it before it had a verdict.
     pub fn run(&self, Job { args, schedule }: Job<'_>) -> anyhow::Result<Option<Finished>> {
         let (start, seed) = (Start::now(), schedule.seed);
         let ended = if args.runtime() == RuntimeName::Sim {
@@ -155,20 +154,16 @@ impl Runner {
     }
 
     /// Handles signals from now on, so that they end the series rather than the process.
-    pub fn signals(&self) -> anyhow::Result<&(tokio::runtime::Runtime, ShutdownSignal)> {
-        let signals = self.signals.get_or_init(|| {
-            let mut tokio = tokio::runtime::Builder::new_multi_thread();
-            let tokio = tokio.worker_threads(1).enable_all().build()?;
-            let print = |level| console::brief()(Event::Interrupted(level));
-            let shutdown = tokio.block_on(async { ShutdownSignal::listen(print) })?;
-            Ok((tokio, shutdown))
-        });
+    pub fn signals(&self) -> anyhow::Result<&ShutdownSignal> {
+        let print = |level| console::brief()(Event::Interrupted(level));
+        let signals = self.signals.get_or_init(|| ShutdownSignal::listen(print));
         let signals = signals.as_ref().map_err(|error| anyhow::anyhow!("{error}"));
         signals.context("cannot install signal handlers")
     }
 
     fn run_child(&self, args: &RunOptions, seed: u64) -> anyhow::Result<Option<(Exit, Outcome)>> {
-        let (tokio, shutdown) = self.signals()?;
+        let shutdown = self.signals()?;
+        report_leftovers_in(&args.get(&flags::OUT));
         let folder = Folder::create(&args.get(&flags::OUT), seed);
         let folder = folder.with_context(|| {
             format!(
@@ -178,7 +173,7 @@ impl Runner {
         })?;
 
         let program = executable().context("cannot find the harness's own executable")?;
-        let mut command = tokio::process::Command::new(program);
+        let mut command = Command::new(program);
         command.args(repeat::flags(args, seed)).arg("--out");
         command
             .arg(args.get(&flags::OUT))
@@ -199,32 +194,33 @@ impl Runner {
         if self.quiet {
             command.stdout(Stdio::null()).stderr(Stdio::piped());
         }
-        let output = tokio.block_on(async {
-            let child = command.spawn().context("a run cannot be started")?;
-            let pid = child.id().map(|id| Pid::from_raw(id.cast_signed()));
-            // A signal to the process group has reached the child too, which counts both as one.
-            let forward = async {
-                for level in [Shutdown::Graceful, Shutdown::Abort] {
-                    shutdown.reached(level).await;
-                    pid.map(|pid| kill(pid, Signal::SIGINT));
-                }
-                std::future::pending().await
-            };
-            tokio::select! {
-                output = child.wait_with_output() => output.context("waiting for a run failed"),
-                never = forward => never,
+        let remove_if_empty = || {
+            let _ = [folder.file("brokers"), folder.file("")].map(std::fs::remove_dir);
+        };
+        let start = || command.spawn();
+        let started = interrupt::spawn(ChildKind::Harness, start, |process| Some(process.id()));
+        let (process, child) = match started {
+            Err(error) if error.kind() == ErrorKind::Interrupted => {
+                remove_if_empty();
+                return Ok(None);
             }
-        })?;
+            started => started.context("a run cannot be started")?,
+        };
+        let output = process.wait_with_output();
+        child.has_exited();
+        let output = output.context("waiting for a run failed")?;
 
         let is_its = |exit: &Exit| Some(i32::from(exit.code())) == output.status.code();
         let exit = Exit::ALL.iter().copied().find(is_its);
-        if exit.is_none() && shutdown.is_requested() {
-            // Removes only empty folders.
-            let _ = [folder.file("brokers"), folder.file("")].map(std::fs::remove_dir);
+        let outcome = Outcome::load(&folder);
+        // A signal has ended it before its run began, or before its clean-up was over.
+        let was_ended = exit.is_none() || exit == Some(Exit::Unknown) && outcome.is_none();
+        if was_ended && shutdown.is_requested() {
+            remove_if_empty();
             return Ok(None);
         }
         let exit = exit.unwrap_or(Exit::Internal);
-        if let Some(outcome) = Outcome::load(&folder) {
+        if let Some(outcome) = outcome {
             return Ok(Some((exit, outcome)));
         }
         let mut why = format!("the run ended without a verdict ({})", exit.meaning());

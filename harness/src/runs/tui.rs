@@ -4,6 +4,7 @@
 //! Output to standard error is shown in the view, and written out when the terminal is restored.
 
 use std::io::{self, Write as _};
+use std::sync::Mutex;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crossterm::{cursor, execute, queue};
 use nix::sys::signal::{Signal, raise};
 use tokio::sync::watch;
 
-use harness_base::output;
+use harness_base::threads::lock;
+use harness_base::{interrupt, output};
 
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 /// Maximum lines of standard error that are buffered until the terminal is restored.
@@ -68,20 +70,57 @@ pub struct View {
     pub lines: Vec<String>,
 }
 
+/// The screen while the view is shown. An interrupted harness restores it from another thread.
+static SCREEN: Mutex<Option<Screen>> = Mutex::new(None);
+
 /// Shows the view, blocking until `stop` is true. Always restores the terminal.
 pub fn show(current: impl Fn() -> View, stop: &watch::Receiver<bool>) -> io::Result<()> {
-    let said = output::divert();
-    let mut screen = Screen::take(said)?;
+    struct Restore;
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            restore_terminal();
+        }
+    }
+
+    interrupt::restore_terminal_with(restore_terminal);
+    let _restore = Restore;
+    lock(&SCREEN).replace(Screen::take(output::divert())?);
     while !*stop.borrow() {
-        screen.listen()?;
+        await_key()?;
         let mut view = current();
+        let mut screen = lock(&SCREEN);
+        let Some(screen) = screen.as_mut() else {
+            break;
+        };
+        screen.collect_output();
         view.lines.clone_from(&screen.kept);
         screen.draw(&view)?;
     }
     Ok(())
 }
 
-/// Owns the terminal, and restores it on drop.
+fn restore_terminal() {
+    // This comes first, because the lock is held while a write to the terminal blocks.
+    let _ = terminal::disable_raw_mode();
+    *lock(&SCREEN) = None;
+}
+
+/// Waits up to one frame for a key.
+fn await_key() -> io::Result<()> {
+    if event::poll(DRAW_EVERY)?
+        && let Event::Key(key) = event::read()?
+        && key.kind == KeyEventKind::Press
+    {
+        let control = key.modifiers.contains(KeyModifiers::CONTROL);
+        if key.code == KeyCode::Char('q') || control && key.code == KeyCode::Char('c') {
+            // Raw mode suppresses SIGINT, so raise it to get the usual Ctrl-C handling.
+            raise(Signal::SIGINT)?;
+        }
+    }
+    Ok(())
+}
+
+/// Owns the terminal's alternate screen, and leaves it on drop.
 struct Screen {
     /// The terminal's size, and the rows on it.
     shown: ((u16, u16), Vec<Row>),
@@ -124,29 +163,16 @@ impl Screen {
         io::stderr().write_all(&bytes)
     }
 
-    /// Waits up to one frame for a key, then collects captured output.
-    fn listen(&mut self) -> io::Result<()> {
-        if event::poll(DRAW_EVERY)?
-            && let Event::Key(key) = event::read()?
-            && key.kind == KeyEventKind::Press
-        {
-            let control = key.modifiers.contains(KeyModifiers::CONTROL);
-            if key.code == KeyCode::Char('q') || control && key.code == KeyCode::Char('c') {
-                // Raw mode suppresses SIGINT, so raise it to get the usual Ctrl-C handling.
-                raise(Signal::SIGINT)?;
-            }
-        }
+    fn collect_output(&mut self) {
         self.kept.extend(self.said.try_iter());
         let surplus = self.kept.len().saturating_sub(KEPT_MAX);
         self.kept.drain(..surplus);
-        Ok(())
     }
 }
 
 impl Drop for Screen {
     fn drop(&mut self) {
         // Nothing can be done about errors here.
-        let _ = terminal::disable_raw_mode();
         let _ = execute!(
             io::stderr(),
             terminal::EnableLineWrap,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::interrupt;
 use nemesis_core::{ClusterChange, ClusterError, NodeId};
 
 use super::layout::Layout;
@@ -48,6 +49,10 @@ pub(super) async fn change(host: &impl Host, change: ClusterChange) -> Result<()
             host.start(node).await?;
             let listening = startup::until_listening(host, node, layout.ports().client).await;
             listening.map_err(|error| refused(change.name(), node, error))?;
+            // The command moves replicas, and the broker may have taken long to start.
+            if interrupt::is_interrupted() {
+                return Ok(());
+            }
             run(host, node, Task::Add).await
         }
         ClusterChange::DecommissionBroker => {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use async_trait::async_trait;
+use harness_base::interrupt::{self, ChildKind};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
     Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
@@ -446,9 +447,13 @@ impl<N: Network> Host for ProcessCluster<N> {
         };
         let namespace = self.network.prepare(node, &mut Vec::new());
         let process = self.spawn(id, command, namespace).await?;
+        // The kernel kills this process with the harness, but not the processes that it starts.
+        let kind = ChildKind::Command(format!("the target file's `{}`", task.key()));
+        let registered = interrupt::adopt(kind, process.pid());
         if timeout(limit, process.wait()).await.is_err() {
             signal_group(&process, Signal::SIGKILL);
         }
+        registered.has_exited();
         Ok(process.ended().flatten().map(i64::from))
     }
 }

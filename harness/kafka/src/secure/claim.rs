@@ -87,17 +87,32 @@ impl Claim {
     /// The claims of dead harnesses.
     #[must_use]
     pub fn abandoned(dir: &Path) -> Vec<Self> {
-        let take = |path: PathBuf| {
+        // Its owner may have removed it just before it gave up the lock.
+        let take = |claim: &Self| claim.file.try_lock().is_ok() && claim.path.exists();
+        Self::all_in(dir).filter(take).collect()
+    }
+
+    /// Describes the claims that name something, and belong to a dead harness or to this one.
+    pub fn describe_left(dir: &Path, is_ours: impl Fn(&Path) -> bool) -> Vec<String> {
+        let is_left = |claim: &Self| is_ours(&claim.path) || claim.file.try_lock().is_ok();
+        let names_something =
+            |claim: &Self| claim.names().is_ok_and(|names| names != Names::default());
+        let left = Self::all_in(dir).filter(is_left).filter(names_something);
+        left.map(|claim| claim.to_string()).collect()
+    }
+
+    /// Reads the claims in the journal folder, without locking them.
+    fn all_in(dir: &Path) -> impl Iterator<Item = Self> {
+        let read = |path: PathBuf| {
             path.extension()
                 .filter(|extension| *extension == EXTENSION)?;
             let file = File::open(&path).ok()?;
-            file.try_lock().ok()?;
-            let head =
-                serde_json::from_str(fs::read_to_string(&path).ok()?.lines().next()?).ok()?;
+            let text = fs::read_to_string(&path).ok()?;
+            let head = serde_json::from_str(text.lines().next()?).ok()?;
             Some(Self { head, path, file })
         };
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        entries.filter_map(|entry| take(entry.path())).collect()
+        entries.filter_map(move |entry| read(entry.path()))
     }
 
     /// Another handle of the same file.

@@ -235,6 +235,7 @@ impl Testbed {
         clients: &ClientConfig,
         out: &Path,
     ) -> anyhow::Result<Self> {
+        crate::report_leftovers_in(out);
         let dir = journal_dir(out);
         let mut abandoned = Claim::abandoned(&dir);
         abandoned.retain(|claim| claim.bootstrap() == named);

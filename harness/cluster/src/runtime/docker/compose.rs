@@ -9,7 +9,6 @@ mod agents;
 mod containers;
 mod copy;
 mod discovery;
-mod interrupt;
 mod ports;
 mod project;
 mod restarts;

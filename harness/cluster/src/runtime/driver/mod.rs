@@ -66,7 +66,8 @@ const WARN_AFTER: Duration = Duration::from_secs(5);
 const LAST_LINES: usize = 5;
 /// The id of the lease for brokers that were started for a run; no fault uses it.
 const STARTED: u32 = 0;
-const STARTED_KIND: &str = "started";
+/// The kind of that lease.
+pub const STARTED_KIND: &str = "started";
 
 #[derive(Clone, Debug)]
 struct Broker {

@@ -2,7 +2,8 @@
 //!
 //! Each command has its own process group, so interrupting the harness does not kill brokers in the
 //! background, and a timeout kills the command with all its children. An action's output goes to a
-//! file, because a broker in the background would hold a pipe open.
+//! file, because a broker in the background would hold a pipe open. A command that
+//! is still running when an interrupted harness ends is killed in the same way.
 
 use std::fs::OpenOptions;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use harness_base::interrupt::{self, ChildKind};
 use harness_security::secrets;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -64,9 +66,11 @@ impl Shell {
         let mut process = self.command(command, variables);
         process.stdout(text.try_clone().map_err(unwritable)?);
         process.stderr(text);
-        let mut child = spawned(&mut process)?;
+        let (mut child, registered) = spawn_until_interrupted(&mut process, command)?;
         // This does not wait for its background children.
-        let status = self.within_limit(child.id(), child.wait()).await?;
+        let status = self.within_limit(child.id(), child.wait()).await;
+        registered.has_exited();
+        let status = status?;
         if status.success() {
             return Ok(());
         }
@@ -84,9 +88,11 @@ impl Shell {
     pub async fn query(&self, command: &str, variables: &Variables) -> Result<Vec<u8>, String> {
         let mut process = self.command(command, variables);
         process.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let child = spawned(&mut process)?;
+        let (child, registered) = spawn_until_interrupted(&mut process, command)?;
         let group = child.id();
-        let output = self.within_limit(group, child.wait_with_output()).await?;
+        let output = self.within_limit(group, child.wait_with_output()).await;
+        registered.has_exited();
+        let output = output?;
         match output.status.success() {
             true => Ok(output.stdout),
             false => Err(failure(
@@ -96,11 +102,13 @@ impl Shell {
         }
     }
 
-    /// Starts a command with pipes for its input and both outputs. It has no timeout.
+    /// Starts a command with pipes for its input and both outputs. It has no timeout, and is not
+    /// killed with the harness: an agent removes its rules when its input closes.
     pub fn pipe(&self, command: &str, variables: &Variables) -> Result<Child, String> {
         let mut process = self.command(command, variables);
         process.stdin(Stdio::piped());
-        spawned(process.stdout(Stdio::piped()).stderr(Stdio::piped()))
+        process.stdout(Stdio::piped()).stderr(Stdio::piped());
+        process.spawn().map_err(cannot_run)
     }
 
     fn command(&self, command: &str, variables: &Variables) -> Command {
@@ -140,10 +148,19 @@ impl Shell {
     }
 }
 
-fn spawned(process: &mut Command) -> Result<Child, String> {
-    process
-        .spawn()
-        .map_err(|error| format!("sh cannot be run: {error}"))
+/// Starts a command that does not outlive an interrupted harness.
+fn spawn_until_interrupted(
+    process: &mut Command,
+    command: &str,
+) -> Result<(Child, interrupt::Child), String> {
+    let command = secrets::hidden(&secrets::masked(command));
+    let first_line = command.trim().lines().next().unwrap_or_default();
+    let kind = ChildKind::Command(format!("the driver's command `{first_line}`"));
+    interrupt::spawn(kind, || process.spawn(), Child::id).map_err(cannot_run)
+}
+
+fn cannot_run(error: std::io::Error) -> String {
+    format!("sh cannot be run: {error}")
 }
 
 fn failure(status: ExitStatus, text: &str) -> String {

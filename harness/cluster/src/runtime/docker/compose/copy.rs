@@ -12,10 +12,13 @@ use std::time::{Duration, Instant};
 use bollard::Docker;
 use bollard::models::{ContainerUpdateBody, RestartPolicy, RestartPolicyNameEnum};
 use bollard::query_parameters::ListNetworksOptions;
+use harness_base::interrupt::{self, ChildKind};
 use harness_security::{Connector, secrets};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use serde_json::Value as Json;
 use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
 use super::containers::{self, Container, FILES, FOLDER, PROJECT, SERVICE};
@@ -193,26 +196,50 @@ impl Definition {
     }
 }
 
+/// The process group of the CLI. Compose is a child of `docker`, and would outlive it.
+struct KilledOnDrop(Option<u32>);
+
+impl KilledOnDrop {
+    fn disarm(&mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for KilledOnDrop {
+    fn drop(&mut self) {
+        if let Some(leader) = self.0 {
+            // It may have just exited.
+            let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGKILL);
+        }
+    }
+}
+
 /// Runs the CLI against our engine, and returns its output.
 async fn run(program: &[&str], arguments: &[OsString], input: &[u8]) -> Result<Vec<u8>, String> {
     let failed = |why: String| format!("`{}` failed: {why}", program.join(" "));
     let mut command = Command::new(program[0]);
     command.args(&program[1..]).args(arguments);
     command.env("DOCKER_HOST", endpoint::find()?);
-    command.env_remove("DOCKER_CONTEXT").kill_on_drop(true);
+    command.env_remove("DOCKER_CONTEXT");
     // Ctrl-C must reach only the harness, which then removes the copy.
     command.process_group(0);
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let child = command.stderr(Stdio::piped()).spawn();
-    let mut child = child.map_err(|error| failed(error.to_string()))?;
+    command.stderr(Stdio::piped());
+    let kind = ChildKind::Command(format!("`{}`", program.join(" ")));
+    let started = interrupt::spawn(kind, || command.spawn(), Child::id);
+    let (mut child, registered) = started.map_err(|error| failed(error.to_string()))?;
+    let mut group = KilledOnDrop(child.id());
     let finished = async {
         if let Some(mut stdin) = child.stdin.take() {
             // A CLI that does not read it says why.
             let _ = stdin.write_all(input).await;
         }
-        child.wait_with_output().await
+        let output = child.wait_with_output().await;
+        group.disarm();
+        output
     };
     let output = timeout(CLI_TIMEOUT, finished).await;
+    registered.has_exited();
     let output = output.unwrap_or_else(|elapsed| Err(elapsed.into()));
     match output.map_err(|error| failed(error.to_string()))? {
         output if output.status.success() => Ok(output.stdout),

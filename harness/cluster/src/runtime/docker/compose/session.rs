@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::Docker;
+use harness_base::interrupt::{self, Deferral, Leftover};
 use harness_security::Connector;
 use nemesis_core::journal::Owner;
 use nemesis_core::{Journal, NodeId};
@@ -14,7 +15,6 @@ use super::agents::Agents;
 use super::containers::Container;
 use super::copy::{self, Definition};
 use super::discovery;
-use super::interrupt::Deferred;
 use super::project::Project;
 use super::sidecar::{AgentImage, Launcher};
 use super::storage::{self, DataDirs};
@@ -27,6 +27,7 @@ use crate::runtime::{Healed, data};
 
 /// The engine completes the requests of an interrupted Compose CLI within this time.
 const SETTLE: Duration = Duration::from_secs(2);
+const INTERRUPT_POLL: Duration = Duration::from_millis(50);
 
 /// What is needed to copy a project.
 pub struct Template {
@@ -172,7 +173,8 @@ pub async fn trial<T>(
     examine: impl AsyncFnOnce(Vec<Container>) -> Result<T, String>,
 ) -> Result<T, String> {
     // It is dropped last, so a signal ends the process only once the copy is gone.
-    let signals = Deferred::begin();
+    let _deferral =
+        Deferral::begin().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     // The journal's lock keeps other harnesses from removing the copy.
     let owner = Owner {
         run: format!("trial-{:08x}", rand::random::<u32>()),
@@ -188,6 +190,13 @@ pub async fn trial<T>(
         image: image.clone(),
         labels: engine::labels(&owner.run, journal.path()),
     };
+    let copy = format!("the containers of the Compose project harness-{}", owner.run);
+    let _reminder = interrupt::remind_of(Leftover::InEngine(copy));
+    let interrupted = async {
+        while !interrupt::is_interrupted() {
+            tokio::time::sleep(INTERRUPT_POLL).await;
+        }
+    };
     let examined = async {
         definition
             .up(&launcher, None, false, BTreeMap::new())
@@ -196,10 +205,10 @@ pub async fn trial<T>(
     };
     let examined = tokio::select! {
         biased;
-        () = signals.arrived() => Err("interrupted".to_owned()),
+        () = interrupted => Err("interrupted".to_owned()),
         examined = examined => examined,
     };
-    if signals.has_arrived() {
+    if interrupt::is_interrupted() {
         notice!("interrupted; removing the copy of the project");
         tokio::time::sleep(SETTLE).await;
     }
