@@ -45,6 +45,9 @@ impl Run<'_> {
         let restarts = !self.config.workload.flags.get(&NO_RESTART);
         if restarts && self.backend.can_restart() && self.is_healthy() {
             self.session.sharing.await_secondaries().await;
+            if self.is_interrupted() {
+                return Ok(());
+            }
             self.restart().await?;
             if !self.nothing_to_read {
                 self.drain("drain-again", workload).await?;
@@ -170,7 +173,9 @@ impl Run<'_> {
     async fn restart(&mut self) -> anyhow::Result<()> {
         self.enter("restart")?;
         let (began, spec) = (Instant::now(), &self.config.workload);
-        self.backend.restart_all().await?;
+        let nodes = self.backend.cluster().map(|cluster| cluster.nodes());
+        self.restarting(nodes.unwrap_or_default(), self.backend.restart_all())
+            .await??;
         let to_start = self.backend.cluster().map(|it| it.healing_limit());
         let limit = (spec.recovery_limit * 4).max(to_start.unwrap_or_default());
         match recovery::started(self.testbed, &self.topics[0], spec.has_group(), limit).await {

@@ -14,6 +14,7 @@ mod main_phase;
 mod manual;
 mod protocols;
 mod replicas;
+mod restarts;
 
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;

@@ -52,7 +52,11 @@ impl Run<'_> {
                 let (mut sampler, shutdown) = (self.sampler(topic), &self.session.shutdown);
                 sampler.brokers = self.testbed.direct.clone();
                 let comparison = Comparison::new(clients, sampler, deadline, shutdown);
-                let (replicas, outcome) = comparison.run(cluster.as_deref()).await;
+                let comparing = comparison.run(cluster.as_deref());
+                let (replicas, outcome) = match &cluster {
+                    Some(cluster) => self.restarting(cluster.nodes(), comparing).await?,
+                    None => comparing.await,
+                };
                 (read, result) = (read + replicas, outcome);
             }
         }

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use nemesis_core::journal::{Found, Lease};
 use nemesis_core::{Cluster as _, ClusterChange, FaultKind, NodeId};
 use serde_json::Value as Json;
@@ -91,8 +92,10 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
     hit.sort_unstable();
     hit.dedup();
     hit.retain(|node| !started.contains(node));
-    for node in hit {
-        cluster.restore(node).await?;
+    // All at once: a broker may not respond until a quorum of the others is up.
+    let restored = join_all(hit.iter().map(|node| cluster.restore(*node))).await;
+    for (node, restored) in hit.into_iter().zip(restored) {
+        restored?;
         let what = if cluster.is_service(node) {
             "service"
         } else {
