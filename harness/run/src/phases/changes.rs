@@ -1,10 +1,14 @@
 //! What follows when a change to the cluster has failed: a move that does not finish is reported,
 //! and an upgrade is taken back, so that the cluster is left as it was found.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use checker_history::observation::NOTE;
 use harness_base::history::{self, Kind, Process, Value};
+use harness_base::interrupt::{self, Leftover, Reminder};
+use harness_base::threads::lock;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{
     Action, Cluster, ClusterChange, FaultKind, NemesisError, NodeId, NodeState, Step, StepKind,
@@ -32,6 +36,63 @@ pub(super) fn unfinished_move(step: &Step) -> Option<String> {
              {replicas}, ISR {isr}"
         )
     })
+}
+
+/// Tells the user which brokers have the second release, should the harness end before it has taken
+/// them back. `harness heal` does not do that: by then the user may have finished the upgrade.
+#[derive(Clone)]
+pub(super) struct UpgradeReminders {
+    /// A cluster that the harness has started is removed as a whole.
+    is_external: bool,
+    by_broker: Arc<Mutex<BTreeMap<NodeId, Reminder>>>,
+}
+
+impl UpgradeReminders {
+    pub fn new(is_external: bool) -> Self {
+        let by_broker = Arc::default();
+        Self {
+            is_external,
+            by_broker,
+        }
+    }
+
+    pub fn step(&self, step: &Step) {
+        let Action::Upgrade { back, .. } = step.fault.action else {
+            return;
+        };
+        for &node in step.targets.iter().filter(|_| self.is_external) {
+            match step.kind {
+                StepKind::Asked if !back => {
+                    let what = format!(
+                        "{node:#} may have the second release; unless `finish-upgrade` has run, \
+                         stop it, run `downgrade`, and start it"
+                    );
+                    let reminder = interrupt::remind_of(Leftover::ForTheUser(what));
+                    lock(&self.by_broker).insert(node, reminder);
+                }
+                StepKind::Effective if back => self.remove(node),
+                StepKind::Verified if step.value["measured"]["finished"] == true => self.clear(),
+                _ => {}
+            }
+        }
+    }
+
+    fn remove(&self, node: NodeId) {
+        lock(&self.by_broker).remove(&node);
+    }
+
+    fn keep_only(&self, nodes: &[NodeId]) {
+        lock(&self.by_broker).retain(|node, _| nodes.contains(node));
+    }
+
+    pub fn clear(&self) {
+        self.keep_only(&[]);
+    }
+
+    /// Keeps the remaining ones after the run, for the last message of the process.
+    fn keep_until_exit(&self) {
+        std::mem::forget(std::mem::take(&mut *lock(&self.by_broker)));
+    }
 }
 
 impl Run<'_> {
@@ -74,16 +135,32 @@ impl Run<'_> {
         }
     }
 
+    /// The brokers keep the second release, so that the final recovery judges the one that has not
+    /// rejoined.
+    pub(super) fn note_unfinished_upgrade(&self, faults: &[ExecutedFault]) {
+        let mut reasons = faults
+            .iter()
+            .filter_map(ExecutedFault::why_upgrade_is_unfinished);
+        if let Some(why) = reasons.next_back() {
+            let note = format!("The upgrade was neither finished nor rolled back: {why}.");
+            notice!("{note}");
+            self.session.recorder.observe(NOTE, note);
+        }
+    }
+
     pub(super) async fn roll_back(&mut self, faults: &[ExecutedFault]) {
         let upgraded = upgraded(faults);
+        self.upgrades.keep_only(&upgraded);
         let Some(cluster) = self.backend.cluster().filter(|_| !upgraded.is_empty()) else {
             return;
         };
         let note = if faults.iter().any(may_have_finished) {
+            self.upgrades.clear();
             "The upgrade was not rolled back, because it may have been finished.".to_owned()
         } else if self.is_interrupted() && !self.config.is_external() {
             return;
         } else if let Err(why) = self.downgrade(&*cluster, &upgraded).await {
+            self.upgrades.keep_until_exit();
             format!("The upgrade could not be rolled back: {why:#}.")
         } else {
             self.unavailable = false;
@@ -114,11 +191,17 @@ impl Run<'_> {
                     history::Event::new(Process::Nemesis, Kind::Info, fault, Value::Json(value));
                 self.session.recorder.record(event);
             };
+            // The harness would end while this broker is down.
+            anyhow::ensure!(!self.is_aborted(), "the run was aborted");
             record(StepKind::Asked);
-            cluster.stop(node, STOP_WITHIN).await?;
-            cluster.change(ClusterChange::Downgrade(node)).await?;
-            record(StepKind::Effective);
-            cluster.start(node).await?;
+            let restart = async {
+                cluster.stop(node, STOP_WITHIN).await?;
+                cluster.change(ClusterChange::Downgrade(node)).await?;
+                self.upgrades.remove(node);
+                record(StepKind::Effective);
+                cluster.start(node).await
+            };
+            self.restarting(vec![node], restart).await??;
             record(StepKind::Healed);
             // The cluster cannot be whole before the last of those that are down has started.
             if !down.contains(&node) || down.last() == Some(&node) {
@@ -135,14 +218,17 @@ fn may_have_finished(executed: &ExecutedFault) -> bool {
     matches!(executed.fault.action, Action::Upgrade { finish: true, .. })
         && executed.effective_ms.and(executed.healed_ms).is_some()
         && executed.unavailable().is_none()
+        && executed.why_upgrade_is_unfinished().is_none()
 }
 
 /// The brokers that may run the second release, in the order of their last steps.
 fn upgraded(faults: &[ExecutedFault]) -> Vec<NodeId> {
     let mut nodes = Vec::new();
     for executed in faults {
-        if let Action::Upgrade { back, .. } = executed.fault.action {
-            nodes.retain(|it| !executed.targets.contains(it));
+        if let Action::Upgrade { back, .. } = executed.fault.action
+            && !executed.has_left_release_unchanged()
+        {
+            nodes.retain(|node| !executed.targets.contains(node));
             if !back || executed.verified_ms.is_none() {
                 nodes.extend(&executed.targets);
             }

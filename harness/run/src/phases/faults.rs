@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::Run;
+use super::changes::UpgradeReminders;
 use super::failover::FailoverWatch;
 use crate::admin::TopicAdmin;
 use crate::event::{Event, Observer};
@@ -22,29 +23,35 @@ use crate::roles::MetadataRoles;
 use crate::sharing::{Secondary, Sharing};
 
 /// Records each step of a fault as it happens.
-struct StepRecorder(
-    Recorder,
-    Observer,
-    Arc<Mutex<FailoverWatch>>,
-    Vec<Secondary>,
-);
+struct StepRecorder {
+    recorder: Recorder,
+    observer: Observer,
+    failover: Arc<Mutex<FailoverWatch>>,
+    secondaries: Vec<Secondary>,
+    upgrades: UpgradeReminders,
+}
 
 impl nemesis_core::Observer for StepRecorder {
     fn step(&self, step: &Step) {
         let name = step.fault.action.kind().name();
         let event = |it| history::Event::new(Process::Nemesis, Kind::Info, name, Value::Json(it));
         if let Some(what) = super::changes::unfinished_move(step) {
-            self.0.not_recovered(&what);
+            self.recorder.not_recovered(&what);
         }
-        self.0.record(event(step.value.clone()));
-        for secondary in self.3.iter().filter(|_| Sharing::covers(&step.fault)) {
+        self.recorder.record(event(step.value.clone()));
+        for secondary in self
+            .secondaries
+            .iter()
+            .filter(|_| Sharing::covers(&step.fault))
+        {
             // The fault was aimed at a role in another topic.
             let mut value = step.value.clone();
             (value["role"], value["requires"]) = (json!("node"), json!("nothing"));
             secondary.recorder.record(event(value));
         }
-        self.1(Event::Fault(step));
-        lock(&self.2).step(step);
+        self.upgrades.step(step);
+        (self.observer)(Event::Fault(step));
+        lock(&self.failover).step(step);
     }
 }
 
@@ -151,14 +158,21 @@ impl Run<'_> {
             // Faults of clients and simulations end with this process.
             (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),
         );
-        executor.clients = slots.map(|it| it as Arc<dyn ClientControl>);
-        executor
+        executor.clients = slots.map(|slots| slots as Arc<dyn ClientControl>);
+        let shutdown = self.session.shutdown.clone();
+        executor.with_interrupt_check(move || shutdown.is_requested())
     }
 
     /// Records each step of a fault in this run alone.
     pub(super) fn step_recorder(&self) -> Arc<dyn nemesis_core::Observer> {
         let (recorder, observer) = (self.session.recorder.clone(), self.session.observer.clone());
-        Arc::new(StepRecorder(recorder, observer, Arc::default(), Vec::new()))
+        Arc::new(StepRecorder {
+            recorder,
+            observer,
+            failover: Arc::default(),
+            secondaries: Vec::new(),
+            upgrades: self.upgrades.clone(),
+        })
     }
 
     /// Starts the schedule, whose times count from `start`.
@@ -173,7 +187,13 @@ impl Run<'_> {
         let failover = FailoverWatch::new(self.config, session.config_event.recorded());
         let failover = Arc::new(Mutex::new(failover));
         let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
-        let steps = StepRecorder(recorder, observer, failover.clone(), secondaries);
+        let steps = StepRecorder {
+            recorder,
+            observer,
+            failover: failover.clone(),
+            secondaries,
+            upgrades: self.upgrades.clone(),
+        };
         let executor = self.executor(clients, of_others, Arc::new(steps));
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
@@ -224,6 +244,10 @@ impl Run<'_> {
         }
         if error.is_some() || self.is_interrupted() {
             self.roll_back(&faults).await;
+        } else {
+            self.note_unfinished_upgrade(&faults);
+            // The upgrade went as far as the user had asked.
+            self.upgrades.clear();
         }
         self.note_impossible_moves(&faults);
         self.emit(Event::FaultsEnded(&faults));

@@ -42,6 +42,7 @@ use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::testbed::{SettingsRefused, Testbed};
 
+use changes::UpgradeReminders;
 pub use failover::FAILOVER_LIMIT;
 pub(crate) use manual::Orders;
 pub use manual::{Order, Reply};
@@ -110,6 +111,7 @@ impl Session<'_> {
             unavailable: false,
             nothing_to_read: false,
             socket: None,
+            upgrades: UpgradeReminders::new(self.config.is_external()),
         };
         backend.add_activities(&mut run.activities);
         if let Err(error) = run.phases(began).await {
@@ -174,6 +176,7 @@ struct Run<'a> {
     nothing_to_read: bool,
     /// Where `harness fault` waits for the main phase.
     socket: Option<manual::Socket>,
+    upgrades: UpgradeReminders,
 }
 
 impl Run<'_> {
@@ -211,6 +214,7 @@ impl Run<'_> {
         }
         self.session.sharing.await_secondaries().await;
         match result? {
+            Some(_) if self.is_interrupted() => Ok(()),
             Some(topics) => self.audit(&topics).await,
             None => self.compare_replicas().await,
         }
@@ -283,6 +287,7 @@ impl Run<'_> {
                 );
                 let provided = provided.await?;
                 if provided.shared.is_none() && !name.starts_with(&*stem) {
+                    self.backend.note_application_topic(&name);
                     self.summary.application_topics.push(name);
                 }
                 lacking.extend(

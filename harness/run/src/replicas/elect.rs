@@ -40,7 +40,9 @@ impl Comparison<'_> {
     async fn elect(&self, targets: &Targets) -> Result<Partitions, String> {
         let (began, mut last_error) = (Instant::now(), None);
         while began.elapsed() < MOVED_WITHIN && !self.is_over() {
-            if let Some(partitions) = self.leaders().await {
+            if let Some(partitions) = self.leaders().await
+                && !self.shutdown.is_requested()
+            {
                 let (mut reordered, mut preferred) = (BTreeMap::new(), Vec::new());
                 for (partition, view) in &partitions {
                     match targets
@@ -83,7 +85,7 @@ impl Comparison<'_> {
             let replicas = BTreeMap::from_iter(replicas);
             brokers.reassign(topic, &replicas, WITHIN).await?;
         }
-        if !preferred.is_empty() {
+        if !preferred.is_empty() && !self.shutdown.is_requested() {
             brokers.elect_preferred(topic, preferred, WITHIN).await?;
         }
         Ok(())

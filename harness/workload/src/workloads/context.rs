@@ -18,6 +18,9 @@ use crate::sampler::Sampler;
 use crate::traffic::shared::SharedTopic;
 use crate::traffic::{Clients, consumers, members, producers, transactions};
 
+/// Returns whether the run is shutting down early.
+pub(super) type InterruptCheck = Arc<dyn Fn() -> bool + Send + Sync>;
+
 /// What the clients and activities of one topic share.
 #[non_exhaustive]
 pub struct Context {
@@ -38,7 +41,7 @@ pub struct Context {
     /// The clients of the application's topics.
     of_application: Vec<Clients>,
     folder: Option<PathBuf>,
-    interrupted: Box<dyn Fn() -> bool + Send + Sync>,
+    pub(super) interrupted: InterruptCheck,
 }
 
 /// Running clients: threads for librdkafka, which blocks, and tasks for our own client.
@@ -84,7 +87,7 @@ impl Context {
             created_with: (1, Vec::new()),
             of_application: Vec::new(),
             folder: None,
-            interrupted: Box::new(interrupted),
+            interrupted: Arc::new(interrupted),
         }
     }
 

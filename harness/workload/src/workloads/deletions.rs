@@ -20,6 +20,7 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use super::context::InterruptCheck;
 use super::transactional::PROCESSORS;
 use super::{Activity, Context, Stage};
 use crate::traffic::Clients;
@@ -66,7 +67,9 @@ impl Activity for Deletions {
         } else if stage == Stage::Start {
             // No producer has this number.
             let rng = seed::stream(context.seed, Use::Batches, u32::MAX);
-            let work = async move { delete_until_stopped(&clients, &brokers, rng).await };
+            let is_interrupted = context.interrupted.clone();
+            let work =
+                async move { delete_until_stopped(&clients, &brokers, rng, is_interrupted).await };
             self.task = Some(tokio::spawn(work));
         } else if let Some(task) = self.task.take_if(|_| stage == Stage::Stop)
             && !task.await?
@@ -99,7 +102,12 @@ async fn check_support(clients: &Clients, brokers: &Brokers) -> anyhow::Result<(
 }
 
 /// Goes to each broker in turn, for a partition that it believes it leads: it may be deposed.
-async fn delete_until_stopped(clients: &Clients, brokers: &Brokers, mut rng: ChaCha8Rng) -> bool {
+async fn delete_until_stopped(
+    clients: &Clients,
+    brokers: &Brokers,
+    mut rng: ChaCha8Rng,
+    is_interrupted: InterruptCheck,
+) -> bool {
     let mut acknowledged = false;
     for (_, address) in brokers.addresses().collect::<Vec<_>>().into_iter().cycle() {
         sleep(PAUSE).await;
@@ -111,6 +119,7 @@ async fn delete_until_stopped(clients: &Clients, brokers: &Brokers, mut rng: Cha
                 .with_versions(clients.settings.versions().as_ref(), WITHIN)
                 .await
             && let Some((partition, before)) = choose(clients, &mut conn, &mut rng).await
+            && !is_interrupted()
         {
             acknowledged |= delete(clients, &mut conn, partition, before).await;
         }

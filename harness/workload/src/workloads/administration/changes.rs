@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::traffic::{Clients, committed, topics};
 use crate::workloads::Context;
+use crate::workloads::context::InterruptCheck;
 
 /// The partitions of both topics at first. The later numbers differ, so that Metadata shows whether
 /// a broker knows of the change.
@@ -56,6 +57,7 @@ pub struct Administrator {
     brokers: Arc<Brokers>,
     created_with: (i16, Vec<(String, String)>),
     rng: Rng,
+    is_interrupted: InterruptCheck,
     left: VecDeque<Change>,
     settings: BTreeMap<String, String>,
     pub group: Option<Clients>,
@@ -90,6 +92,7 @@ impl Administrator {
             brokers: context.brokers.clone(),
             created_with,
             rng,
+            is_interrupted: context.interrupted.clone(),
             left: left.into(),
             settings: BTreeMap::new(),
             group: None,
@@ -173,6 +176,9 @@ impl Administrator {
         let Ok(mut conn) = self.connect().await else {
             return;
         };
+        if (self.is_interrupted)() {
+            return;
+        }
         let Some(change) = self.left.pop_front() else {
             return;
         };
