@@ -15,6 +15,7 @@ mod first_attempt;
 mod http_faults;
 mod hunt;
 mod image;
+mod interrupts;
 mod kernel;
 mod kubernetes;
 mod librdkafka;
