@@ -1,4 +1,4 @@
-//! Describes what `harness heal` would find on disk if this process ended now.
+//! Where `harness heal` looks on disk, and what it would find if this process ended now.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,11 @@ use harness_kafka::secure::claim::Claim;
 use nemesis_core::FaultKind;
 use nemesis_core::journal::{self, Found, Lease};
 
-use crate::source::journal_dir;
+/// The directory of the fault journals and topic claims of the runs in `out`.
+#[must_use]
+pub fn journal_dir(out: &Path) -> PathBuf {
+    out.join(".journal")
+}
 
 /// Makes an interrupted harness say what it leaves for `harness heal` in the results folder `out`.
 pub fn report_leftovers_in(out: &Path) {

@@ -49,7 +49,7 @@ pub use config::{
 };
 pub use driver::OpenDriver;
 pub use event::{Event, Observer};
-pub use leftovers::report_leftovers_in;
+pub use leftovers::{journal_dir, report_leftovers_in};
 pub use outcome::{MemoryHistory, Outcome, Summary};
 pub use phases::{FAILOVER_LIMIT, Order, Reply};
 pub use replicas::COMPARE_REPLICAS;
@@ -57,7 +57,7 @@ pub use reuse::{Features, ReusedCluster};
 pub use setup::setup;
 pub use shutdown::{Shutdown, ShutdownSignal};
 pub use simulated::IS_DETERMINISTIC;
-pub use source::{ManagedRuntime, journal_dir};
+pub use source::ManagedRuntime;
 
 /// Runs the workload under the schedule's faults, checks the history, and cleans up.
 ///

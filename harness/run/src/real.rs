@@ -35,12 +35,13 @@ use crate::audit::{self, Topics};
 use crate::backend::{Backend, Stop};
 use crate::config::{Config, MAX_VERSIONS};
 use crate::event::{Event, Observer};
+use crate::leftovers::journal_dir;
 use crate::outcome::{self, Outcome, Summary};
 use crate::phases::Session;
 use crate::settings::{self, ConfigEvent};
 use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
-use crate::source::{ClusterSource, journal_dir};
+use crate::source::ClusterSource;
 use crate::testbed::{self, Testbed, Topic};
 use crate::{footprint, setup};
 

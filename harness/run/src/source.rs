@@ -1,7 +1,7 @@
 //! Where the cluster under test comes from: a runtime in which the harness starts it, or an
 //! external cluster, with or without a driver that controls its brokers.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
 use harness_base::threads::block_on;
@@ -13,18 +13,12 @@ use nemesis_core::FaultKind;
 
 use crate::config::Config;
 use crate::driver::OpenDriver;
-use crate::leftovers::report_leftovers_in;
+use crate::leftovers::{journal_dir, report_leftovers_in};
 
 pub(crate) enum ClusterSource {
     Managed(ManagedRuntime),
     Driver(OpenDriver),
     Bootstrap(String),
-}
-
-/// The directory of the fault journals and topic claims of the runs in `out`.
-#[must_use]
-pub fn journal_dir(out: &Path) -> PathBuf {
-    out.join(".journal")
 }
 
 /// Removes what killed runs left behind.

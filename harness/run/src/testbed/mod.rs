@@ -29,7 +29,8 @@ use harness_kafka::secure::claim::Claim;
 use harness_kafka::wire::Addresses;
 
 use crate::config::{ClientConfig, Config, MAX_VERSIONS};
-use crate::source::{ManagedRuntime, journal_dir};
+use crate::leftovers::{journal_dir, report_leftovers_in};
+use crate::source::ManagedRuntime;
 pub use access::ClientAccess;
 use access::without_protocols;
 pub use broker_args::durability_args;
@@ -235,7 +236,7 @@ impl Testbed {
         clients: &ClientConfig,
         out: &Path,
     ) -> anyhow::Result<Self> {
-        crate::report_leftovers_in(out);
+        report_leftovers_in(out);
         let dir = journal_dir(out);
         let mut abandoned = Claim::abandoned(&dir);
         abandoned.retain(|claim| claim.bootstrap() == named);
