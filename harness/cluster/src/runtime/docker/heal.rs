@@ -59,6 +59,22 @@ pub async fn heal(dead: &[Found], kept: bool, healed: &mut Healed) -> Result<(),
     Ok(())
 }
 
+/// Names what [`heal`] would remove, with the kept clusters.
+pub async fn abandoned(dead: &[Found]) -> Result<Vec<String>, RuntimeError> {
+    let Ok(docker) = engine::connect().await else {
+        return Ok(Vec::new());
+    };
+    let mut all = Vec::new();
+    for left in list(&docker, None).await?.into_values() {
+        if alive(&left.labels, dead).is_none() {
+            all.extend(left.containers.iter().map(|name| format!("container {name}")));
+            all.extend(left.volumes.iter().map(|name| format!("volume {name}")));
+            all.extend(left.networks.iter().map(|name| format!("network {name}")));
+        }
+    }
+    Ok(all)
+}
+
 /// The file next to a run's journal that marks its cluster as kept. Unlike the label in the engine,
 /// it shows a harness in another container that this is the cluster's folder.
 pub fn kept_mark(journal: &Path) -> PathBuf {

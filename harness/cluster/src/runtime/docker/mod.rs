@@ -59,7 +59,7 @@ use super::{changes, disks, lock, refused, startup};
 use crate::artifacts::{Artifacts, Executable};
 
 pub use compose::ComposeDriver;
-pub use heal::heal;
+pub use heal::{abandoned, heal};
 
 pub(super) const RUNTIME: Definition = Definition {
     auto: true,
