@@ -108,8 +108,12 @@ pub enum Scope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InHunts {
     Nowhere,
+    /// Its value in a file or the environment is meant for single runs.
     CommandLine,
-    /// Also in files and the environment, whose other settings are meant for single runs.
+    /// It limits faults or load, so a hunt on an external cluster also takes it from files and the
+    /// environment.
+    AnywhereIfExternal,
+    /// Also in files and the environment.
     Anywhere,
 }
 
@@ -122,7 +126,8 @@ pub enum Shrink {
     To(&'static str),
     /// It gets this value when the run is shortened, which it would otherwise prolong.
     WithTime(&'static str),
-    /// It stays: with its default, a run would be much longer, or fail for another reason.
+    /// It stays: with its default, a run would be much longer, do more to the cluster, or fail for
+    /// another reason.
     Keep,
 }
 
@@ -277,10 +282,14 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
         self
     }
 
-    /// How a hunt draws it for each run. The function sees the flags before it in the list.
+    /// How a hunt draws it for each run, unless the user gives it. The function sees the flags
+    /// before it in the list.
     #[must_use]
     pub const fn drawn(mut self, draw: fn(&mut Draw<'_>, &mut Rng)) -> Self {
         self.definition.draw = Some(draw);
+        if matches!(self.definition.in_hunts, InHunts::Nowhere) {
+            self.definition.in_hunts = InHunts::CommandLine;
+        }
         self
     }
 

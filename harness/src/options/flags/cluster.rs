@@ -84,7 +84,6 @@ harness_base::flags! {
 
     /// The topic's replication factor [default: 3, or the number of brokers if that is lower].
     REPLICATION_FACTOR: Optional<i16> = Flag::number("replication-factor", "N", 1, 9)
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::CreateTopics, Need::OwnTopic])
         .drawn(|draw, rng| {
             let unusual = u32::from(draw.theme != Theme::Outage);

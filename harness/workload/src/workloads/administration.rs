@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
-use harness_base::flag::{Flag, InHunts, Need};
+use harness_base::flag::{Flag, Need};
 use harness_base::payload;
 use harness_base::seed::activity_stream;
 use harness_kafka::secure::claim::Names;
@@ -30,7 +30,6 @@ harness_base::flags! {
     /// partitions to a second topic with data, and delete and re-create a third, and a group. All
     /// are used and checked afterwards.
     ADMINISTER: Flag<bool> = Flag::switch("administer")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::CreateTopics, Need::OwnTopic, Need::OwnClient, Need::NoOddity])
         .drawn(|draw, rng| draw.switch(&ADMINISTER, rng.percent(15)))
         .in_stream(17);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use async_trait::async_trait;
-use harness_base::flag::{Flag, InHunts, Need};
+use harness_base::flag::{Flag, Need};
 use tokio::task::JoinHandle;
 
 use super::{Activity, Context, DELETE_RECORDS, Stage, WorkloadSpec};
@@ -23,7 +23,6 @@ harness_base::flags! {
     /// Use a compacted topic that is cleaned within seconds, and send records with keys and
     /// tombstones. Each key's latest value must stay, and no deleted key may return.
     COMPACTION: Flag<bool> = Flag::switch("compaction")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::Cleaner, Need::CreateTopics, Need::OwnTopic, Need::NoOddity])
         .drawn(|draw, rng| {
             draw.switch(&COMPACTION, !draw.is_on(&COMPACTION) && rng.percent(15));

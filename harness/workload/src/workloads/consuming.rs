@@ -1,6 +1,6 @@
 //! The flags that set how consumers and their group behave.
 
-use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
+use harness_base::flag::{Flag, Need, Optional, Shrink, Theme};
 
 use super::producing::waits_for_all;
 use super::spec::one_of;
@@ -18,7 +18,6 @@ harness_base::flags! {
     /// --sub-via assign [default: 2 on the reference broker; 0 on others, for large-batch and with
     /// --schedule].
     MEMBERS: Optional<u32> = Flag::number("members", "N", 0, 256)
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::Groups])
         .shrunk(Shrink::To("0"))
         .drawn(|draw, rng| draw.set(&MEMBERS, if rng.percent(18) { 2 } else { 0 }));
@@ -38,7 +37,6 @@ harness_base::flags! {
     /// At times all members leave their group, its offsets may be rewound, and they join again.
     /// In between, single members leave and pause, as those of the harness's own client always do.
     GROUP_CHURN: Flag<bool> = Flag::switch("group-churn")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::Groups, Need::OwnTopic])
         .drawn(|draw, rng| {
             let members = draw.plan.get(&MEMBERS).max(draw.given.get(&MEMBERS));

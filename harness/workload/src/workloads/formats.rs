@@ -1,6 +1,6 @@
 //! The flags that vary what is on the wire: the fields of records, codecs and request versions.
 
-use harness_base::flag::{Flag, InHunts, Need, Optional};
+use harness_base::flag::{Flag, Need, Optional};
 
 use super::WorkloadSpec;
 use super::spec::one_of;
@@ -14,7 +14,6 @@ harness_base::flags! {
     /// Send null, empty and large keys and values, repeated, empty and null headers, and unordered
     /// timestamps. Consumers compare every field.
     RANDOM_RECORDS: Flag<bool> = Flag::switch("random-records")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::OwnTopic, Need::RecordBatches])
         .drawn(|draw, rng| draw.switch(&RANDOM_RECORDS, rng.percent(40)))
         .in_stream(10);
@@ -22,7 +21,6 @@ harness_base::flags! {
     /// The codecs that producers use in turn: none, gzip, snappy, lz4, zstd [default: none].
     COMPRESSION: Optional<String> = Flag::text("compression", "CODEC,..", parse_codecs)
         .shown(String::clone)
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::OwnTopic, Need::OwnClient])
         .drawn(|draw, rng| {
             let codecs = rng.some(&CODECS, 1..=4).join(",");
@@ -35,7 +33,6 @@ harness_base::flags! {
     /// Draw the version of each API for each connection, from the range that the broker advertises,
     /// and use fetch sessions. This selects the harness's own client.
     RANDOM_VERSIONS: Flag<bool> = Flag::switch("random-versions")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::OwnTopic, Need::OwnClient])
         .drawn(|draw, rng| draw.switch(&RANDOM_VERSIONS, rng.percent(30)))
         .in_stream(12);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use checker_history::observation::NOTE;
-use harness_base::flag::{Flag, InHunts, Need, Theme};
+use harness_base::flag::{Flag, Need, Theme};
 use harness_base::history::Kind;
 use harness_kafka::kafka::{Membership, TransactionCoordinator};
 use harness_kafka::secure::claim::Names;
@@ -25,7 +25,6 @@ harness_base::flags! {
     /// Make the brokers check retention and clean their logs often, with small caches and internal
     /// topics. A target file names these settings under [aging].
     FAST_AGING: Flag<bool> = Flag::switch("fast-aging")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::AgingSettings])
         .drawn_per_cluster(|draw, rng| draw.switch(&FAST_AGING, rng.percent(30)))
         .in_stream(14);
@@ -38,7 +37,6 @@ harness_base::flags! {
     /// offsets and sequence numbers must survive. With --fast-aging, the internal topics are filled
     /// meanwhile.
     IDLE_CLIENTS: Flag<bool> = Flag::switch("idle-clients")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::OwnTopic, Need::OwnClient, Need::Groups])
         .drawn(|draw, rng| {
             let ages = [&FAST_AGING, &COMPACTION, &TRANSACTIONS].iter().any(|it| draw.is_on(it));

@@ -16,7 +16,6 @@ harness_base::flags! {
     /// Partitions of the topic [default: 6; large-batch: 3].
     PARTITIONS: Optional<i32> = Flag::number("partitions", "N", 1, 1000)
         .brief("Partitions of the topic")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::OwnTopic])
         .shrunk(Shrink::To("1"))
         .drawn(|draw, rng| {
@@ -72,19 +71,24 @@ harness_base::flags! {
 
     /// Messages per second, over all large batches; 0 is as fast as possible [default: 1.25 times
     /// the rate that reaches --messages in --time].
-    RATE: Optional<f64> =
-        Flag::text("rate", "N", parse_rate).shown(f64::to_string).shrunk(Shrink::Keep);
+    RATE: Optional<f64> = Flag::text("rate", "N", parse_rate)
+        .shown(f64::to_string)
+        .in_hunts(InHunts::AnywhereIfExternal)
+        .shrunk(Shrink::Keep);
 
     /// The range of payload sizes in bytes; most payloads are small. The suffixes K and M are
     /// accepted.
     SIZE: Flag<RangeInclusive<usize>> = Flag::text("size", "MIN..MAX", parse_size)
         .shown(|size| format!("{}..{}", size.start(), size.end()))
         .default("100..10240")
+        .in_hunts(InHunts::AnywhereIfExternal)
         .shrunk(Shrink::Keep)
         .drawn(|draw, rng| {
             let usual = rng.pick(&[100..=200, 100..=4000]);
             // Lengths beyond 16 bits, where the rate leaves room for them.
-            let is_large = *usual.end() > 200 && draw.drawn.get(&RATE) <= Some(8.0);
+            let rate = draw.given.get(&RATE).or(draw.drawn.get(&RATE));
+            let is_slow = rate.is_none_or(|rate| rate > 0.0 && rate <= 8.0);
+            let is_large = *usual.end() > 200 && is_slow;
             draw.set(&SIZE, if is_large { 100..=150_000 } else { usual });
         });
 

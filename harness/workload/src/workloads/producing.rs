@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness_base::flag::{Draw, Flag, InHunts, Need, Optional, Theme};
+use harness_base::flag::{Draw, Flag, Need, Optional, Theme};
 
 use super::transactional::{TRANSACTIONS, has_own_client};
 use crate::clients::Acks;
@@ -14,7 +14,6 @@ harness_base::flags! {
     ACKS: Flag<Acks> = Flag::parsed("acks", "ACKS")
         .default("all")
         .brief("The producers' acks: 0, 1 or all")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::Without("lagging-ends")])
         .drawn(|draw, rng| {
             let is_timed = matches!(draw.theme, Theme::Outage | Theme::Calm);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_base::flag::{Flag, InHunts, Need};
+use harness_base::flag::{Flag, Need};
 use harness_base::seed::activity_stream;
 use tokio::task::JoinHandle;
 
@@ -16,7 +16,6 @@ harness_base::flags! {
     /// Add a client that fetches from any offset, with any byte limit and isolation level, and
     /// looks up offsets by time and by leader epoch: during the faults, and after each final read.
     RANDOM_READS: Flag<bool> = Flag::switch("random-reads")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::OwnTopic, Need::RecordBatches])
         .drawn(|draw, rng| draw.switch(&RANDOM_READS, rng.percent(45)))
         .in_stream(16);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness_base::flag::{Draw, Flag, InHunts, Need, Optional, Settings, Theme};
+use harness_base::flag::{Draw, Flag, Need, Optional, Settings, Theme};
 use harness_kafka::kafka::TransactionVersion::{self, V1, V2};
 
 use super::WorkloadSpec;
@@ -16,7 +16,6 @@ harness_base::flags! {
 
     /// Send each batch as a transaction, and abort one in ten on purpose.
     TRANSACTIONS: Flag<bool> = Flag::switch("transactions")
-        .in_hunts(InHunts::CommandLine)
         // Aborted records would reach the other consumers of an existing topic.
         .needs(&[Need::Transactions, Need::OwnTopic, Need::Without("lagging-ends")])
         .drawn(|draw, rng| {
@@ -32,7 +31,6 @@ harness_base::flags! {
     TRANSACTION_VERSION: Optional<TransactionVersion> =
         Flag::text("transaction-version", "1|2", parse_version)
             .shown(|version| version.level().to_string())
-            .in_hunts(InHunts::CommandLine)
             .needs(&[Need::TransactionVersion2, Need::NoOddity])
             .drawn(|draw, rng| {
                 if draw.is_on(&TRANSACTIONS) {
@@ -56,7 +54,6 @@ harness_base::flags! {
     /// successor takes the transactional id), or all.
     TRANSACTION_KINDS: Optional<String> = Flag::text("transaction-kinds", "KIND,..", parse_kinds)
         .shown(String::clone)
-        .in_hunts(InHunts::CommandLine)
         .drawn(|draw, rng| {
             if draw.is_on(&TRANSACTIONS)
                 && let kinds @ [_, ..] = &rng.some(&KINDS.map(|(name, _)| name), 0..=4)[..]
@@ -80,7 +77,6 @@ harness_base::flags! {
     /// also commit their offsets. Each message must be processed exactly once.
     PROCESSORS: Flag<u32> = Flag::number("processors", "N", 0, 64)
         .default("0")
-        .in_hunts(InHunts::CommandLine)
         .needs(&[Need::Groups, Need::OwnTopic])
         .drawn(|draw, rng| {
             if draw.is_on(&TRANSACTIONS) && rng.percent(40) {
