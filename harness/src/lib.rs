@@ -3,7 +3,7 @@
 //!
 //! * `commands`: parsing and dispatch; `options`: the flags of a run; `schedules`: faults as TOML
 //! * `runs`: `run`, `replay` and `power-loss`; [`mod@bench`] and [`matrix`]: those commands
-//! * `search`: `hunt`, `shrink` and `cause`
+//! * `search`: `hunt`, `shrink` and `cause`; `dry_run`: what a command may do, in words
 //! * `compat`: the other released paths, which nothing else here uses
 
 #[macro_use]
@@ -13,6 +13,7 @@ pub mod bench;
 mod bundle;
 mod commands;
 mod compat;
+mod dry_run;
 pub mod matrix;
 mod options;
 mod runs;

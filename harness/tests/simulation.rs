@@ -13,6 +13,8 @@ mod clients;
 mod compaction;
 #[path = "simulation/disks.rs"]
 mod disks;
+#[path = "simulation/dry_runs.rs"]
+mod dry_runs;
 #[path = "simulation/faults.rs"]
 mod faults;
 #[path = "simulation/flags.rs"]

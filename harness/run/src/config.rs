@@ -32,6 +32,8 @@ harness_base::flags! {
 
     /// Skip the restart of all brokers at the end, and the second final read.
     NO_RESTART: Flag<bool> = Flag::switch("no-restart")
+        .in_hunts(InHunts::Anywhere)
+        .shrunk(Shrink::Keep)
         // On a real cluster they take longer than the faults do.
         .drawn(|draw, rng| draw.switch(&NO_RESTART, !draw.is_simulated && rng.percent(85)));
 }

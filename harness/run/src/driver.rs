@@ -12,6 +12,7 @@ use harness_cluster::runtime::docker::ComposeDriver;
 use harness_cluster::runtime::driver::{Driver, FileDriver};
 use harness_kafka::kafka::Brokers;
 use harness_kafka::secure::Access;
+use nemesis_core::FaultKind;
 
 use crate::locks::Locks;
 
@@ -33,6 +34,12 @@ impl std::fmt::Debug for OpenDriver {
 }
 
 impl OpenDriver {
+    /// Whether every broker can be killed and started again.
+    #[must_use]
+    pub fn can_restart(&self) -> bool {
+        self.driver.why_not(FaultKind::Kill).is_none() && self.driver.reaches_brokers()
+    }
+
     pub(crate) fn open(
         file: Option<&Path>,
         compose: Option<(&Path, Option<&str>)>,

@@ -52,7 +52,7 @@ pub use event::{Event, Observer};
 pub use leftovers::{journal_dir, report_leftovers_in};
 pub use outcome::{MemoryHistory, Outcome, Summary};
 pub use phases::{FAILOVER_LIMIT, Order, Reply};
-pub use replicas::COMPARE_REPLICAS;
+pub use replicas::{COMPARE_REPLICAS, Method as ComparisonMethod};
 pub use reuse::{Features, ReusedCluster};
 pub use setup::setup;
 pub use shutdown::{Shutdown, ShutdownSignal};

@@ -73,9 +73,7 @@ impl ClusterSource {
     pub fn can_restart(&self) -> bool {
         match self {
             Self::Managed(_) => self.target_file().is_none_or(TargetFile::keeps_data),
-            Self::Driver(it) => {
-                it.driver.why_not(FaultKind::Kill).is_none() && it.driver.reaches_brokers()
-            }
+            Self::Driver(open) => open.can_restart(),
             Self::Bootstrap(_) => false,
         }
     }

@@ -103,6 +103,19 @@ impl BenchArgs {
         self.image.clone().filter(|_| target == Target::Kafka)
     }
 
+    /// Why a flag has no effect, given the others.
+    pub(crate) fn why_unused(&self, flag: &str) -> Option<&'static str> {
+        let is_external = self.bootstrap.is_some();
+        match flag {
+            "target" | "image" | "broker-config" | "brokers" | "durability" if is_external => {
+                Some("the brokers at --bootstrap are configured by whoever runs them")
+            }
+            "deaths" if is_external => Some("no broker at --bootstrap is killed"),
+            "prefix" if !is_external => Some("it names topics on an external cluster only"),
+            _ => None,
+        }
+    }
+
     pub(super) fn read_secrets(&mut self) -> Result<(), String> {
         let is_external = self.bootstrap.is_some();
         read_broker_config(

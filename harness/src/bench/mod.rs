@@ -176,12 +176,24 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
         to_stderr!(
             "On the cluster at {bootstrap}, each case runs for {:?}, mostly at full speed, on \
              topics and groups named {}*. They are removed at the end, along with any that killed \
-             runs in {} left there. No others are touched.",
+             runs in {} left there. No others are touched, no broker setting is changed, \
+             and no fault is injected.",
             args.seconds,
             claim::pattern(&args.clients.prefix),
             args.out.display()
         );
+        return;
     }
+    let names = Vec::from_iter(args.broker_config.iter().map(|(name, _)| name.as_str()));
+    let settings = match names.is_empty() {
+        true => String::new(),
+        false => format!(" with the settings {}", names.join(", ")),
+    };
+    to_stderr!(
+        "The harness starts each cluster of {}{settings}, creates and deletes a topic for each \
+         case, and removes the cluster at the end. No other cluster is touched.",
+        plural(args.brokers.into(), "broker", "brokers")
+    );
 }
 
 /// Prints several clusters' results side by side, and stores them as a separate page.

@@ -13,11 +13,12 @@ use super::help;
 use super::list::Listing;
 use crate::bench::BenchArgs;
 use crate::bundle::BundleArgs;
+use crate::dry_run::DryRun;
 use crate::matrix::MatrixArgs;
 use crate::options::RunOptions;
 use crate::options::settings::Listed;
 use crate::runs::availability::ClusterFlags;
-use crate::runs::{PowerLossArgs, ReplayArgs};
+use crate::runs::{PowerLossArgs, ReplayArgs, Sparing};
 use crate::search::{HuntArgs, HuntFlags, OnRunArgs};
 use harness_base::exit;
 use harness_results::confidence::ConfidenceArgs;
@@ -83,7 +84,12 @@ pub enum Command {
     Bundle(BundleArgs),
     /// Repeat a stored run with the same settings, seed and faults.
     #[command(after_help = exit::table(), after_long_help = exit::table())]
-    Replay(ReplayArgs),
+    Replay {
+        #[command(flatten)]
+        args: ReplayArgs,
+        #[command(flatten)]
+        sparing: Sparing,
+    },
     /// Measure throughput, latency and failover time.
     Bench(Box<BenchArgs>),
     /// Run every seeded bug many times, and count how often it is caught.
@@ -97,9 +103,16 @@ pub enum Command {
         /// Do not shrink what those hunts find.
         #[arg(long, requires = "hunts")]
         no_shrink: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Simulate power loss on one, two or all brokers, and show what survives.
-    PowerLoss(PowerLossArgs),
+    PowerLoss {
+        #[command(flatten)]
+        args: PowerLossArgs,
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
     /// Count the clean runs of each setup, and bound its failure probability.
     ///
     /// Runs have the same setup if they differ only in their seed. A bound needs ten clean runs.
@@ -121,6 +134,8 @@ pub enum Command {
         /// Print JSON on standard output.
         #[arg(long)]
         json: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Show what this machine supports, and how to get the rest.
     ///
@@ -129,6 +144,8 @@ pub enum Command {
         /// Print JSON on standard output.
         #[arg(long)]
         json: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
         #[command(flatten)]
         cluster: ClusterFlags,
     },

@@ -8,10 +8,14 @@ use harness_base::exit::Exit;
 use harness_base::flag::{Scope, Settings};
 use serde_json::json;
 
-use crate::options::settings::Origin;
+use crate::dry_run::Description;
+use crate::options::settings::{Origin, Origins};
 use crate::options::{RunOptions, RuntimeName, flags};
 use crate::runs;
 use crate::search::Accepted;
+
+/// The page of `--compare`.
+const PAGE: &str = "conformance.html";
 
 #[derive(Debug, Args)]
 pub struct ConformArgs {
@@ -49,6 +53,7 @@ flags::clap_args!(
         match flag.name {
             "driver" => arg.help("The cluster of this driver.toml"),
             "compose" => arg.help("The cluster of this Compose file"),
+            "dry-run" => arg.help("Say what the cases would do to the cluster, and run none"),
             _ => arg,
         }
     },
@@ -59,22 +64,40 @@ impl ConformArgs {
     pub fn is_simulated(&self) -> bool {
         self.flags.0.get(&flags::RUNTIME) == RuntimeName::Sim
     }
+
+    /// Why a flag has no effect, given the others.
+    pub fn why_unused(&self, flag: &str) -> Option<&'static str> {
+        match flag {
+            "json" | "dry-run" | "list" | "compare" => None,
+            "only" if self.list => None,
+            _ if self.list => Some("--list runs no case"),
+            "out" => None,
+            _ if !self.compare.is_empty() => Some("--compare runs no case"),
+            _ => None,
+        }
+    }
 }
 
 fn parse_pattern(text: &str) -> Result<String, String> {
     harness_conform::check_pattern(text.trim()).map(|()| text.trim().to_owned())
 }
 
-pub fn main(args: ConformArgs) -> Result<Exit, (Exit, String)> {
+pub fn main(args: ConformArgs, origins: &Origins) -> Result<Exit, (Exit, String)> {
     let mut run = RunOptions::new(args.flags.0);
     if args.list {
         return Ok(list(&args.only, run.get(&flags::JSON)));
     }
     if !args.compare.is_empty() {
-        return compare(&args.compare, &run.get(&flags::OUT), run.get(&flags::JSON));
+        let out = run.get(&flags::OUT);
+        let Some(form) = run.get(&flags::DRY_RUN) else {
+            return compare(&args.compare, &out, run.get(&flags::JSON));
+        };
+        let step = format!("write {}, and touch no cluster", out.join(PAGE).display());
+        Description::new("The comparison will", vec![step]).print(form, run.get(&flags::JSON));
+        return Ok(Exit::Valid);
     }
     run.set(&flags::CONFORM, args.only.join(","));
-    run.drop_inapplicable(|_| Some(Origin::Flag))
+    run.drop_inapplicable(|flag| Some(origins.stored(flag).cloned().unwrap_or(Origin::Flag)))
         .map_err(|why| (Exit::Usage, why))?;
     if let Some(path) = &args.accepted {
         run.accepted_cases = Accepted::read(path)
@@ -117,7 +140,7 @@ fn list(patterns: &[String], as_json: bool) -> Exit {
 }
 
 fn compare(runs: &[PathBuf], out: &Path, as_json: bool) -> Result<Exit, (Exit, String)> {
-    let page = out.join("conformance.html");
+    let page = out.join(PAGE);
     std::fs::create_dir_all(out).map_err(|error| {
         (
             Exit::Usage,

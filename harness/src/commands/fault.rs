@@ -8,6 +8,8 @@ use harness_run::Order;
 use harness_workload::workloads::NEMESIS_VARIABLE;
 use nemesis_core::{Action, NodeId, Shape, Target};
 
+use crate::dry_run::{Description, DryRun};
+
 const EXAMPLES: &str = "\
 It works beside `harness exec --nemesis none -- COMMAND`, and beside `harness exec` without a
 command. It returns once the effect was measured, and exits with 5 if there was none.
@@ -18,7 +20,7 @@ Examples:
   harness fault heal";
 
 #[derive(Debug, Args)]
-#[command(before_help = EXAMPLES)]
+#[command(before_help = EXAMPLES, mut_arg("dry-run", |arg| arg.global(true)))]
 pub struct FaultArgs {
     #[command(subcommand)]
     what: What,
@@ -26,6 +28,8 @@ pub struct FaultArgs {
     #[arg(long, env = NEMESIS_VARIABLE, value_name = "FILE", global = true,
         default_value = "results/latest/nemesis.sock")]
     socket: PathBuf,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 #[derive(Debug, Subcommand)]
@@ -90,6 +94,20 @@ impl Whom {
     }
 }
 
+fn describe(order: &Order) -> Vec<String> {
+    let Order::Inject(action, topic) = order else {
+        return vec!["heal every fault, and start the brokers that are down".to_owned()];
+    };
+    let mut step = format!("inject `{}`: {}", action.kind(), action.describe());
+    if let Some(topic) = topic {
+        step += &format!(" (topic {topic})");
+    }
+    vec![
+        step,
+        "keep it in effect until `harness fault heal`, or until the run ends".to_owned(),
+    ]
+}
+
 pub(super) fn main(args: FaultArgs) -> Result<Exit, (Exit, String)> {
     let order = match args.what {
         What::Kill(whom) => whom.order(|target| Action::Kill { target }),
@@ -103,6 +121,11 @@ pub(super) fn main(args: FaultArgs) -> Result<Exit, (Exit, String)> {
         }),
         What::Heal => Order::Heal,
     };
+    if let Some(form) = args.dry_run.form {
+        let heading = format!("The run that listens at {} will", args.socket.display());
+        Description::new(heading, describe(&order)).print(form, false);
+        return Ok(Exit::Valid);
+    }
     let reply = order.send(&args.socket).map_err(|error| {
         let why = format!(
             "no run takes orders at {}: {error}; start `harness exec --nemesis none -- COMMAND` or \

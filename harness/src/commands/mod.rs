@@ -7,12 +7,14 @@ mod check;
 mod command;
 mod conform;
 mod diff;
+mod dry_runs;
 mod exec;
 mod fault;
 mod help;
 mod list;
 mod pages;
 mod parse;
+mod stored_settings;
 
 use std::ffi::OsString;
 
@@ -22,13 +24,15 @@ use clap::error::ErrorKind;
 use harness_base::exit::Exit;
 use harness_security::secrets;
 
-use crate::options::{RuntimeName, flags, settings};
+use crate::dry_run::Description;
+use crate::options::settings::Origins;
+use crate::options::{Form, RuntimeName, flags, settings};
 use crate::runs::availability::{ClusterFlags, examine};
 use crate::{bench, bundle, matrix, runs, search};
 pub(crate) use command::{Cli, Command};
 pub use diff::DiffArgs;
 pub use list::Listing;
-use parse::{Origins, ParseError, parse};
+use parse::{ParseError, parse};
 
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> Exit {
@@ -43,7 +47,10 @@ pub fn main_in(
 ) -> Exit {
     let mut origins = Origins::default();
     let done = match parse(arguments.into_iter().collect(), around, &mut origins) {
-        Ok(command) => dispatch(command),
+        Ok(command) => {
+            origins.warn();
+            dispatch(command, &origins)
+        }
         Err(ParseError::Clap(error)) => {
             let exit = print_usage(&error);
             origins.explain(&error.to_string());
@@ -75,38 +82,50 @@ fn print_usage(error: &clap::Error) -> Exit {
 }
 
 /// Runs a command. An error has its exit code and its message.
-fn dispatch(command: Command) -> Result<Exit, (Exit, String)> {
+fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)> {
     log_to_stderr(log_filter(&command));
     let is_given = |cluster: &ClusterFlags| cluster.0.iter().len() > 0;
     Ok(match command {
         Command::Run(options) => runs::try_main(&options)?,
         Command::Exec(_) => unreachable!("`exec` is parsed as `run --exec`"),
-        Command::Conform(args) => conform::main(*args)?,
+        Command::Conform(args) => conform::main(*args, origins)?,
         Command::Fault(args) => fault::main(args)?,
-        Command::Hunt { args, flags, .. } => search::hunt_command(&args, &flags.0)?,
+        Command::Hunt { args, flags, .. } => search::hunt_command(&args, &flags.0, origins)?,
         Command::Shrink(args) => search::shrink(&args)?,
         Command::Cause(args) => search::cause(&args)?,
         Command::Explain(args) => explain(&args)?,
         Command::Bundle(args) => bundle::main(&args).map(|()| Exit::Valid)?,
-        Command::Replay(args) => runs::replay(&args),
+        Command::Replay { args, sparing } => sparing.replay(&args)?,
         Command::Bench(args) => bench::main(&args),
         Command::Matrix {
             args,
             hunts,
             no_shrink,
-        } => matrix::with_hunts(&args, hunts, !no_shrink),
-        Command::PowerLoss(args) => runs::power_loss(&args),
+            dry_run,
+        } => matrix::with_hunts(&args, hunts, !no_shrink, dry_run.form),
+        Command::PowerLoss { args, dry_run } => match dry_run.form {
+            Some(form) => described(&runs::power_loss::describe(&args), form, args.json),
+            None => runs::power_loss(&args),
+        },
         Command::Confidence(args) => harness_results::confidence::main(&args),
         Command::Index(args) => harness_results::index::main(&args),
         Command::Diff(args) => diff::diff(&args),
         Command::Completions { shell } => pages::completions(shell),
         Command::Man { command } => pages::manual(command.as_deref()),
         Command::Pages { dir } => pages::pages(&dir),
-        Command::Heal { out, json } => runs::heal(&out, json),
-        Command::Doctor { json, cluster } if is_given(&cluster) => {
-            runs::doctor_with(&examine(cluster.0, true)?, json)
-        }
-        Command::Doctor { json, .. } => runs::doctor(json),
+        Command::Heal { out, json, dry_run } => match dry_run.form {
+            Some(form) => described(&dry_runs::heal(&out)?, form, json),
+            None => runs::heal(&out, json),
+        },
+        Command::Doctor {
+            json,
+            dry_run,
+            cluster,
+        } => match dry_run.form {
+            Some(form) => described(&dry_runs::doctor(cluster.0)?, form, json),
+            None if is_given(&cluster) => runs::doctor_with(&examine(cluster.0, true)?, json),
+            None => runs::doctor(json),
+        },
         Command::Check {
             path,
             json,
@@ -136,6 +155,11 @@ fn dispatch(command: Command) -> Result<Exit, (Exit, String)> {
     })
 }
 
+fn described(description: &Description, form: Form, as_json: bool) -> Exit {
+    description.print(form, as_json);
+    Exit::Valid
+}
+
 fn explain(args: &Explain) -> Result<Exit, (Exit, String)> {
     let text = args.run().map_err(|error| match error.downcast_ref() {
         Some(CheckError::Usage(_)) => (Exit::Usage, format!("{error:#}")),
@@ -161,7 +185,7 @@ fn log_filter(command: &Command) -> &'static str {
         Command::Run(options) if options.runtime() == RuntimeName::Sim => "off",
         Command::Conform(args) if args.is_simulated() => "off",
         Command::Hunt { .. } | Command::Shrink(_) | Command::Cause(_) => "off",
-        Command::Replay(_) | Command::Matrix { .. } | Command::PowerLoss(_) => "off",
+        Command::Replay { .. } | Command::Matrix { .. } | Command::PowerLoss { .. } => "off",
         Command::Doctor { .. } | Command::List { .. } => "off",
         _ => "warn,librdkafka=off,rdkafka=off",
     }

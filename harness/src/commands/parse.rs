@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
-use harness_base::flag::{Definition, InHunts};
+use harness_base::flag::AnyFlag as _;
+use harness_security::secrets;
 
 use super::command::{Cli, Command};
-use crate::options::settings::{self, Layer, Origin, RUN, Setting, SettingError, Surroundings};
+use super::stored_settings::{Taker, Use, why_unused};
+use crate::options::settings::{
+    self, Layer, Origin, Origins, RUN, Setting, SettingError, Surroundings,
+};
 use crate::options::{defaults_of_programs, flags};
 
 /// Why there is no command to run.
@@ -24,30 +28,7 @@ pub enum ParseError {
 
 type Resolved = BTreeMap<String, Setting>;
 
-/// The flags that came from files and the environment.
-#[derive(Default)]
-pub struct Origins(Vec<(String, Origin)>);
-
-impl Origins {
-    fn of(all: &Resolved) -> Self {
-        let all = all
-            .iter()
-            .map(|(flag, it)| (flag.clone(), it.origin.clone()));
-        let stored = all.filter(|it| matches!(it.1, Origin::File { .. } | Origin::Environment(_)));
-        Self(stored.collect())
-    }
-
-    /// Says where the flags in a refusal were set, if the user did not type them.
-    pub fn explain(&self, refusal: &str) {
-        let words = refusal.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
-        let named = Vec::from_iter(words.filter_map(|word| word.strip_prefix("--")));
-        for (flag, origin) in self.0.iter().filter(|it| named.contains(&it.0.as_str())) {
-            to_stderr!("note: --{flag} comes from {origin}");
-        }
-    }
-}
-
-/// Only the commands that have settings read them. The others work even if a file is invalid.
+/// Parses the arguments, adds the stored settings that apply, and notes those that do not.
 pub fn parse(
     arguments: Vec<OsString>,
     around: &Surroundings,
@@ -57,87 +38,216 @@ pub fn parse(
     let (arguments, off) = settings::without_switches(&clap, arguments);
     let matches = clap.clone().try_get_matches_from(&arguments)?;
     let (name, own) = matches.subcommand().unwrap_or((RUN, &matches));
-    let resolve = |name, layers: &[Layer]| settings::resolve(&clap, name, Some(own), &off, layers);
-    // A setting from another source is another spelling of a flag, so clap checks their conflicts.
-    let mut with = |name: &str, all: &Resolved| {
-        *origins = Origins::of(all);
-        let words = all.iter().flat_map(|(flag, setting)| setting.words(flag));
-        let line = ["harness", name]
-            .map(str::to_owned)
-            .into_iter()
-            .chain(words);
-        command_of(&clap.clone().try_get_matches_from(line)?)
+    let line = Line {
+        clap: &clap,
+        arguments: &arguments,
+        name,
+        own,
+        off: &off,
+        around,
     };
-    let layers = || settings::layers(&clap, around);
-    let layers_of_run = || {
-        let mut layers = layers()?;
-        let all = resolve(RUN, &layers);
-        if let Some(path) = all.get("schedule").and_then(|path| path.values.first()) {
-            // `nemesis` and `overlap` from files or the environment apply only without a schedule.
-            for layer in &mut layers {
-                layer.retain(|(command, flag), _| {
-                    command != RUN || !["nemesis", "overlap"].contains(&&**flag)
-                });
-            }
-            layers.insert(0, settings::schedule_layer(&clap, path)?);
-        }
-        Ok::<_, ParseError>(layers)
-    };
-    let exec = match command_of(&matches)? {
-        Command::Run(_) => None,
-        Command::Exec(args) => Some(args.line()),
+    match command_of(&matches)? {
+        Command::Run(_) => line.run(None, origins),
+        Command::Exec(args) => line.run(Some(args.line()), origins),
         Command::Config { run, .. } => {
-            let mut layers = layers_of_run()?;
-            layers.extend(defaults(&resolve(RUN, &layers)));
+            let mut layers = line.layers_of_run(origins)?;
+            layers.extend(defaults(&line.resolve(RUN, &layers)));
             let listed = settings::list(&clap, own, &off, &layers);
-            return Ok(Command::Config { run, listed });
+            Ok(Command::Config { run, listed })
         }
-        command @ (Command::Hunt { .. } | Command::Conform(_)) => {
-            let has = |flag: &Definition| {
-                matches!(command, Command::Hunt { .. }) || flags::is_of_conform(flag)
-            };
-            let mut all = settings::resolve(&clap, RUN, None, &[], &layers()?);
-            all.retain(|it, _| {
-                flags::named(it).is_some_and(|it| it.in_hunts == InHunts::Anywhere && has(it))
-            });
-            all.extend(resolve(name, &[]));
-            if let Command::Hunt { command, .. } = &command
-                && !command.is_empty()
-            {
-                all.insert(
-                    flags::EXEC.name.to_owned(),
-                    given(super::exec::line_of(command)),
-                );
-            }
-            return Ok(with(name, &all)?);
-        }
-        _ if settings::COMMANDS.contains(&name) => {
-            return Ok(with(name, &resolve(name, &layers()?))?);
-        }
-        // These share `out` and `json` with `run`. The arguments are kept for `replay`'s folder.
-        Command::Heal { .. } | Command::Replay(_) => {
-            let mut stored = resolve(name, &layers()?);
-            stored.retain(|_, it| it.origin != Origin::Flag);
-            let words = stored.iter().flat_map(|(flag, it)| it.words(flag));
-            let line = arguments.into_iter().chain(words.map(OsString::from));
-            return Ok(command_of(&clap.clone().try_get_matches_from(line)?)?);
-        }
-        command => return Ok(command),
-    };
+        // These have no flags, and the harness or a shell calls them.
+        command @ (Command::Client | Command::Completions { .. }) => Ok(command),
+        command => line.other(command, origins),
+    }
+}
 
-    let mut all = resolve(RUN, &layers_of_run()?);
-    if let Some(line) = exec {
-        all.insert(flags::EXEC.name.to_owned(), given(line));
+/// A command line that clap has accepted, and the further sources of its settings.
+struct Line<'a> {
+    clap: &'a clap::Command,
+    arguments: &'a [OsString],
+    /// The name of the subcommand.
+    name: &'a str,
+    /// The subcommand's own arguments.
+    own: &'a ArgMatches,
+    /// The switches that it turns off.
+    off: &'a [String],
+    around: &'a Surroundings,
+}
+
+impl Line<'_> {
+    fn resolve(&self, command: &str, layers: &[Layer]) -> Resolved {
+        settings::resolve(self.clap, command, Some(self.own), self.off, layers)
     }
-    for (flag, setting) in resolve(RUN, &defaults(&all)) {
-        all.entry(flag).or_insert(setting);
+
+    /// A setting from another source is another spelling of a flag, so clap checks their conflicts.
+    fn parse_again(&self, arguments: Vec<OsString>) -> Result<Command, clap::Error> {
+        command_of(&self.clap.clone().try_get_matches_from(arguments)?)
     }
-    let mut command = with(RUN, &all)?;
-    if let Command::Run(options) = &mut command {
-        let origin = |flag: &str| Some(all.get(flag)?.origin.clone());
-        (options.drop_inapplicable(origin)).map_err(ParseError::Inapplicable)?;
+
+    fn layers_of_run(&self, origins: &mut Origins) -> Result<Vec<Layer>, ParseError> {
+        let mut layers = settings::layers(self.clap, self.around)?;
+        let all = self.resolve(RUN, &layers);
+        let schedule = all.get(flags::SCHEDULE.name);
+        let Some(path) = schedule.and_then(|setting| setting.values.first()) else {
+            return Ok(layers);
+        };
+        for layer in &mut layers {
+            for flag in [flags::NEMESIS.name, flags::OVERLAP.name] {
+                if let Some(setting) = layer.remove(&(RUN.to_owned(), flag.to_owned())) {
+                    origins.leave_out(flag, setting.origin, "--schedule lists the faults");
+                }
+            }
+        }
+        layers.insert(0, settings::schedule_layer(self.clap, path)?);
+        Ok(layers)
     }
-    Ok(command)
+
+    /// `run`, or `exec` with its command.
+    fn run(&self, exec: Option<String>, origins: &mut Origins) -> Result<Command, ParseError> {
+        self.note_foreign_switches(RUN, origins);
+        let mut all = self.resolve(RUN, &self.layers_of_run(origins)?);
+        if let Some(line) = exec {
+            all.insert(flags::EXEC.name.to_owned(), given(line));
+        }
+        for (flag, setting) in self.resolve(RUN, &defaults(&all)) {
+            all.entry(flag).or_insert(setting);
+        }
+        let mut arguments = vec![OsString::from("harness"), OsString::from(RUN)];
+        for (flag, setting) in &all {
+            arguments.extend(setting.words(flag).into_iter().map(OsString::from));
+        }
+        origins.taken = all;
+        let mut command = self.parse_again(arguments)?;
+        if let Command::Run(options) = &mut command {
+            let origin = |flag: &str| Some(origins.taken.get(flag)?.origin.clone());
+            (options.drop_inapplicable(origin)).map_err(ParseError::Inapplicable)?;
+        }
+        Ok(command)
+    }
+
+    /// Any other command. `typed` is what its command line alone comes to.
+    fn other(&self, typed: Command, origins: &mut Origins) -> Result<Command, ParseError> {
+        self.note_foreign_switches(self.name, origins);
+        origins.taken = self.settings_of(&typed, origins)?;
+        let mut added = Vec::new();
+        for (flag, setting) in &origins.taken {
+            if setting.origin.is_stored() {
+                added.extend(setting.words(flag).into_iter().map(OsString::from));
+            }
+        }
+        // They follow the command's name, since the line may end with a user's command.
+        let (program_and_name, rest) = self.arguments.split_at(2);
+        let mut command = match added.is_empty() {
+            true => typed,
+            false => self.parse_again([program_and_name, &added, rest].concat())?,
+        };
+        for (flag, setting) in origins.taken.clone() {
+            if let Some(why) = why_unused(&command, &flag) {
+                origins.leave_out(&flag, setting.origin, why);
+            }
+        }
+        if let Command::Hunt {
+            flags: given,
+            command: words,
+            ..
+        } = &mut command
+            && !words.is_empty()
+        {
+            let exec = flags::EXEC.setting(&super::exec::line_of(words));
+            given.0.insert(exec.map_err(ParseError::Inapplicable)?);
+        }
+        Ok(command)
+    }
+
+    /// The flags of a command, the settings of its own table, and those of `run` that it takes.
+    fn settings_of(
+        &self,
+        command: &Command,
+        origins: &mut Origins,
+    ) -> Result<Resolved, ParseError> {
+        let layers = self.layers_of(command)?;
+        let has_table = settings::COMMANDS.contains(&self.name);
+        let mut all = self.resolve(self.name, if has_table { &layers } else { &[] });
+        let of_runs = settings::resolve(self.clap, RUN, None, &[], &layers);
+        let clusters = [
+            flags::BOOTSTRAP.name,
+            flags::DRIVER.name,
+            flags::COMPOSE.name,
+        ];
+        let is_set = |flag: &str| all.contains_key(flag) || of_runs.contains_key(flag);
+        let taker = Taker {
+            command,
+            clap: self.clap.find_subcommand(self.name).unwrap_or(self.clap),
+            is_external: clusters.into_iter().any(is_set),
+        };
+        for (name, setting) in of_runs {
+            let Some(flag) = flags::named(&name).filter(|_| !all.contains_key(&name)) else {
+                continue;
+            };
+            match taker.use_of(flag, &setting) {
+                Use::Applied => {
+                    let setting = self.spelled_for_command(&name, setting);
+                    all.insert(name, setting);
+                }
+                Use::Warned(why) => origins.leave_out(&name, setting.origin, why),
+                Use::Unrelated => {}
+            }
+        }
+        Ok(all)
+    }
+
+    /// `bench --dry-run` is a switch, though that flag of `run` has a value.
+    fn spelled_for_command(&self, flag: &str, setting: Setting) -> Setting {
+        let mut own_flags = settings::flags(self.clap, self.name);
+        let is_switch =
+            own_flags.any(|arg| arg.get_long() == Some(flag) && settings::is_switch(arg));
+        if setting.switch || !is_switch {
+            return setting;
+        }
+        Setting {
+            values: vec![true.to_string()],
+            switch: true,
+            ..setting
+        }
+    }
+
+    /// A command that takes little or nothing from stored settings works even if a source of them
+    /// is invalid, and reads the other sources.
+    fn layers_of(&self, command: &Command) -> Result<Vec<Layer>, SettingError> {
+        let needs_valid_settings = settings::COMMANDS.contains(&self.name)
+            || matches!(
+                command,
+                Command::Hunt { .. }
+                    | Command::Conform(_)
+                    | Command::Heal { .. }
+                    | Command::Replay { .. }
+            );
+        if needs_valid_settings {
+            return settings::layers(self.clap, self.around);
+        }
+        let mut layers = Vec::new();
+        for source in self.around.one_by_one() {
+            match settings::layers(self.clap, &source) {
+                Ok(read) => layers.extend(read),
+                Err(error) => to_stderr!(
+                    "warning: these settings are not applied: {}",
+                    secrets::masked(&error.to_string())
+                ),
+            }
+        }
+        Ok(layers)
+    }
+
+    /// clap never sees `--switch=false`, so it cannot refuse that of another command.
+    fn note_foreign_switches(&self, command: &str, origins: &mut Origins) {
+        for switch in self.off {
+            let mut own_flags = settings::flags(self.clap, command);
+            if !own_flags.any(|arg| arg.get_long() == Some(switch)) {
+                let why = format!("`harness {}` has no such flag", self.name);
+                origins.leave_out(switch, Origin::Flag, why);
+            }
+        }
+    }
 }
 
 fn given(value: String) -> Setting {
@@ -175,7 +285,7 @@ mod tests {
             &mut Origins::default(),
         ) {
             Ok(Command::Heal { out, .. }) => out,
-            Ok(Command::Replay(args)) => args.out,
+            Ok(Command::Replay { args, .. }) => args.out,
             _ => panic!("`{line}` is another command"),
         };
         assert_eq!(out("harness heal").to_str(), Some("runs"));

@@ -72,15 +72,27 @@ impl Command {
     fn of(command: commands::Command) -> Result<Option<Self>, Error> {
         use commands::Command as New;
         Ok(Some(match command {
+            // A caller that never saw these flags would do what the user has ruled out.
+            New::Matrix { dry_run, .. }
+            | New::PowerLoss { dry_run, .. }
+            | New::Heal { dry_run, .. }
+            | New::Doctor { dry_run, .. }
+                if dry_run.form.is_some() =>
+            {
+                return Err(has_no_field("--dry-run"));
+            }
+            New::Replay { sparing, .. } if sparing.is_given() => {
+                return Err(has_no_field("--no-restart and --compare-replicas"));
+            }
             New::Run(run) => Self::Run(Box::new(run_args(&run)?)),
-            New::Replay(args) => Self::Replay(args),
+            New::Replay { args, .. } => Self::Replay(args),
             New::Bench(args) => Self::Bench(args),
             New::Matrix { args, .. } => Self::Matrix(args),
-            New::PowerLoss(args) => Self::PowerLoss(args),
+            New::PowerLoss { args, .. } => Self::PowerLoss(args),
             New::Confidence(args) => Self::Power(args),
             New::Index(args) => Self::Index(args),
             New::Diff(args) => Self::Diff(args),
-            New::Heal { out, json } => Self::Heal { out, json },
+            New::Heal { out, json, .. } => Self::Heal { out, json },
             New::Doctor { json, .. } => Self::Doctor { json },
             New::Check {
                 path,
@@ -101,6 +113,11 @@ impl Command {
             _ => return Ok(None),
         }))
     }
+}
+
+fn has_no_field(flags: &str) -> Error {
+    let why = format!("this variant of `Command` cannot hold {flags}; use `harness::cli::main`");
+    Error::raw(ErrorKind::UnknownArgument, why)
 }
 
 fn run_args(options: &crate::options::RunOptions) -> Result<RunArgs, Error> {

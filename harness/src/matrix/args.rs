@@ -59,6 +59,12 @@ impl MatrixArgs {
         }
     }
 
+    /// Why a flag has no effect, given the others.
+    pub(crate) fn why_unused(&self, flag: &str) -> Option<&'static str> {
+        let is_unused = flag == "jobs" && self.runtime != RuntimeName::Sim;
+        is_unused.then_some("real clusters run one at a time")
+    }
+
     #[must_use]
     pub fn odd(&self) -> &[Oddity] {
         match &self.odd {

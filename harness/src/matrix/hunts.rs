@@ -8,7 +8,7 @@ use harness_base::flag::Settings;
 use serde::{Deserialize, Serialize};
 
 use crate::options::{RuntimeName, flags};
-use crate::search::{self, HuntArgs};
+use crate::search::{self, HuntArgs, OnRunArgs};
 
 const TIME: Duration = Duration::from_secs(30);
 /// Far enough apart for two hunts to share no seed.
@@ -53,7 +53,7 @@ impl Hunts {
             settings.set(&flags::SEEDED_BUG, bug);
             settings.set(&flags::SEED, seed);
             settings.set(&flags::OUT, out.clone());
-            let (summary, _) = search::hunt(&args, settings, false).map_err(failed)?;
+            let (summary, _) = search::quiet_hunt(&args, settings).map_err(failed)?;
             anyhow::ensure!(!summary.interrupted, "interrupted; the table is unchanged");
             if let Some(error) = summary.error {
                 anyhow::bail!(error);
@@ -66,8 +66,8 @@ impl Hunts {
                 found.filter(|it| shrinks && it.cases.is_empty()),
                 hunts.shrunk,
             ) {
-                let shrunk =
-                    search::shrink_run(&group.folder, None, Some(TIME), false).map_err(failed)?;
+                let run = OnRunArgs::of(&group.folder, TIME);
+                let shrunk = search::shrink_run(&run, false).map_err(failed)?;
                 hunts.shrunk = Some((shrunk.faults.len(), shrunk.seconds));
             }
         }

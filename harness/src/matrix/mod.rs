@@ -19,9 +19,11 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use broker::chaos::catalogue::{self, Entry};
+use checker_base::text::plural;
 use clap::ValueEnum as _;
 
-use crate::options::{RunOptions, RuntimeName, flags, schedule_of};
+use crate::dry_run::Description;
+use crate::options::{Form, RunOptions, RuntimeName, flags, schedule_of};
 use crate::runs::seeds::{Job, Runner};
 use harness_base::exit::Exit;
 use harness_results::stored::RunFile;
@@ -33,19 +35,69 @@ pub use args::MatrixArgs;
 
 #[must_use]
 pub fn main(args: &MatrixArgs) -> Exit {
-    with_hunts(args, 0, false)
+    with_hunts(args, 0, false, None)
 }
 
 /// With `hunts` blind hunts for each bug.
-pub(crate) fn with_hunts(args: &MatrixArgs, hunts: u64, shrinks: bool) -> Exit {
+pub(crate) fn with_hunts(
+    args: &MatrixArgs,
+    hunts: u64,
+    shrinks: bool,
+    dry_run: Option<Form>,
+) -> Exit {
     if hunts > 0 && args.runtime != RuntimeName::Sim {
         to_stderr!("error: --hunts needs --runtime sim");
         return Exit::Usage;
+    }
+    if let Some(form) = dry_run {
+        describe(args, hunts).print(form, args.json);
+        return Exit::Valid;
     }
     made(args, hunts, shrinks).unwrap_or_else(|error| {
         to_stderr!("error: {error:#}");
         Exit::Infrastructure
     })
+}
+
+/// What `--dry-run` says.
+fn describe(args: &MatrixArgs, hunts: u64) -> Description {
+    let (experiments, _) = planned(args);
+    let controls = controls(args, &experiments);
+    let odd = plan::odd(args.odd());
+    let runs = plural(args.seeds as u64, "run", "runs");
+    let mut steps = Vec::new();
+    for experiment in experiments.iter().chain(&controls).chain(&odd) {
+        let flags = experiment.arguments(args.runtime, args.seed).join(" ");
+        steps.push(format!("do {runs} of: harness {flags}"));
+    }
+    if !steps.is_empty() {
+        steps.push(
+            "in each, create topics, inject the faults of --nemesis on any broker, and kill all \
+             brokers at once (--dry-run on one of those commands says more)"
+                .to_owned(),
+        );
+    }
+    if hunts > 0 {
+        let hunts = plural(hunts, "hunt", "hunts");
+        steps.push(format!("do {hunts} for each bug: {}", hunts::COMMAND));
+    }
+    let gross = Vec::from_iter(args.gross().iter().map(|case| case.name));
+    if !gross.is_empty() {
+        steps.push(format!(
+            "start brokers as processes on the loopback interface, and make them fail in these \
+             ways: {}",
+            gross.join(", ")
+        ));
+    }
+    steps.push("remove these clusters, and touch no other".to_owned());
+    Description::new("On clusters that it starts, `harness matrix` will", steps)
+}
+
+fn controls(args: &MatrixArgs, experiments: &[Experiment]) -> Vec<Experiment> {
+    match args.no_controls {
+        true => Vec::new(),
+        false => plan::controls(experiments),
+    }
 }
 
 fn made(args: &MatrixArgs, hunts: u64, shrinks: bool) -> anyhow::Result<Exit> {
@@ -54,10 +106,7 @@ fn made(args: &MatrixArgs, hunts: u64, shrinks: bool) -> anyhow::Result<Exit> {
         .with_context(|| format!("{} cannot be created", dir.display()))?;
     let started = jiff::Timestamp::now().to_string();
     let (experiments, skipped) = planned(args);
-    let controls = match args.no_controls {
-        true => Vec::new(),
-        false => plan::controls(&experiments),
-    };
+    let controls = controls(args, &experiments);
     let odd = plan::odd(args.odd());
     let all = experiments.iter().chain(&controls).chain(&odd);
     let mut rows = run_all(args, &all.cloned().collect::<Vec<_>>())?;

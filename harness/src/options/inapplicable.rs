@@ -126,15 +126,18 @@ impl RunOptions {
                 (Some(why), Some(Origin::Flag)) => {
                     return Err(format!("--{name} cannot be applied: {why}; leave it out"));
                 }
-                (Some(why), Some(origin @ (Origin::File { .. } | Origin::Environment(_)))) => {
-                    to_stderr!("warning: {origin}: `{name}` is not applied: {why}");
-                }
+                (Some(why), Some(origin)) if origin.is_stored() => origin.warn(name, why),
                 (Some(_), _) => {}
                 // An external cluster has its own broker count; only a flag is checked against it.
                 (None, origin)
                     if name == flags::BROKERS.name
                         && self.runtime() == RuntimeName::External
-                        && origin != Some(Origin::Flag) => {}
+                        && origin != Some(Origin::Flag) =>
+                {
+                    if let Some(origin) = origin.filter(Origin::is_stored) {
+                        origin.warn(name, "an external cluster has its own number of brokers");
+                    }
+                }
                 (None, _) => continue,
             }
             if is_recorded_by_name(flag) {

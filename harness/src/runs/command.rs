@@ -7,14 +7,15 @@ use harness_base::folder::Folder;
 use harness_base::seed;
 use harness_cluster::runtime::{disks, namespaces};
 use harness_results::ci::Shard;
-use harness_run::{Config, footprint};
+use harness_run::Config;
 use harness_search::Plan;
 use nemesis_core::{Platform, Schedule};
 use serde_json::json;
 
 use super::console::{Console, print_next_steps, print_not_checked, print_verdict};
 use super::{driven, publish, repeat, seeds, series, store};
-use crate::options::{Choice, Form, RunOptions, RuntimeName, chains_of, flags, schedule_of};
+use crate::dry_run::Footprint;
+use crate::options::{Choice, Form, RunOptions, chains_of, flags, schedule_of};
 
 #[must_use]
 pub fn main(args: &RunOptions) -> Exit {
@@ -42,7 +43,7 @@ fn print_error((exit, why): (Exit, String)) -> Exit {
     exit
 }
 
-fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {
+pub(super) fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {
     let usage = |why| (Exit::Usage, why);
     args.validate().map_err(usage)?;
     args.read_secrets().map_err(usage)?;
@@ -70,22 +71,7 @@ fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {
     config.cluster.open_driver = driver;
     config.folder = std::env::var_os(seeds::FOLDER).map(Into::into);
     if let Some(form) = args.get(&flags::DRY_RUN) {
-        let form = if args.get(&flags::JSON) {
-            Form::Json
-        } else {
-            form
-        };
-        to_stdout_raw!("{}", shown(args, &schedule, form));
-        args.access.report();
-        // Schedules are also printed where they are not run, so the exit code stays 0.
-        args.missing_programs()
-            .iter()
-            .for_each(|it| to_stderr!("warning: {it}"));
-        if args.runtime() == RuntimeName::External {
-            // Standard output has only the schedule.
-            to_stderr!("{}", footprint::describe(&config));
-            driven::describe(&config, &schedule);
-        }
+        print_dry_run(args, &config, &schedule, form);
         return Ok(Exit::Valid);
     }
     // The second release would otherwise be missed only when a broker is already down.
@@ -105,6 +91,28 @@ fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {
     Ok(exit.unwrap_or_else(|error| {
         testbed_failed(args, seed, console.finish(), &format!("{error:#}"))
     }))
+}
+
+/// Prints the schedule on standard output, where scripts read it, and the rest on standard error.
+fn print_dry_run(args: &RunOptions, config: &Config, schedule: &Schedule, form: Form) {
+    let form = form.or_json(args.get(&flags::JSON));
+    to_stdout_raw!("{}", shown(args, schedule, form));
+    args.access.report();
+    // Schedules are also printed where they are not run, so the exit code stays 0.
+    for missing in args.missing_programs() {
+        to_stderr!("warning: {missing}");
+    }
+    let mut kinds = Vec::from_iter(schedule.faults.iter().map(|fault| fault.action.kind()));
+    let subject = match args.get(&flags::SEEDS) {
+        1 => "a run will".to_owned(),
+        seeds => {
+            // Later seeds may draw kinds that the first has not.
+            kinds.extend(args.nemesis().0);
+            format!("each of {seeds} runs may")
+        }
+    };
+    let footprint = Footprint::new(args, config.cluster.open_driver.as_ref(), kinds);
+    to_stderr!("{}", footprint.of_runs(&subject));
 }
 
 /// Executes one real run, stores it, and prints its verdict.

@@ -6,9 +6,9 @@ use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::threads::block_on;
 use harness_cluster::runtime::docker::ComposeDriver;
-use harness_run::{Config, OpenDriver};
+use harness_run::OpenDriver;
 use harness_security::secrets;
-use nemesis_core::{Action, FaultKind, Listener, Schedule};
+use nemesis_core::{Action, FaultKind, Listener};
 
 use crate::options::RunOptions;
 use crate::options::flags;
@@ -109,15 +109,6 @@ fn keep_log(folder: &Folder, container: &str, log: &[u8]) -> String {
 pub fn why_not(open: &OpenDriver, kind: FaultKind) -> Option<String> {
     // The harness runs the clients and the Kafka proxy, so their faults need no driver support.
     open.driver.why_not(kind).filter(|_| kind.needs_brokers())
-}
-
-/// Prints the driver's part of `--dry-run`.
-pub fn describe(config: &Config, schedule: &Schedule) {
-    let kinds = Vec::from_iter(schedule.faults.iter().map(|fault| fault.action.kind()));
-    let drivers = config.cluster.open_driver.iter();
-    for line in drivers.flat_map(|open| open.driver.describe(&kinds)) {
-        to_stderr!("{line}");
-    }
 }
 
 /// The kinds that were asked for, and those of a replayed schedule.

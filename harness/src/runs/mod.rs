@@ -2,7 +2,7 @@
 //! [`harness_run::run`].
 //!
 //! * `command`: from flags to an exit code; `driven`: what a driver adds to the flags
-//! * `availability`: which faults a cluster can have
+//! * `availability`: which faults a cluster can have; `sparing`: doing less than a stored run
 //! * `seeds`: the runner for many seeds; `series`: `--seeds`
 //! * `console`, `progress`, `tui`: events on the terminal; `wording`: their lines
 //! * `store`, `repeat`: a run's folder; `publish`: the index, GitHub and `--fail-on`
@@ -21,6 +21,7 @@ pub(crate) mod replay;
 mod replay_args;
 pub(crate) mod seeds;
 pub(crate) mod series;
+mod sparing;
 pub(crate) mod store;
 mod tui;
 mod wording;
@@ -35,3 +36,4 @@ pub use power_loss_args::PowerLossArgs;
 pub use repeat::replay_command;
 pub use replay::replay;
 pub use replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
+pub(crate) use sparing::Sparing;

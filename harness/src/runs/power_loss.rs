@@ -15,6 +15,7 @@ use rand::seq::SliceRandom;
 use serde_json::json;
 
 use super::seeds::{Job, Runner};
+use crate::dry_run::Description;
 use crate::options::{DurabilityName, RunOptions, schedule_spec};
 use crate::runs::power_loss_args::PowerLossArgs;
 use harness_base::exit::Exit;
@@ -102,6 +103,25 @@ pub fn power_loss(args: &PowerLossArgs) -> Exit {
         to_stderr!("error: {error:#}");
         Exit::Infrastructure
     })
+}
+
+/// What `--dry-run` says.
+pub(crate) fn describe(args: &PowerLossArgs) -> Description {
+    let describe_row = |case: Case| {
+        format!(
+            "cut the power of {} of {BROKERS} brokers at once, with durability {} and a topic \
+             with min.insync.replicas={}, in {}",
+            case.dark,
+            case.durability.name(),
+            case.min_isr,
+            checker_base::text::plural(args.seeds, "run", "runs")
+        )
+    };
+    let mut steps = Vec::from_iter(cases().into_iter().map(describe_row));
+    let folder = args.out.join("power-loss");
+    steps.push(format!("write the table to {}", folder.display()));
+    steps.push("touch no real cluster".to_owned());
+    Description::new("On simulated clusters `harness power-loss` will", steps)
 }
 
 /// Simulates every row, and prints and stores the table.

@@ -46,7 +46,7 @@ pub struct ReplayArgs {
     /// The clients' settings [default: the file that the run had].
     #[arg(long, value_name = "FILE")]
     pub client_config_file: Option<PathBuf>,
-    /// Print the schedule of faults, but run nothing.
+    /// Print the schedule of faults, and say what would be done to the cluster, but run nothing.
     #[arg(long, value_enum, value_name = "FORM", num_args = 0..=1, require_equals = true,
         default_missing_value = "text")]
     pub dry_run: Option<Form>,

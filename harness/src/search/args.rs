@@ -1,12 +1,14 @@
 //! The flags of `hunt`, `shrink` and `cause`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Args};
 use harness_base::flag::{Definition, InHunts, Scope, Section, Settings};
 
+use crate::dry_run::{self, DryRun};
 use crate::options::flags;
+use crate::runs::Sparing;
 
 /// The flags that only `hunt` has.
 #[derive(Clone, Debug, Default, Args)]
@@ -53,6 +55,24 @@ pub struct OnRunArgs {
     /// One JSON object on standard output.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub dry_run: DryRun,
+    #[command(flatten)]
+    pub sparing: Sparing,
+}
+
+impl OnRunArgs {
+    /// The flags of a command that has only a run and `--for`.
+    pub fn of(dir: &Path, time: Duration) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            time: Some(time),
+            anomaly: None,
+            json: false,
+            dry_run: DryRun { form: None },
+            sparing: Sparing::default(),
+        }
+    }
 }
 
 /// The flags of `run` that `hunt` has too.
@@ -78,6 +98,7 @@ fn arrange(flag: &Definition, arg: Arg) -> Arg {
         "shard" => "Run the K-th of every N seeds (3/16, auto or auto/16); needs --seed",
         "nemesis" => "The fault kinds to draw from [default: all that the cluster must survive]",
         "json" => "One JSON object on standard output",
+        "dry-run" => dry_run::HELP,
         "exec" => return arg.hide(true),
         _ => return arg,
     };

@@ -14,7 +14,7 @@ use super::args::{OnRunArgs, shown_time};
 use super::broker_logs::{self, Line};
 use super::executor::Subject;
 use super::files::{CAUSE_FILE, ShrinkFile, publish};
-use super::investigation::{Failure, Investigation};
+use super::investigation::{Failure, Investigation, executor_for};
 use super::shrink;
 use super::{Refusal, infrastructure};
 use crate::runs::seeds::cores;
@@ -38,22 +38,29 @@ fn most_simulated_runs(dir: &Path) -> u64 {
 }
 
 pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
-    let (dir, wanted) = (&args.dir, args.anomaly.as_deref());
+    if let Some(form) = args.dry_run.form {
+        let failure = shrink::smallest_failure(args)?;
+        let description = failure.describe("shrink the failure and look for its cause")?;
+        description.print(form, args.json);
+        return Ok(Exit::Valid);
+    }
+    let dir = &args.dir;
+    let wanted = args.anomaly.as_deref();
     if ShrinkFile::read(dir).is_none_or(|it| wanted.is_some_and(|name| name != it.anomaly)) {
         to_stderr!("shrinking the run first");
-        let shrunk = shrink::shrink_run(dir, wanted, args.time, true)?;
+        let shrunk = shrink::shrink_run(args, true)?;
         to_stderr!("shrunk: {}", shrunk.sentence());
         if shrunk.interrupted {
             return Ok(Exit::Unknown);
         }
     }
-    let (from, anomaly) = shrink::smallest(dir, wanted);
     let Failure {
-        mut executor,
+        subject,
         trial,
         anomaly,
         took,
-    } = Failure::read(&from, dir, anomaly.as_deref())?;
+    } = shrink::smallest_failure(args)?;
+    let mut executor = executor_for(subject, &trial.plan)?;
     let is_simulated = executor.subject.is_simulated();
     let usual = shrink::usual_time(is_simulated).max(SIMULATED_TIME);
     let time = args.time.unwrap_or(usual);

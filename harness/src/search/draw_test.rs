@@ -127,6 +127,18 @@ fn some_plans_have_a_compacted_topic_and_all_do_on_request() {
     assert!(plans(&cluster).iter().all(has_timers));
 }
 
+#[test]
+fn a_dry_run_names_every_topic_setting_that_is_drawn() {
+    let mut real = simulated();
+    real.is_simulated = false;
+    let plans = [plans(&simulated()), plans(&real)].concat();
+    let settings = plans
+        .iter()
+        .flat_map(|plan| plan.settings.get(&TOPIC_CONFIG));
+    let drawn = BTreeSet::from_iter(settings.map(|(name, _)| name));
+    assert_eq!(drawn, DRAWN_TOPIC_SETTINGS.map(str::to_owned).into());
+}
+
 /// A stored run is replayed from the text of its settings.
 #[test]
 fn every_drawn_flag_occurs_and_the_command_line_takes_its_values() {

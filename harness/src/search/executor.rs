@@ -40,8 +40,14 @@ pub struct Ran {
 }
 
 impl Subject {
-    /// Checks the flags, and opens the driver. `kinds` are the faults that the user has named.
-    pub fn open(mut given: Settings, out: &Path, kinds: &[FaultKind]) -> Result<Self, Refusal> {
+    /// Checks the flags, and opens the driver. `kinds` are the faults that the user has named. A
+    /// dry run does not lock the cluster.
+    pub fn open(
+        mut given: Settings,
+        out: &Path,
+        kinds: &[FaultKind],
+        is_dry_run: bool,
+    ) -> Result<Self, Refusal> {
         let usage = |why| (Exit::Usage, why);
         let unsized_args = RunOptions::new(given.clone());
         let target = unsized_args
@@ -52,7 +58,7 @@ impl Subject {
         args.set_nemesis(kinds.to_vec(), Choice::Named);
         args.derive(&flags::OUT, out.to_owned());
         args.read_secrets().map_err(usage)?;
-        let driver = driven::open_with(&mut args, true)?;
+        let driver = driven::open_with(&mut args, !is_dry_run)?;
         if let Some(project) = args.get(&flags::COMPOSE_PROJECT) {
             given.set(&flags::COMPOSE_PROJECT, project);
         }
@@ -66,6 +72,14 @@ impl Subject {
             args,
             driver,
         })
+    }
+
+    /// Prints what the dry run of a single run would about the client settings and the programs.
+    pub fn report_for_dry_run(&self) {
+        self.args.access.report();
+        for missing in self.args.missing_programs() {
+            to_stderr!("warning: {missing}");
+        }
     }
 
     pub fn is_simulated(&self) -> bool {
@@ -149,9 +163,12 @@ impl Subject {
         run: impl FnOnce(&[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>>,
     ) -> anyhow::Result<Ran> {
         let mut trials = std::mem::take(&mut trial.secondaries);
-        trials
-            .iter_mut()
-            .for_each(|it| it.plan.settings.set(&flags::NO_RESTART, true));
+        // Only the primary may restart the brokers.
+        if !self.given.is_given(&flags::NO_RESTART) {
+            for secondary in &mut trials {
+                secondary.plan.settings.set(&flags::NO_RESTART, true);
+            }
+        }
         trials.insert(0, trial);
         let (starts, runs): (Vec<_>, Vec<_>) = trials
             .iter()

@@ -3,8 +3,10 @@
 mod application;
 mod clients;
 mod conformance;
+mod dry_run;
 mod machine;
 mod refusals;
+mod setup;
 mod summary;
 
 use std::time::{Duration, Instant};
@@ -12,12 +14,8 @@ use std::time::{Duration, Instant};
 use checker_report::digest::{Digest, Excused};
 use checker_verdict::Conclusion;
 use harness_base::exit::{Exit, exit_of};
-use harness_base::flag::{Scope, Settings};
+use harness_base::flag::Settings;
 use harness_base::folder::Folder;
-use harness_base::invocation::called;
-use harness_base::program::quoted;
-use harness_base::seed;
-use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
 use harness_results::index;
 use harness_results::stored::ACCEPTED;
@@ -31,10 +29,9 @@ use super::executor::{Executor, Ran, Subject};
 use super::findings::{self, Group};
 use super::record::Record;
 use super::{Refusal, infrastructure, shrink, survey};
-use crate::options::settings::Origin;
-use crate::options::{
-    Choice, NemesisList, RunOptions, RuntimeName, add_defaults_of_programs, flags,
-};
+use crate::options::flags;
+use crate::options::settings::Origins;
+use setup::Setup;
 pub(crate) use summary::Summary;
 
 /// A hunt gives up after this many runs in a row whose test bed failed.
@@ -43,13 +40,19 @@ const BROKEN_IN_A_ROW: u32 = 5;
 const BROKEN_STORED: u64 = 3;
 /// Shrinking one failure takes at most this share of the time that is left.
 const SHRINK_SHARE: u32 = 3;
-const WORKLOADS_PER_RUN: u64 = 3;
 /// A simulated hunt runs the conformance cases after this many plans. Those take no longer, and
 /// their failures can be shrunk and explained.
 const PLANS_BEFORE_CASES: u64 = 10;
 
-pub fn main(args: &HuntArgs, job: &Settings) -> Result<Exit, Refusal> {
-    let (summary, record) = hunt(args, job.clone(), true)?;
+pub fn main(args: &HuntArgs, job: &Settings, origins: &Origins) -> Result<Exit, Refusal> {
+    let began = Instant::now();
+    let setup = Setup::new(args, job.clone(), origins)?;
+    if let Some(form) = job.get(&flags::DRY_RUN) {
+        setup.subject.report_for_dry_run();
+        dry_run::describe(args, setup)?.print(form, job.get(&flags::JSON));
+        return Ok(Exit::Valid);
+    }
+    let (summary, record) = hunt(args, setup, began, true)?;
     let is_red = |run: &Digest| match &job.get(&flags::FAIL_ON) {
         Some(list) => list.matches(run),
         None => run.verdict != Conclusion::Valid && summary.exit() != Exit::Valid,
@@ -70,55 +73,36 @@ pub fn main(args: &HuntArgs, job: &Settings) -> Result<Exit, Refusal> {
     })
 }
 
-/// Hunts on the cluster of `settings`.
-pub(crate) fn hunt(
+/// Hunts on the cluster of `settings`, and prints no progress.
+pub(crate) fn quiet_hunt(
     args: &HuntArgs,
-    mut settings: Settings,
+    settings: Settings,
+) -> Result<(Summary, Record), Refusal> {
+    let began = Instant::now();
+    let setup = Setup::new(args, settings, &Origins::default())?;
+    hunt(args, setup, began, false)
+}
+
+fn hunt(
+    args: &HuntArgs,
+    setup: Setup,
+    began: Instant,
     is_verbose: bool,
 ) -> Result<(Summary, Record), Refusal> {
-    let (began, usage) = (Instant::now(), |why| (Exit::Usage, why));
-    let has_application = settings.get(&flags::EXEC).is_some_and(|it| !it.is_empty());
-    let mut named = settings.clone();
-    if has_application {
-        let file = RunOptions::new(named.clone()).read_application();
-        file.map_err(|error| (Exit::BadInput, error.to_string()))?;
-        add_defaults_of_programs(&mut settings).map_err(usage)?;
-    }
-    let mut job = RunOptions::new(settings.clone()).sized();
-    let origin = |flag: &str| {
-        named
-            .iter()
-            .any(|it| it.flag.name == flag)
-            .then_some(Origin::Flag)
-    };
-    job.drop_inapplicable(origin).map_err(usage)?;
-    named.retain(|it| it.flag.scope != Scope::Invocation);
-    settings.retain(|it| it.flag.scope != Scope::Invocation);
-    let shard = crate::runs::shard_of(&job).map_err(usage)?;
-    let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
-    let accepted = accepted
-        .map_err(|why| (Exit::BadInput, why))?
-        .unwrap_or_default();
-    let can_share =
-        job.runtime() != RuntimeName::Sim && !job.is_given(&flags::TOPIC) && !has_application;
-    if args.workloads_per_run > Some(1) && !can_share {
-        return Err(usage(
-            "--workloads-per-run needs a real cluster, and neither --topic nor a command; leave it out".to_owned(),
-        ));
-    }
-    let (mut executor, mut capabilities) = open(&job, settings.clone())?;
-    let first = job.get(&flags::SEED).unwrap_or_else(seed::fresh);
-    if can_share {
-        capabilities.first_seed = Some(first);
-        capabilities.secondaries = args.workloads_per_run.unwrap_or(WORKLOADS_PER_RUN) - 1;
-    }
+    let Setup {
+        job,
+        subject,
+        choices,
+        shard,
+        accepted,
+        command,
+    } = setup;
+    let mut executor = Executor::new(subject, choices.kinds.clone()).map_err(infrastructure)?;
+    let features = executor.features().map_err(infrastructure)?;
+    let capabilities = choices.capabilities(&mut executor.subject, features);
+    let first = choices.first;
     let time = format!("{}s", args.time.as_secs().max(1));
-    let record = Record::begin(
-        job.get(&flags::OUT),
-        command(args, &named),
-        &time,
-        (first, shard),
-    );
+    let record = Record::begin(job.get(&flags::OUT), command, &time, (first, shard));
     let mut hunt = Hunt {
         args,
         summary: Summary::new(first, &accepted, &capabilities),
@@ -156,58 +140,12 @@ pub(crate) fn hunt(
     Ok((summary, record))
 }
 
-fn open(job: &RunOptions, mut shared: Settings) -> Result<(Executor, Capabilities), Refusal> {
-    let named = match &job.get(&flags::NEMESIS) {
-        Some(NemesisList(kinds, Choice::Named)) => Some(kinds.clone()),
-        _ => None,
-    };
-    if named.iter().flatten().any(|it| *it == FaultKind::Upgrade) {
-        let why = "a hunt cannot draw `upgrade`, because its plans share a cluster; use --seeds N \
-                   to repeat an upgrade under other faults";
-        return Err((Exit::Usage, why.to_owned()));
-    }
-    shared.retain(|it| !it.is(&flags::NEMESIS));
-    // Drawing it would cost a real cluster a restart, and no log would age without it.
-    let application = application::of(job);
-    if application.is_none()
-        && job.runtime() != RuntimeName::Sim
-        && !job.aging_settings().is_empty()
-    {
-        shared.set(&flags::FAST_AGING, true);
-    }
-    let subject = Subject::open(
-        shared,
-        &job.get(&flags::OUT),
-        named.as_deref().unwrap_or_default(),
-    )?;
-    subject.args.validate().map_err(|why| (Exit::Usage, why))?;
-    let kinds = match named {
-        Some(named) => named,
-        None if application.is_some() => application::kinds(job, &survey::kinds(&subject)?),
-        None => survey::kinds(&subject)?,
-    };
-    let mut executor = Executor::new(subject, kinds.clone()).map_err(infrastructure)?;
-    let mut capabilities = survey::capabilities(&mut executor, kinds)?;
-    capabilities.application = application;
-    Ok((executor, capabilities))
-}
-
-/// The command of a hunt that draws the same plans.
-fn command(args: &HuntArgs, settings: &Settings) -> String {
-    // Hunts with the same command share a confidence bound, however their flags were ordered.
-    let mut settings = Vec::from_iter(settings.iter());
-    settings.sort_by_key(|it| it.flag.name);
-    let accepted = args
-        .accepted
-        .iter()
-        .map(|it| format!("--accepted={}", it.display()));
-    let words = settings
-        .iter()
-        .map(|it| concealed::word(&it.to_string()))
-        .chain(accepted);
-    words.fold(format!("{} hunt", called()), |line, it| {
-        format!("{line} {}", quoted(&it))
-    })
+/// Whether the hunt runs the conformance cases.
+fn runs_cases(args: &HuntArgs, subject: &Subject, capabilities: &Capabilities) -> bool {
+    !args.no_conform
+        && !subject.args.is_given(&flags::TOPIC)
+        && subject.args.odd().is_empty()
+        && capabilities.application.is_none()
 }
 
 struct Hunt<'a> {
@@ -239,13 +177,11 @@ impl Hunt<'_> {
             shown_time(self.args.time),
             kinds.join(", ")
         ));
-        let args = &executor.subject.args;
-        let mut are_cases_due =
-            !self.args.no_conform && !args.is_given(&flags::TOPIC) && args.odd().is_empty();
-        if self.capabilities.application.is_some() {
-            are_cases_due = false;
-        } else if !self.capabilities.is_simulated {
-            if std::mem::take(&mut are_cases_due) {
+        let mut are_cases_due = runs_cases(self.args, &executor.subject, &self.capabilities);
+        let has_application = self.capabilities.application.is_some();
+        if !has_application && !self.capabilities.is_simulated {
+            if are_cases_due {
+                are_cases_due = false;
                 let began = Instant::now();
                 let cases = self.conform(executor, first)?;
                 self.draw_around(&cases, executor)?;
@@ -255,7 +191,7 @@ impl Hunt<'_> {
             if self.summary.groups.is_empty() || !self.args.fail_fast {
                 self.calibrate(executor, first)?;
             }
-        } else if let Some(warning) = machine::unoptimised() {
+        } else if !has_application && let Some(warning) = machine::unoptimised() {
             self.say(&warning);
         }
         let mut seeds = shard.seeds(first, u64::MAX);

@@ -1,5 +1,6 @@
 //! Runs the trials that shrinking and the search for a cause ask for, within a time limit.
 
+use std::iter::successors;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -9,16 +10,18 @@ use harness_base::exit::Exit;
 use harness_base::flag::{Scope, Settings};
 use harness_search::draw::Validator as _;
 use harness_search::{Experiments, Plan, Trial};
+use nemesis_core::{Action, Fault};
 
-use super::args::shown_time;
+use super::args::{OnRunArgs, shown_time};
 use super::executor::{Executor, Ran, Subject, main_phase_ms};
 use super::{Refusal, files, findings, infrastructure};
 use crate::options::{Ambush, RunOptions, chains_of, flags, schedule_of};
+use crate::dry_run::{Description, Footprint};
 use crate::runs::{ReplayArgs, ReplayTargets, ReplayTimes, repeat, replay};
 
-/// A stored run that failed, ready to be run again.
+/// A stored run that failed.
 pub struct Failure {
-    pub executor: Executor,
+    pub subject: Subject,
     pub trial: Trial,
     pub anomaly: String,
     /// How long it took on the machine's clock.
@@ -26,12 +29,11 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Reads the run in `dir`. `wanted` is one of its anomalies, and `run` the folder that gets the
-    /// results.
-    pub fn read(dir: &Path, run: &Path, wanted: Option<&str>) -> Result<Self, Refusal> {
-        let (shown, usage) = (dir.display(), |error: anyhow::Error| {
-            (Exit::Usage, format!("{error:#}"))
-        });
+    /// Reads the run in `dir`, which is that of the command or its shrunk run. `wanted` is one of
+    /// its anomalies. The cluster is not changed.
+    pub fn read(dir: &Path, command: &OnRunArgs, wanted: Option<&str>) -> Result<Self, Refusal> {
+        let shown = dir.display();
+        let usage = |error: anyhow::Error| (Exit::Usage, format!("{error:#}"));
         let folder = harness_base::folder::Folder::open(dir).ok();
         let Some(outcome) = folder.as_ref().and_then(harness_run::Outcome::load) else {
             let why = format!(
@@ -76,30 +78,62 @@ impl Failure {
             json: false,
             out: PathBuf::new(),
         });
-        let (cluster, mut trial) = split(&args.map_err(usage)?).map_err(usage)?;
+        let mut args = args.map_err(usage)?;
+        command.sparing.apply(&mut args);
+        let (cluster, mut trial) = split(&args).map_err(usage)?;
         trial.lasted_ms = checker_history::read::read_path(dir).map_or(0, |it| main_phase_ms(&it));
         let kinds = trial.plan.kinds();
         // `harness heal` looks for journals where the runs are.
+        let run = &command.dir;
         let absolute = run.canonicalize().unwrap_or_else(|_| run.to_owned());
         let mut runs = absolute
             .ancestors()
             .filter(|it| !it.ends_with(files::SHRUNK));
         let out = runs.next().and_then(Path::parent);
-        let subject = Subject::open(cluster, out.unwrap_or(run), &kinds)?;
+        let is_dry_run = command.dry_run.form.is_some();
+        let subject = Subject::open(cluster, out.unwrap_or(run), &kinds, is_dry_run)?;
         subject
             .prepare(&trial.plan, trial.seed)
             .map_err(|why| (Exit::Usage, format!("{shown}: {why}")))?;
-        let mut executor = Executor::new(subject, kinds).map_err(infrastructure)?;
-        // Entering namespaces starts the program again, so it comes before any output.
-        executor.features().map_err(infrastructure)?;
         let file = harness_results::stored::RunFile::read(dir).map_err(usage)?;
         Ok(Self {
-            executor,
+            subject,
             trial,
             anomaly,
             took: Duration::try_from_secs_f64(file.seconds).unwrap_or_default(),
         })
     }
+
+    /// What `--dry-run` says. `purpose` is what the command repeats the run for.
+    pub fn describe(&self, purpose: &str) -> Result<Description, Refusal> {
+        let plan = &self.trial.plan;
+        let prepared = self.subject.prepare(plan, self.trial.seed);
+        let (mut args, _) = prepared.map_err(|why| (Exit::Usage, why))?;
+        args.read_secrets().map_err(|why| (Exit::Usage, why))?;
+        self.subject.report_for_dry_run();
+        let with_milder = |fault: &Fault| successors(Some(fault.action.clone()), Action::milder);
+        let kinds = plan
+            .faults
+            .iter()
+            .flat_map(with_milder)
+            .map(|action| action.kind());
+        let footprint = Footprint::new(&args, self.subject.driver.as_ref(), kinds);
+        let mut description = footprint.of_runs(&format!("each of the runs that {purpose} may"));
+        description.steps.push(
+            "leave out faults, and set flags back to their defaults, but keep --no-restart, \
+             --compare-replicas, --rate and --size"
+                .to_owned(),
+        );
+        Ok(description)
+    }
+}
+
+/// Starts or joins the cluster on which a failed plan is run again.
+pub fn executor_for(subject: Subject, plan: &Plan) -> Result<Executor, Refusal> {
+    let mut executor = Executor::new(subject, plan.kinds()).map_err(infrastructure)?;
+    // Entering namespaces starts the program again, so it comes before any output.
+    executor.features().map_err(infrastructure)?;
+    Ok(executor)
 }
 
 /// Divides a run into the flags that name its cluster, and its plan.

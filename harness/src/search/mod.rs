@@ -27,7 +27,7 @@ pub(crate) use accepted::Accepted;
 pub use args::{HuntArgs, HuntFlags, OnRunArgs};
 pub(crate) use files::{SHRUNK, ShrinkFile};
 pub(crate) use {
-    cause::main as cause, hunt::hunt, hunt::main as hunt_command, shrink::main as shrink,
+    cause::main as cause, hunt::main as hunt_command, hunt::quiet_hunt, shrink::main as shrink,
     shrink::shrink_run,
 };
 

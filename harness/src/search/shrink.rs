@@ -16,7 +16,7 @@ use harness_search::{Plan, Trial};
 use super::args::{OnRunArgs, shown_time};
 use super::executor::{Executor, Ran};
 use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish, shrunk_verdict};
-use super::investigation::{Failure, Investigation};
+use super::investigation::{Failure, Investigation, executor_for};
 use super::{Refusal, infrastructure};
 use crate::options::flags;
 
@@ -37,7 +37,12 @@ fn effort(executor: &Executor, trial: &Trial, anomaly: &str) -> Effort {
 }
 
 pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
-    let file = shrink_run(&args.dir, args.anomaly.as_deref(), args.time, true)?;
+    if let Some(form) = args.dry_run.form {
+        let description = smallest_failure(args)?.describe("shrink the failure")?;
+        description.print(form, args.json);
+        return Ok(Exit::Valid);
+    }
+    let file = shrink_run(args, true)?;
     if let Some(verdict) = shrunk_verdict(&args.dir).filter(|_| !args.json) {
         to_stdout_raw!("{}", print::incidents(&verdict, print::INCIDENTS_SHOWN));
     }
@@ -55,7 +60,7 @@ pub fn main(args: &OnRunArgs) -> Result<Exit, Refusal> {
 }
 
 /// The smallest run that is known to show the anomaly: an earlier result, or the run itself.
-pub fn smallest(dir: &Path, anomaly: Option<&str>) -> (std::path::PathBuf, Option<String>) {
+fn smallest(dir: &Path, anomaly: Option<&str>) -> (std::path::PathBuf, Option<String>) {
     let earlier = ShrinkFile::read(dir).filter(|it| anomaly.is_none_or(|name| name == it.anomaly));
     match earlier {
         Some(earlier) if dir.join(SHRUNK).is_dir() => (dir.join(SHRUNK), Some(earlier.anomaly)),
@@ -64,22 +69,24 @@ pub fn smallest(dir: &Path, anomaly: Option<&str>) -> (std::path::PathBuf, Optio
     }
 }
 
+/// Reads the [`smallest`] run.
+pub fn smallest_failure(args: &OnRunArgs) -> Result<Failure, Refusal> {
+    let (from, anomaly) = smallest(&args.dir, args.anomaly.as_deref());
+    Failure::read(&from, args, anomaly.as_deref())
+}
+
 /// Shrinks a stored run, continuing from an earlier result.
-pub fn shrink_run(
-    dir: &Path,
-    anomaly: Option<&str>,
-    time: Option<Duration>,
-    is_verbose: bool,
-) -> Result<ShrinkFile, Refusal> {
-    let (from, anomaly) = smallest(dir, anomaly);
+pub fn shrink_run(args: &OnRunArgs, is_verbose: bool) -> Result<ShrinkFile, Refusal> {
+    let dir = &args.dir;
     let Failure {
-        mut executor,
+        subject,
         trial,
         anomaly,
         took,
-    } = Failure::read(&from, dir, anomaly.as_deref())?;
+    } = smallest_failure(args)?;
+    let mut executor = executor_for(subject, &trial.plan)?;
     let is_simulated = executor.subject.is_simulated();
-    let time = time.unwrap_or(usual_time(is_simulated));
+    let time = args.time.unwrap_or(usual_time(is_simulated));
     if is_verbose && !is_simulated {
         let runs = effort(&executor, &trial, &anomaly).runs_for(&trial.plan);
         to_stderr!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use harness_base::exit::Exit;
-use harness_base::flag::{Need, Setting, Timer};
+use harness_base::flag::{Definition, Need, Setting, Timer};
 use harness_run::Features;
 use harness_search::draw::Capabilities;
 use harness_search::{Plan, Service, Step, Trial};
@@ -12,8 +12,8 @@ use nemesis_core::{
     Action, Chain, FaultKind, HuntedCluster, Listener, Replica, Shape, Target, Trigger,
 };
 
-use super::executor::{Executor, Ran, Subject};
-use super::{Refusal, infrastructure};
+use super::Refusal;
+use super::executor::{Ran, Subject};
 use crate::options::{Choice, RunOptions, RuntimeName, flags};
 use crate::runs::availability;
 
@@ -72,13 +72,13 @@ fn reference_timers(is_simulated: bool) -> Vec<Timer> {
     timers
 }
 
-/// Says what may be drawn. It starts or joins a real cluster.
+/// Says what may be drawn. A cluster without `features` is taken to have them all.
 pub fn capabilities(
-    executor: &mut Executor,
+    subject: &mut Subject,
+    features: Option<Features>,
     kinds: Vec<FaultKind>,
-) -> Result<Capabilities, Refusal> {
-    let features = executor.features().map_err(infrastructure)?;
-    let (subject, mut cluster) = (&mut executor.subject, Capabilities::default());
+) -> Capabilities {
+    let mut cluster = Capabilities::default();
     let args = &subject.args;
     cluster.kinds = kinds;
     let can_reassign = features.is_none_or(|it| it.reassignments);
@@ -132,7 +132,26 @@ pub fn capabilities(
             cluster.fixed.push(flag.name);
         }
     }
-    Ok(cluster)
+    cluster.fixed.extend(ruled_out(args));
+    cluster
+}
+
+/// The flags that a hunt never draws together with those that the user has given.
+fn ruled_out(args: &RunOptions) -> Vec<&'static str> {
+    let is_any_given = |all: &[&Definition]| all.iter().any(|flag| args.is_given(flag));
+    let needs_idempotence = is_any_given(&[&flags::PIPELINE, &flags::ZOMBIES]);
+    let mut names = Vec::new();
+    if needs_idempotence {
+        names.push(flags::NO_IDEMPOTENCE.name);
+    }
+    if needs_idempotence || is_any_given(&[&flags::REQUEST_TIMEOUT, &flags::OFFSET_RESET]) {
+        names.push(flags::ACKS.name);
+    }
+    // Processors must read every message.
+    if args.is_given(&flags::DELETE_RECORDS) {
+        names.push(flags::PROCESSORS.name);
+    }
+    names
 }
 
 fn services(args: &RunOptions) -> Vec<Service> {
@@ -161,7 +180,7 @@ fn is_met(need: Need, args: &RunOptions, features: Option<Features>) -> bool {
         Need::Cleaner => !args.lacks_cleaner(),
         Need::RecordBatches => has(|it| it.record_batches),
         Need::OwnClient => has(|it| it.record_batches) && args.access.tuning.is_empty(),
-        Need::Idempotence => has(|it| it.idempotence),
+        Need::Idempotence => has(|it| it.idempotence) && !args.get(&flags::NO_IDEMPOTENCE),
         Need::Transactions => has(|it| it.transactions) && args.idempotence(),
         Need::TransactionVersion2 => has(|it| it.transaction_version_2),
         Need::Groups => has(|it| it.groups),

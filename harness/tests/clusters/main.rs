@@ -23,6 +23,7 @@ mod managed;
 mod programs;
 #[path = "../project/mod.rs"]
 mod project;
+mod spared;
 mod support;
 mod target;
 #[path = "../target_file/mod.rs"]

@@ -14,7 +14,7 @@ mod restart;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use harness_base::flag::{Flag, Need, Optional};
+use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink};
 use harness_kafka::kafka::{PartitionView, newest};
 use harness_workload::sampler::Sampler;
 use harness_workload::traffic::Clients;
@@ -32,6 +32,8 @@ harness_base::flags! {
     COMPARE_REPLICAS: Optional<String> =
         Flag::text("compare-replicas", "HOW", |text| Method::named(text).map(|_| text.to_owned()))
             .shown(String::clone)
+            .in_hunts(InHunts::Anywhere)
+            .shrunk(Shrink::Keep)
             .needs(&[Need::OwnTopic])
             .drawn(|draw, rng| {
                 // On a real cluster it takes longer than the faults do.
@@ -48,17 +50,17 @@ const AGAIN: Duration = Duration::from_millis(200);
 /// Leadership moves within this time, or not at all.
 const MOVED_WITHIN: Duration = Duration::from_secs(20);
 
-/// The value of [`COMPARE_REPLICAS`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Method {
+/// The value of [`COMPARE_REPLICAS`], from the one that does least to a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Method {
+    Off,
     Auto,
     Elect,
     Restart,
-    Off,
 }
 
 impl Method {
-    fn named(text: &str) -> Result<Self, String> {
+    pub fn named(text: &str) -> Result<Self, String> {
         match text {
             "auto" => Ok(Self::Auto),
             "elect" => Ok(Self::Elect),
@@ -68,20 +70,10 @@ impl Method {
         }
     }
 
+    #[must_use]
     pub fn of(config: &Config) -> Self {
         let given = config.workload.flags.text(&COMPARE_REPLICAS);
         given.map_or(Self::Auto, |text| Self::named(text).unwrap_or(Self::Auto))
-    }
-
-    /// What it does to an external cluster, for `--dry-run`.
-    pub fn footprint(self, config: &Config) -> Option<String> {
-        let how = match self {
-            _ if uses_existing_topic(config) => return None,
-            Self::Off => return None,
-            Self::Auto | Self::Elect => "reorder its topics' replicas and elect each as leader",
-            Self::Restart => "STOP ALL BROKERS BUT ONE, for each broker in turn",
-        };
-        Some(format!("{how}, to compare replicas (--compare-replicas)"))
     }
 }
 

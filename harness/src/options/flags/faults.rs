@@ -21,7 +21,7 @@ harness_base::flags! {
     NEMESIS: Optional<NemesisList> = Flag::text("nemesis", "LIST", NEMESES.parse)
         .customized(|arg| NEMESES.listed(arg))
         .brief("Faults to inject (`harness list nemeses`), all, random or none")
-        .in_hunts(InHunts::CommandLine);
+        .in_hunts(InHunts::AnywhereIfExternal);
 
     /// Inject the other faults of --nemesis during its long-lasting ones (such as partition,
     /// delay-watermark, one-way and slow-disk).
@@ -33,12 +33,13 @@ harness_base::flags! {
         .customized(|arg| arg.conflicts_with_all([NEMESIS.name, OVERLAP.name]))
         .brief("Take the faults from a schedule file");
 
-    /// Print the schedule of faults, and what would be done to an external cluster, but run
-    /// nothing. The TOML form can be edited and passed to --schedule.
+    /// Print the schedule of faults, and say what would be done to the cluster, but run nothing.
+    /// The TOML form can be edited and passed to --schedule.
     DRY_RUN: Optional<Form> = Flag::choice("dry-run", "FORM")
         .customized(|arg| arg.num_args(0..=1).require_equals(true).default_missing_value("text"))
         .brief("Print the schedule of faults, and run nothing")
-        .of_invocation();
+        .of_invocation()
+        .in_hunts(InHunts::Anywhere);
 
     /// Network partitions also cut off clients, not only other brokers.
     CUT_CLIENTS: Flag<bool> = Flag::switch("cut-clients");
@@ -87,7 +88,7 @@ harness_base::flags! {
         .in_stream(20);
 }
 
-/// How a schedule is printed.
+/// How a dry run prints its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Form {
     /// A table.
@@ -96,6 +97,13 @@ pub enum Form {
     Toml,
     /// As in schedule.json.
     Json,
+}
+
+impl Form {
+    /// The form in force, since `--json` overrides it.
+    pub(crate) fn or_json(self, as_json: bool) -> Self {
+        if as_json { Self::Json } else { self }
+    }
 }
 
 /// One name in `--requests`.

@@ -13,6 +13,7 @@ pub use harness_run::{
     UPGRADE_IMAGE,
 };
 pub use harness_workload::workloads::*;
+pub use topic_settings::DRAWN_TOPIC_SETTINGS;
 pub use {cluster::*, faults::*, results::*};
 
 /// A hunt draws them in this order, and the help lists them in it under their headings.
@@ -64,9 +65,16 @@ pub fn is_of_conform(flag: &Definition) -> bool {
         KEEP.name,
         FAST_AGING.name,
         SEED.name,
+        DRY_RUN.name,
     ];
     flag.scope == Scope::Cluster && ![TOPIC.name, ODD.name].contains(&flag.name)
         || further.contains(&flag.name)
+}
+
+/// Whether a flag can leave out a step at the end of a run that disturbs the cluster. Every command
+/// that takes those steps has these flags, and reads them from files and the environment too.
+pub fn is_sparing(flag: &Definition) -> bool {
+    [NO_RESTART.name, COMPARE_REPLICAS.name].contains(&flag.name)
 }
 
 pub fn named(name: &str) -> Option<&'static dyn AnyFlag> {

@@ -8,6 +8,19 @@ use harness_workload::workloads::{COMPACTION, PARTITIONS, PROCESSORS, RATE, SIZE
 /// The least `segment.bytes` of Apache Kafka 4.
 const SEGMENT_BYTES: u64 = 1 << 20;
 
+/// Every setting that [`draw`] may return.
+pub const DRAWN_TOPIC_SETTINGS: [&str; 9] = [
+    "segment.ms",
+    "segment.bytes",
+    "retention.ms",
+    "retention.bytes",
+    "cleanup.policy",
+    "max.compaction.lag.ms",
+    "delete.retention.ms",
+    "compression.type",
+    "message.timestamp.type",
+];
+
 pub(super) fn draw(draw: &Draw<'_>, rng: &mut Rng) -> Vec<(&'static str, String)> {
     let (mut numbers, mut settings) = (Vec::new(), Vec::new());
     let (is_compacted, fault_ms) = (draw.is_on(&COMPACTION), draw.speed.failover_ms * 2);

@@ -13,6 +13,7 @@
 
 mod environment;
 mod file;
+mod origins;
 mod show;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use harness_security::secrets;
 
+pub(crate) use origins::Origins;
 pub use show::{Listed, list};
 
 use super::Workload;
@@ -57,6 +59,21 @@ pub enum Origin {
     Workload(&'static str),
 }
 
+impl Origin {
+    /// Whether it is a file or the environment, which serve many commands.
+    pub(crate) fn is_stored(&self) -> bool {
+        matches!(self, Self::File { .. } | Self::Environment(_))
+    }
+
+    /// Warns that a setting from here is not applied.
+    pub(crate) fn warn(&self, flag: &str, why: &str) {
+        // The process outside has warned already.
+        if !harness_cluster::runtime::namespaces::inside() {
+            to_stderr!("warning: {self}: `{flag}` is not applied: {why}");
+        }
+    }
+}
+
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -79,11 +96,15 @@ pub struct Setting {
 }
 
 impl Setting {
+    /// Whether it is a switch that is set to false.
+    pub(crate) fn is_turned_off(&self) -> bool {
+        self.switch && !self.values.iter().any(|value| value == "true")
+    }
+
     /// Returns the setting as command-line arguments.
     pub fn words(&self, flag: &str) -> Vec<String> {
         if self.switch {
-            let on = self.values.iter().any(|value| value == "true");
-            return on.then(|| format!("--{flag}")).into_iter().collect();
+            return Vec::from_iter((!self.is_turned_off()).then(|| format!("--{flag}")));
         }
         let values = self.values.iter();
         values.map(|value| format!("--{flag}={value}")).collect()
@@ -122,6 +143,19 @@ impl Surroundings {
                 .map(|dir| dir.join("harness").join("config.toml")),
             project: Some(PathBuf::from("harness.toml")),
         }
+    }
+
+    /// Each variable and each file alone, highest precedence first.
+    pub(crate) fn one_by_one(&self) -> Vec<Self> {
+        let variables = self.variables.iter().map(|variable| Self {
+            variables: vec![variable.clone()],
+            ..Self::default()
+        });
+        let files = [&self.project, &self.user].map(|file| Self {
+            project: file.clone(),
+            ..Self::default()
+        });
+        variables.chain(files).collect()
     }
 }
 
@@ -284,7 +318,7 @@ fn flag<'a>(clap: &'a Command, command: &str, name: &str) -> Option<&'a Arg> {
     flags(clap, command).find(|arg| arg.get_long() == Some(name))
 }
 
-fn is_switch(arg: &Arg) -> bool {
+pub(crate) fn is_switch(arg: &Arg) -> bool {
     matches!(arg.get_action(), ArgAction::SetTrue)
 }
 

@@ -1,0 +1,70 @@
+//! The flags with which `replay`, `shrink` and `cause` do less to a cluster than the stored run.
+
+use harness_base::exit::Exit;
+use harness_base::flag::Settings;
+use harness_cluster::runtime::namespaces;
+use harness_run::ComparisonMethod;
+
+use super::command::try_carry_out;
+use super::replay::again;
+use super::replay_args::ReplayArgs;
+use crate::options::{RunOptions, flags};
+
+#[derive(Clone, Debug, Default)]
+pub struct Sparing(Settings);
+
+flags::clap_args!(
+    Sparing,
+    flags::ALL
+        .iter()
+        .copied()
+        .filter(|flag| flags::is_sparing(flag)),
+    |_, arg| arg.help_heading("Do less than the stored run did"),
+    |settings| Ok(Self(settings))
+);
+
+impl Sparing {
+    pub fn is_given(&self) -> bool {
+        self.0.iter().len() > 0
+    }
+
+    /// Adds these flags to those of a stored run.
+    pub fn apply(&self, run: &mut RunOptions) {
+        if self.0.get(&flags::NO_RESTART) {
+            run.set(&flags::NO_RESTART, true);
+        }
+        let Some(wanted) = self.0.get(&flags::COMPARE_REPLICAS) else {
+            return;
+        };
+        let stored = run.get(&flags::COMPARE_REPLICAS);
+        let stored = stored.unwrap_or_else(|| "auto".to_owned());
+        if ComparisonMethod::named(&wanted) < ComparisonMethod::named(&stored) {
+            run.set(&flags::COMPARE_REPLICAS, wanted);
+        } else if wanted != stored {
+            to_stderr!(
+                "warning: `compare-replicas` is not applied: the stored run has `{stored}`, and \
+                 `{wanted}` may do more to the cluster"
+            );
+        }
+    }
+
+    /// `harness replay`.
+    pub fn replay(&self, args: &ReplayArgs) -> Result<Exit, (Exit, String)> {
+        let mut run = again(args).map_err(|error| (Exit::Usage, format!("{error:#}")))?;
+        let stored = run.words();
+        self.apply(&mut run);
+        let added = Vec::from_iter(
+            run.words()
+                .into_iter()
+                .filter(|word| !stored.contains(word)),
+        );
+        // They may come from a file, and may be why the failure does not return.
+        if !added.is_empty() && !namespaces::inside() {
+            to_stderr!(
+                "note: unlike the stored run, this one has {}",
+                added.join(" ")
+            );
+        }
+        try_carry_out(run)
+    }
+}
