@@ -15,8 +15,8 @@ use nemesis_core::{Action, Fault};
 use super::args::{OnRunArgs, shown_time};
 use super::executor::{Executor, Ran, Subject, main_phase_ms};
 use super::{Refusal, files, findings, infrastructure};
-use crate::options::{Ambush, RunOptions, chains_of, flags, schedule_of};
 use crate::dry_run::{Description, Footprint};
+use crate::options::{Ambush, RunOptions, chains_of, flags, schedule_of};
 use crate::runs::{ReplayArgs, ReplayTargets, ReplayTimes, repeat, replay};
 
 /// A stored run that failed.
