@@ -163,7 +163,10 @@ pub fn leave(
 /// other replica to wait for.
 #[must_use]
 pub fn lose(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<PartitionImage> {
-    if !rules.recovers_without_lost_logs || old.replicas.len() == 1 {
+    if old.replicas.len() == 1 {
+        return leave(old, broker, true, rules);
+    }
+    if !rules.recovers_without_lost_logs {
         return lose_before_format_8(old, broker, rules);
     }
     let mut others = old.clone();
@@ -185,7 +188,7 @@ fn lose_before_format_8(
     broker: BrokerId,
     rules: Rules<'_>,
 ) -> Option<PartitionImage> {
-    if old.replicas.len() == 1 || old.last_known_leader != Some(broker) {
+    if old.last_known_leader != Some(broker) {
         return leave(old, broker, true, rules);
     }
     let without_last_leader = PartitionImage {

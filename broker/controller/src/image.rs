@@ -314,6 +314,20 @@ impl MetadataImage {
         self.metadata_version >= Some(8)
     }
 
+    /// The highest metadata version that may be finalized now. Before format 8 a last known ELR
+    /// can have a lost log, which that format would trust. So it waits until there is none.
+    #[must_use]
+    pub fn highest_safe_version(&self) -> u8 {
+        if self.recovers_without_lost_logs() {
+            return u8::MAX;
+        }
+        let mut partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+        match partitions.all(|partition| partition.last_known_elr.is_empty()) {
+            true => u8::MAX,
+            false => 7,
+        }
+    }
+
     /// Whether no broker can go back to a release that needs every WAL file that its last
     /// checkpoint names.
     #[must_use]

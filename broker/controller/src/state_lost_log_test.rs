@@ -49,6 +49,25 @@ fn an_eligible_replica_that_restarts_later_compares_the_logs() {
     assert_eq!(world.partition().recovered_by(), None, "2 may have records");
 }
 
+#[test]
+fn format_8_waits_until_no_last_known_elr_can_have_a_lost_log() {
+    let require = |version| Command::RequireVersion {
+        version,
+        voters: Vec::new(),
+    };
+    let mut world = World::new(3);
+    world.ok(require(7));
+    world.topic(3, 2);
+    world.fence(3);
+    world.start(2, LogClaim::Lost);
+    assert_eq!(world.partition().last_known_elr, [BrokerId(2)]);
+    world.ok(require(8));
+    assert_eq!(world.state.image().metadata_version, Some(7));
+    world.alter(&[1, 2]).expect("2 has caught up");
+    world.ok(require(8));
+    assert_eq!(world.state.image().metadata_version, Some(8));
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Fence,

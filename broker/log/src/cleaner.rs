@@ -116,6 +116,13 @@ pub(super) struct WalCleaner {
 /// Enqueues a record. Returns its frame's start and end LSN, or `None` if it is rejected.
 pub(super) type Enqueue<'a> = &'a mut dyn FnMut(Payload, Receipt) -> Option<(Lsn, Lsn)>;
 
+/// Closes the current file, so that it can be removed. Returns whether it enqueued anything.
+fn begin_next_file(wal: &mut Wal, enqueue: Enqueue<'_>) -> bool {
+    wal.seal();
+    // Any record will do.
+    enqueue(Payload::high_watermarks(&[]), Receipt::default()).is_some()
+}
+
 impl WalCleaner {
     /// Creates a cleaner for a WAL that ends at `end` and replays to `wal_state`. The newest
     /// checkpoint ends at `last`.
@@ -232,7 +239,9 @@ impl WalCleaner {
         if self.advance_erasure(wal, enqueue) {
             return true;
         }
-        if self.is_checkpoint_due() {
+        // Checkpoints would use up the reserve before the pass has gained anything.
+        let needs_reserve = self.reclaiming.is_running() && room.is_full();
+        if self.is_checkpoint_due() && !needs_reserve {
             return self.queue_checkpoint(wal, enqueue);
         }
         let has_shrunk = std::mem::take(&mut self.shrunk);
@@ -261,7 +270,8 @@ impl WalCleaner {
         }
         let floor = self.floor(wal);
         let removable = floor.get() - self.config.files.first().get();
-        if self.reclaiming.is_running() && removable > 0 {
+        let is_urgent = self.reclaiming.is_running() || room.is_full();
+        if is_urgent && removable > 0 {
             return self.give_up_files(wal, enqueue, floor);
         }
         let is_erased = self.erasing.is_some_and(|below| below <= floor);
@@ -307,9 +317,7 @@ impl WalCleaner {
             return false;
         }
         self.shrinking = Some(wal.written());
-        wal.seal();
-        // Any record will do to start the next file.
-        enqueue(Payload::high_watermarks(&[]), Receipt::default()).is_some()
+        begin_next_file(wal, enqueue)
     }
 
     /// Base LSN of the oldest file that is still needed after the next checkpoint.
@@ -419,6 +427,7 @@ impl WalCleaner {
                 // An erasure waits for the next request, to avoid a busy retry loop.
                 self.erasing = None;
                 self.offer_erasure();
+                self.reclaiming.note_failed_removal();
                 // These files are still the oldest, and must be removed first.
                 for base in left.iter().rev() {
                     self.config.files.keep_first(*base);

@@ -163,7 +163,8 @@ impl Sessions {
 
     /// The commands that finalize what all `voters` support and `image` lacks.
     pub(crate) fn new_features(&self, voters: usize, image: &MetadataImage) -> Vec<Command> {
-        let version = self.common_version(voters, image);
+        let supported = self.common_version(voters, image);
+        let version = supported.min(image.highest_safe_version());
         let mut commands = Vec::new();
         if self.term.is_none() || version < 5 {
             return commands;

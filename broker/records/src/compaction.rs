@@ -165,6 +165,16 @@ pub fn non_transactional(batch: &[u8]) -> Bytes {
     ProducedBatch::sealed(bytes).bytes().clone()
 }
 
+/// The batch as if its producer had not been idempotent.
+#[must_use]
+pub fn without_producer(batch: &[u8]) -> Bytes {
+    /// The producer's id and epoch, and the base sequence. Each is -1 if there is none.
+    const PRODUCER_FIELDS: std::ops::Range<usize> = 43..57;
+    let mut bytes = batch.to_vec();
+    bytes[PRODUCER_FIELDS].fill(0xff);
+    ProducedBatch::sealed(bytes).bytes().clone()
+}
+
 fn rebuilt(batch: &[u8], attributes: i16, max_timestamp: i64, count: i32, records: &[u8]) -> Bytes {
     let mut bytes = [&batch[..HEADER_LEN], records].concat();
     bytes[21..23].copy_from_slice(&attributes.to_be_bytes());

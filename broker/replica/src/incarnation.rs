@@ -242,14 +242,15 @@ impl Incarnation {
         if registration.is_none_or(|broker| broker.epoch != broker_epoch) {
             return;
         }
+        // First, since the next lets the WAL cleaner begin to reclaim a full disk.
+        if image.removes_wal_files_early() {
+            self.manager.store.enable_early_removal();
+        }
         if image.compaction_enabled() {
             self.manager.store.enable_compaction();
         }
         if image.keeps_wal_files() {
             self.manager.store.enable_kept_files();
-        }
-        if image.removes_wal_files_early() {
-            self.manager.store.enable_early_removal();
         }
         self.remove_deleted(image).await;
         let mut topics_changed = self.remove_reassigned(image).await;

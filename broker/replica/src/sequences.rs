@@ -353,6 +353,11 @@ impl Producers {
         batches.chain(self.transactions.last_markers()).collect()
     }
 
+    /// The producers whose sequence numbers are in the committed state.
+    pub fn committed_ids(&self) -> BTreeSet<ProducerId> {
+        self.committed.ids().collect()
+    }
+
     /// Expires the producers that have written nothing from the committed offset `below` on, and
     /// have no open transaction. The newest ones keep their sequence numbers. Returns of how many
     /// anything was removed.

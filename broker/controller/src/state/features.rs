@@ -30,6 +30,7 @@ impl MetadataState {
         for (id, epoch) in voters {
             self.registered(*id, *epoch)?;
         }
+        let version = version.min(self.image.highest_safe_version());
         let image = Arc::make_mut(&mut self.image);
         image.metadata_version = image.metadata_version.max(Some(version));
         Ok(Applied::Done)

@@ -5,19 +5,21 @@
 //! be thousands of them before the first dead byte. A checkpoint for each would use up the reserve,
 //! so one checkpoint covers the pass: a start replays the copies that follow it.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use broker_base::types::Lsn;
+use tokio::time::Instant;
 
-use super::{Enqueue, WalCleaner};
-use crate::frame::Payload;
-use crate::receipt::Receipt;
+use super::{Enqueue, WalCleaner, begin_next_file};
 use crate::space::Room;
 use crate::wal::Wal;
 
 /// A pass must gain at least this fraction of a file.
-const LEAST_GAIN_PER_FILE: u64 = 16;
+const LEAST_GAIN_PER_FILE: u64 = 64;
+
+/// The pause after a file could not be removed.
+const REMOVAL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The state of reclaiming, also between passes.
 #[derive(Default)]
@@ -30,6 +32,8 @@ pub(super) struct Reclaiming {
     /// The last durable checkpoint covers the frames below this LSN.
     pub checkpointed: Lsn,
     removal: Option<Removal>,
+    /// When a removal last failed.
+    failed_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -49,6 +53,10 @@ struct Removal {
 impl Reclaiming {
     pub const fn is_running(&self) -> bool {
         self.pass.is_some()
+    }
+
+    pub fn note_failed_removal(&mut self) {
+        self.failed_at = Some(Instant::now());
     }
 
     pub const fn awaits_sync(&self) -> bool {
@@ -89,6 +97,10 @@ impl WalCleaner {
             }
             self.reclaiming.pass = None;
         }
+        // After a start, only the metadata tells whether files may be removed early.
+        if !self.may_splice() {
+            return false;
+        }
         let (_, checkpoint_bytes) = self.last;
         let least_gain = (self.config.roll_bytes / LEAST_GAIN_PER_FILE).max(2 * checkpoint_bytes);
         let needed = room.for_appends.max(room.shortfall).max(least_gain);
@@ -100,9 +112,7 @@ impl WalCleaner {
             below: wal.written(),
             dead_so_far: self.dead_so_far(),
         });
-        wal.seal();
-        // Any record will do to start the next file.
-        enqueue(Payload::high_watermarks(&[]), Receipt::default()).is_some()
+        begin_next_file(wal, enqueue)
     }
 
     /// Begins the removal of the files below `floor`. Returns whether it enqueued anything.
@@ -112,11 +122,15 @@ impl WalCleaner {
         enqueue: Enqueue<'_>,
         floor: Lsn,
     ) -> bool {
+        let failed_at = self.reclaiming.failed_at;
+        if failed_at.is_some_and(|at| at.elapsed() < REMOVAL_BACKOFF) {
+            self.shrunk = true;
+            return false;
+        }
         let files = &self.config.files;
         let may_skip_checkpoint = floor <= self.reclaiming.checkpointed
             && files.may_remove_early.load(Ordering::Relaxed)
-            && files.kept().is_empty()
-            && self.to_keep(floor).is_empty();
+            && self.to_keep(floor) == files.kept();
         if !may_skip_checkpoint {
             return self.queue_checkpoint(wal, enqueue);
         }
@@ -138,7 +152,7 @@ impl WalCleaner {
         }
         self.reclaiming.removal = None;
         self.shrunk = true;
-        if let Some(job) = self.drop_below(removal.floor, BTreeSet::new()) {
+        if let Some(job) = self.drop_below(removal.floor, self.config.files.kept()) {
             wal.jobs.submit(job);
         }
     }

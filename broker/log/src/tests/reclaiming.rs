@@ -138,6 +138,29 @@ fn writes_resume_wherever_the_live_data_lies() {
 }
 
 #[test]
+fn checkpoints_that_have_grown_do_not_use_up_the_reserve() {
+    let settings = LogConfig {
+        checkpoint_bytes: FILE_BYTES,
+        ..settings()
+    };
+    let disk = small_disk();
+    let (store, _) = open(&disk, settings).unwrap();
+    let mut oldest = take(&store, tp(3, 0));
+    for serial in 0..700 {
+        let bytes = batch(serial, 1, BATCH_BYTES);
+        oldest.append(EPOCH, &produced(&bytes)).unwrap();
+        settle(&store);
+    }
+    for partition in 0..100 {
+        let mut log = take(&store, tp(4, partition));
+        log.append(EPOCH, &produced(&batch(0, 1, 10))).unwrap();
+    }
+    let mut full = Full::of(disk, store, |_| false);
+    full.relieve(Relief::DeleteTopic);
+    assert!(full.accepts_writes());
+}
+
+#[test]
 fn writes_resume_before_the_cluster_is_upgraded() {
     let disk = small_disk();
     let on_fatal = Box::new(|why: &str| panic!("{why}"));

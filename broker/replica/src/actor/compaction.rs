@@ -99,6 +99,7 @@ impl Actor {
                 .map_or(hw, |it| it.min(hw)),
             aborted: transactions.aborted().clone(),
             retained: producers.retained_offsets(),
+            producers: producers.committed_ids(),
             log,
             revision,
             bugs,

@@ -98,7 +98,10 @@ async fn m82_stores_batches_that_have_overtaken_others() {
 #[tokio::test(start_paused = true)]
 async fn a_copy_of_a_compacted_log_tells_expired_producers_from_new_ones() {
     let mut old = leading_on(&MemoryStorage::new(), BugSet::NONE);
-    (0..KEPT + 5).for_each(|id| old.write("a=1", Some((id, 0, false))));
+    // Of producer 0, the first batch stays and the last one goes.
+    old.write("b=1", Some((0, 0, false)));
+    old.write("a=1", Some((0, 1, false)));
+    (1..KEPT + 4).for_each(|id| old.write("a=1", Some((id, 0, false))));
     assert!(old.producers_after(61).await.is_empty());
     old.clean(0);
     let log = old.actor.log.snapshot();
@@ -114,7 +117,7 @@ async fn a_copy_of_a_compacted_log_tells_expired_producers_from_new_ones() {
     new.respond(said, copy.into_bytes(), 0);
     new.image(meta(1, 3, 3, &[1, 2]));
     assert!(!new.actor.producers.as_ref().unwrap().knows(ProducerId(0)));
-    assert_eq!(new.offer(0, 1), Some(Ok(KEPT + 5)), "dropped");
+    assert_eq!(new.offer(0, 2), Some(Ok(KEPT + 5)), "dropped");
     assert_eq!(new.offer(5, 1), Some(Ok(KEPT + 6)), "kept");
     assert_eq!(new.offer(KEPT + 5, 1), OUT_OF_ORDER, "new");
 }

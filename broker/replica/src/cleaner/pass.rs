@@ -8,12 +8,14 @@
 //!   new replica learns its epoch and sequence numbers.
 //!
 //! Committed batches lose their transactional flag. So a marker that expires leaves no transaction
-//! open, however long its records live.
+//! open, however long its records live. Those of a producer that the partition has dropped lose its
+//! id too, or a new replica would take one of them for that producer's last batch.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_base::types::Offset;
+use broker_base::types::{Offset, ProducerId};
 use broker_log::{LogSnapshot, ReadError};
 use broker_records::batch::{self, BatchHeader};
 use broker_records::compaction::{self, Filtered, Gap};
@@ -37,6 +39,8 @@ pub(crate) struct Input {
     pub aborted: AbortedIndex,
     /// The base offsets of the batches and markers that the producer state consists of.
     pub retained: BTreeSet<Offset>,
+    /// The producers whose sequence numbers are known.
+    pub producers: BTreeSet<ProducerId>,
     pub bugs: BugSet,
 }
 
@@ -86,6 +90,8 @@ pub(crate) struct Pass {
     /// Memory left for `latest`.
     room: u64,
     output: Output,
+    /// Filtering began after the log's start, so earlier batches keep their producers.
+    skips_prefix: bool,
     first_expiring: Option<Offset>,
     /// Where a read last needed a newer snapshot.
     gone_at: Option<Offset>,
@@ -109,6 +115,7 @@ impl Pass {
             latest: BTreeMap::new(),
             room,
             output: Output::default(),
+            skips_prefix: false,
             first_expiring: None,
             gone_at: None,
             io_bytes: 0,
@@ -249,7 +256,9 @@ impl Pass {
                 .min(checkpoint.cleaned()),
             false => Offset::ZERO,
         };
-        (self.phase, self.at) = (Phase::Filtering, from.max(log.log_start()));
+        self.skips_prefix = from > log.log_start();
+        self.at = from.max(log.log_start());
+        self.phase = Phase::Filtering;
     }
 
     /// Adds what is left of a batch to the output.
@@ -268,6 +277,10 @@ impl Pass {
             }
             return self.output.push(batch);
         }
+        let is_of_dropped_producer =
+            header.is_idempotent() && !self.input.producers.contains(&header.producer_id);
+        // Its last batch must not go before the earlier ones have lost its id.
+        let is_retained = is_retained || is_of_dropped_producer && self.skips_prefix;
         let mut has_tombstone = false;
         let keep = |record: &Record<'_>| {
             let is_tombstone = record.value.is_none();
@@ -282,7 +295,7 @@ impl Pass {
         if has_tombstone {
             self.first_expiring.get_or_insert(header.base_offset);
         }
-        let left = match &filtered {
+        let left: &[u8] = match &filtered {
             Filtered::Some(left) => left,
             Filtered::None if is_retained && !bugs.has(SeededBug::LastBatchOfProducerRemoved) => {
                 return self.output.push(&compaction::emptied(header, batch));
@@ -290,10 +303,14 @@ impl Pass {
             Filtered::None => return self.output.remove(header),
             _ => batch,
         };
-        match header.is_transactional() && !bugs.has(SeededBug::MarkerRemovedBeforeData) {
-            true => self.output.push(&compaction::non_transactional(left)),
-            false => self.output.push(left),
+        let mut left = Cow::Borrowed(left);
+        if header.is_transactional() && !bugs.has(SeededBug::MarkerRemovedBeforeData) {
+            left = Cow::Owned(compaction::non_transactional(&left).into());
         }
+        if is_of_dropped_producer && !self.skips_prefix {
+            left = Cow::Owned(compaction::without_producer(&left).into());
+        }
+        self.output.push(&left);
     }
 
     /// As in Kafka, a record without a key is removed. The topic had another policy when it came.
