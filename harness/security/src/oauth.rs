@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde_json::json;
 
+use crate::file;
 use crate::properties::{Properties, Property, SettingError, text_of};
 use crate::secrets;
 use crate::token_endpoint::TokenEndpoint;
@@ -113,8 +114,8 @@ impl Bearer {
         let token = match &self.source {
             Source::Given(token) => token.clone(),
             Source::File(path) => {
-                let bytes =
-                    std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+                let bytes = file::read(path, file::SETTINGS_MIB_MAX)
+                    .map_err(|error| format!("{}: {error}", path.display()))?;
                 text_of(&bytes).trim().to_owned()
             }
             Source::Endpoint(endpoint) => endpoint.token().await?,

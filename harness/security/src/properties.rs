@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use crate::secrets;
+use crate::java_properties::{self, split};
+use crate::{file, secrets};
 
 /// Names unique to librdkafka. A file with one is parsed as kcat does, without backslash escapes.
 const LIBRDKAFKA_KEYS: [&str; 6] = [
@@ -98,8 +99,9 @@ impl Properties {
     /// # Errors
     /// If the file is unreadable or not text.
     pub fn read(&mut self, path: &Path) -> Result<(), SettingError> {
-        let (name, found) = (path.display().to_string(), self.locate(path));
-        let bytes = std::fs::read(&found)
+        let name = path.display().to_string();
+        let found = self.locate(path);
+        let bytes = file::read(&found, file::SETTINGS_MIB_MAX)
             .map_err(|error| SettingError(format!("{name} cannot be read: {error}")))?;
         self.dirs.extend(found.parent().map(Path::to_owned));
         self.parse(&name, &text_of(&bytes))
@@ -121,30 +123,22 @@ impl Properties {
             .lines()
             .map(|line| split(line.trim_start()).0)
             .collect();
-        let java = keys.contains(&"sasl.jaas.config")
+        let is_for_java = keys.contains(&"sasl.jaas.config")
             || !keys.iter().any(|key| LIBRDKAFKA_KEYS.contains(key));
-        let mut lines = (1..).zip(text.lines().map(str::trim_start));
-        while let Some((number, first)) = lines.next() {
-            if first.is_empty() || first.starts_with(['#', '!']) {
-                continue;
+        if is_for_java {
+            let entries = java_properties::entries(&text)
+                .map_err(|error| SettingError(format!("{name}:{error}")))?;
+            for entry in entries {
+                let place = format!("{name}:{}", entry.line);
+                self.set(&place, &entry.key, entry.value.trim());
             }
-            let mut line = first.to_owned();
-            while java && line.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1 {
-                line.pop();
-                line.push_str(lines.next().map_or("", |(_, next)| next));
+            return Ok(());
+        }
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+            if !line.is_empty() && !line.starts_with(['#', '!']) {
+                let (key, value) = split(line);
+                self.set(&format!("{name}:{number}"), key, value.trim());
             }
-            let (place, (key, value)) = (format!("{name}:{number}"), split(&line));
-            let value = if java {
-                unescaped(value)
-            } else {
-                Some(value.to_owned())
-            };
-            let wrong = || {
-                SettingError(format!(
-                    "{place}: \\u needs four hex digits; a backslash is written \\\\"
-                ))
-            };
-            self.set(&place, key, value.ok_or_else(wrong)?.trim());
         }
         Ok(())
     }
@@ -213,7 +207,8 @@ impl Properties {
 }
 
 /// Decodes UTF-8, or UTF-16 with a BOM. Falls back to Latin-1, Java's encoding for properties.
-pub(crate) fn text_of(bytes: &[u8]) -> String {
+#[must_use]
+pub fn text_of(bytes: &[u8]) -> String {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16_lossy(&units)
@@ -226,35 +221,6 @@ pub(crate) fn text_of(bytes: &[u8]) -> String {
             Err(_) => rest.iter().copied().map(char::from).collect(),
         },
     }
-}
-
-fn split(line: &str) -> (&str, &str) {
-    let (key, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
-    let rest = rest.trim_start();
-    (key, rest.strip_prefix(['=', ':']).unwrap_or(rest))
-}
-
-fn unescaped(value: &str) -> Option<String> {
-    let (mut units, mut chars) = (Vec::new(), value.chars());
-    while let Some(mut next) = chars.next() {
-        if next == '\\' {
-            next = match chars.next()? {
-                'u' => {
-                    let (digits, rest) = chars.as_str().split_at_checked(4)?;
-                    units.push(u16::from_str_radix(digits, 16).ok()?);
-                    chars = rest.chars();
-                    continue;
-                }
-                'n' => '\n',
-                'r' => '\r',
-                't' => '\t',
-                'f' => '\x0c',
-                itself => itself,
-            };
-        }
-        units.extend_from_slice(next.encode_utf16(&mut [0; 2]));
-    }
-    Some(String::from_utf16_lossy(&units))
 }
 
 #[cfg(test)]

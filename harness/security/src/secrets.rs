@@ -1,14 +1,21 @@
 //! Identifies and redacts secrets.
 //!
-//! Our own output omits values by their setting's name ([`is_secret`], [`masked`]). Other programs'
-//! output is searched for the secrets seen so far ([`hide`]). Do not search our own output: a
-//! password such as `broker` would garble it, and the gaps would reveal the password.
+//! Our own output omits values by their setting's name ([`is_secret`], [`masked`]), and those of a
+//! user's broker settings file that may be secrets ([`is_confidential`]). Other programs' output is
+//! searched for the secrets seen so far ([`hide`]). Do not search our own output: a password such
+//! as `broker` would garble it, and the gaps would reveal the password.
+
+mod parts;
+mod search;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ring::rand::{SecureRandom as _, SystemRandom};
+use serde_json::Value as Json;
+
+use search::Pattern;
 
 /// The placeholder for a secret, as in Kafka's logs.
 pub const HIDDEN: &str = "[hidden]";
@@ -38,7 +45,20 @@ const ENDINGS: [&str; 19] = [
 /// Shorter values would match almost any text.
 const SEARCHED_BYTES_MIN: usize = 4;
 
-static KNOWN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+/// What this process has registered.
+struct Known {
+    patterns: BTreeSet<Pattern>,
+    /// Names and values.
+    confidential: BTreeSet<(String, String)>,
+}
+
+fn known() -> MutexGuard<'static, Known> {
+    static KNOWN: Mutex<Known> = Mutex::new(Known {
+        patterns: BTreeSet::new(),
+        confidential: BTreeSet::new(),
+    });
+    KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Whether a setting, flag or variable of that name holds a secret.
 #[must_use]
@@ -64,12 +84,41 @@ pub fn random() -> String {
 
 /// Registers a secret for [`hide`].
 pub fn remember(secret: &str) {
-    if secret.len() >= SEARCHED_BYTES_MIN && secret != HIDDEN {
-        KNOWN
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(secret.to_owned());
+    let is_switch = secret.parse::<bool>().is_ok();
+    if secret.len() >= SEARCHED_BYTES_MIN && secret != HIDDEN && !is_switch {
+        known().patterns.extend(Pattern::of_secret(secret));
     }
+}
+
+/// Registers a setting that is not known to be harmless, whatever its name. Its value is not to be
+/// stored, and [`hide`] masks it and its parts.
+pub fn remember_confidential(key: &str, value: &str) {
+    let is_new = known()
+        .confidential
+        .insert((key.to_owned(), value.to_owned()));
+    if !is_new {
+        return;
+    }
+    remember_setting(key, value);
+    known().patterns.extend(parts::patterns(key, value));
+    if may_be_stray_secret(key, value) {
+        remember(key);
+    }
+}
+
+/// Whether [`remember_confidential`] has registered this setting.
+#[must_use]
+pub fn is_confidential(key: &str, value: &str) -> bool {
+    let setting = (key.to_owned(), value.to_owned());
+    known().confidential.contains(&setting)
+}
+
+/// Whether a setting may really be a secret on a line of its own, such as a part of a PEM key.
+#[must_use]
+pub fn may_be_stray_secret(key: &str, value: &str) -> bool {
+    let is_of_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
+    let is_usual_name = key.contains(['.', '_']) && key.chars().all(is_of_name);
+    !is_usual_name && value.trim().trim_matches('=').is_empty()
 }
 
 /// Registers the secrets in a setting, and returns whether there are any.
@@ -101,13 +150,17 @@ pub fn masked(text: &str) -> String {
 
 /// Overwrites every registered secret with asterisks, and returns whether there was one.
 pub fn hide(bytes: &mut [u8]) -> bool {
-    let known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     // Find all before overwriting any, because one secret may contain another.
     let mut found = Vec::new();
-    for secret in known.iter() {
-        found.extend(memchr::memmem::find_iter(bytes, secret).map(|at| at..at + secret.len()));
+    for pattern in &known().patterns {
+        found.extend(pattern.find_in(bytes));
     }
-    found.iter().for_each(|at| bytes[at.clone()].fill(b'*'));
+    for place in &found {
+        let masked = bytes[place.clone()].iter_mut();
+        masked
+            .filter(|byte| **byte != b'\n')
+            .for_each(|byte| *byte = b'*');
+    }
     !found.is_empty()
 }
 
@@ -117,6 +170,16 @@ pub fn hidden(text: &str) -> String {
     let mut bytes = text.as_bytes().to_vec();
     hide(&mut bytes);
     String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// [`hide`] for the strings in JSON, which stays well-formed.
+pub fn hide_in_json(json: &mut Json) {
+    match json {
+        Json::String(text) => *text = hidden(text),
+        Json::Array(items) => items.iter_mut().for_each(hide_in_json),
+        Json::Object(fields) => fields.values_mut().for_each(hide_in_json),
+        _ => {}
+    }
 }
 
 /// Finds the secrets in a text. A `$NAME` reference is not itself a secret.
@@ -206,6 +269,85 @@ mod tests {
         remember("aardvark");
         remember("aardvark-17");
         assert_eq!(hidden("<aardvark-17>"), "<***********>");
+    }
+
+    #[test]
+    fn a_confidential_value_is_masked_however_a_log_escapes_it() {
+        remember_confidential("vendor.a", "Zeb/ra\"7<é\\Qx=");
+        for spelling in [
+            "Zeb/ra\"7<é\\Qx=",
+            r#"Zeb\/ra\"7\u003c\u00e9\\Qx\u003d"#,
+            r#"Zeb/ra"7<\u00E9\\Qx\="#,
+            "Zeb&#x2F;ra&#34;7&lt;&eacute;\\Qx=",
+            "Zeb%2Fra%227%3C%C3%A9%5CQx%3D",
+            "Zeb/ra\"7<Ã©\\Qx=",
+            "Zeb/ra\"7<?\\Qx=",
+        ] {
+            let text = hidden(&format!("got {spelling} today"));
+            assert!(
+                text.starts_with("got ****") && text.ends_with(" today"),
+                "{text}"
+            );
+            assert!(!text.contains("ra") && !text.contains("Qx"), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_text_around_an_escaped_value_stays() {
+        remember_confidential("vendor.g", "a/Quokka9^é+d");
+        assert_eq!(
+            hidden("name = a/Quokka9^Ã©+d\nd = a%2FQuokka9^?+d and d"),
+            "name = ****************\nd = *************** and d"
+        );
+    }
+
+    #[test]
+    fn a_part_of_a_confidential_value_is_masked_alone() {
+        for (value, part) in [
+            (
+                "a.Module required login=\"bob\" pw=\"o k a p i\";",
+                "o k a p i",
+            ),
+            (
+                "jdbc:postgresql://db:5432/x?ssl=true&pwd=gazelle",
+                "gazelle",
+            ),
+            ("https://bob:w%40lrus@example.com/x", "w@lrus"),
+            (
+                "AccountName=x;AccountKey=bGxh/bWE+Zm9v==;",
+                "bGxh/bWE+Zm9v==",
+            ),
+            ("{\"id\": 1, \"k\": \"ocelot\"}", "ocelot"),
+            ("bob:marmot", "marmot"),
+            ("Bearer Tapir0123", "Tapir0123"),
+            ("https://example.com/hooks/Ibex4567/post", "Ibex4567"),
+            (
+                "-----BEGIN X-----\nTWFuYXRlZQ01\n-----END X-----",
+                "TWFuYXRlZQ01",
+            ),
+        ] {
+            remember_confidential("vendor.b", value);
+            assert_eq!(hidden(part), "*".repeat(part.len()), "{value}");
+        }
+        let innocent = "login is required: pw=, port 5432, ssl=true, id";
+        assert_eq!(hidden(innocent), innocent);
+    }
+
+    #[test]
+    fn a_common_value_is_masked_only_after_its_name() {
+        for (key, value) in [
+            ("vendor.c", "1"),
+            ("vendor.d", "true"),
+            ("vendor.e", "30000"),
+            ("vendor.f", "4711"),
+            ("vendor.use.token", "true"),
+        ] {
+            remember_confidential(key, value);
+        }
+        assert_eq!(
+            hidden("vendor.c = 1, \"vendor.d\":true; 1 is true for 30000 or 147110, not 4711"),
+            "vendor.c = *, \"vendor.d\":****; 1 is true for 30000 or 147110, not ****"
+        );
     }
 
     proptest! {

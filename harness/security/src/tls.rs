@@ -17,6 +17,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::failure::Failure;
+use crate::file;
 use crate::properties::{Properties, Property, SettingError};
 use crate::stores::{self, Chain};
 use crate::verifier::{Checks, Verifier, valid_at};
@@ -126,10 +127,10 @@ fn open<T>(
     let bytes = match std::fs::read_dir(&path) {
         Ok(files) => Ok(files
             .flatten()
-            .flat_map(|file| std::fs::read(file.path()))
+            .flat_map(|entry| file::read(&entry.path(), file::SETTINGS_MIB_MAX))
             .flatten()
             .collect()),
-        Err(_) => std::fs::read(&path).map_err(|error| error.to_string()),
+        Err(_) => file::read(&path, file::SETTINGS_MIB_MAX).map_err(|error| error.to_string()),
     };
     bytes
         .and_then(|bytes| read(&bytes))
