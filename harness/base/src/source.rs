@@ -14,10 +14,17 @@ use checker_base::text::{clip, clip_middle};
 const EXCERPT: usize = 160;
 /// The most characters of an error's message, which may quote a value.
 const MESSAGE_MAX: usize = 2_000;
+/// Parsing TOML can take a hundred times the file's size in memory.
+const FILE_MIB_MAX: u64 = 4;
 
 /// Reads a file in UTF-8, or in UTF-16 as Windows saves it.
 pub fn read(path: &Path) -> io::Result<String> {
-    let bytes = std::fs::read(path)?;
+    read_up_to(path, FILE_MIB_MAX)
+}
+
+/// [`read`] with another limit on the file's size.
+pub fn read_up_to(path: &Path, limit_mib: u64) -> io::Result<String> {
+    let bytes = harness_security::file::read(path, limit_mib)?;
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16(&units).ok()

@@ -7,7 +7,9 @@ mod limits;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::LazyLock;
 
+pub use limits::{fits, fits_once, on_large_stack};
 pub use minijinja::Value;
 use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior};
 
@@ -15,6 +17,9 @@ use crate::source::{SourceError, Text};
 
 /// Separates the results of the `arguments` filter. No argument, path or variable can contain it.
 pub const NEXT_ARGUMENT: char = '\0';
+
+/// The most that the templates of one node, or of one input, may give together.
+pub const OUTPUT_MIB_MAX: usize = 8;
 
 /// The filters that format each item of a list, and what they put between items.
 const LIST_FILTERS: [(&str, char); 3] = [
@@ -95,8 +100,8 @@ impl Template {
         })?
     }
 
-    /// Renders without the limits, which cost a process. It is for a template that
-    /// [`Template::render`] has tried with similar values.
+    /// Renders without the limits, which cost a process. Call it [`on_large_stack`], in work that
+    /// [`fits`] them.
     pub fn render_again(
         &self,
         file: &Text<'_>,
@@ -200,7 +205,13 @@ impl Template {
     }
 }
 
-fn environment(is_script: bool) -> Environment<'static> {
+fn environment(is_script: bool) -> &'static Environment<'static> {
+    static FOR_SCRIPTS: LazyLock<Environment<'_>> = LazyLock::new(|| new_environment(true));
+    static FOR_TEXT: LazyLock<Environment<'_>> = LazyLock::new(|| new_environment(false));
+    if is_script { &FOR_SCRIPTS } else { &FOR_TEXT }
+}
+
+fn new_environment(is_script: bool) -> Environment<'static> {
     let mut jinja = Environment::new();
     // `{% if env.DEBUG %}` is allowed, but printing an undefined value is an error.
     jinja.set_undefined_behavior(UndefinedBehavior::SemiStrict);

@@ -75,11 +75,8 @@ pub const CRATES: &[Crate] = &[
     layer("nemesis/core", &["nemesis/agent"]),
     layer("nemesis", &["nemesis/core"]),
     layer("harness/security", &[]),
-    layer("harness/base", &["checker", "nemesis"]),
-    layer(
-        "harness/kafka",
-        &["broker", "harness/base", "harness/security"],
-    ),
+    layer("harness/base", &["checker", "harness/security", "nemesis"]),
+    layer("harness/kafka", &["broker", "harness/base"]),
     layer("harness/cluster", &["harness/kafka"]),
     layer("harness/conform", &["harness/kafka"]),
     layer("harness/workload", &["harness/kafka"]),

@@ -29,24 +29,48 @@ static TRIED: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
 
 /// Returns the result of `work`, which is a pure function of `input`, or the limit that it exceeds.
 pub(super) fn within<T: Send>(input: impl Hash, work: impl Fn() -> T + Sync) -> Result<T, String> {
-    let mut hasher = DefaultHasher::new();
-    input.hash(&mut hasher);
-    let checked = || {
-        if !lock(&TRIED).contains(&hasher.finish()) {
-            try_in_child(&|| drop(work()), 2)?;
-            lock(&TRIED).insert(hasher.finish());
-        }
+    let key = hash(input);
+    on_large_stack(|| {
+        try_once(key, &|| drop(work()))?;
         Ok(work())
-    };
+    })?
+}
+
+/// Whether `work` stays within the limits of one template. Only a child process runs it.
+pub fn fits(work: impl Fn() + Sync) -> bool {
+    matches!(on_large_stack(|| try_in_child(&work, 2)), Ok(Ok(())))
+}
+
+/// [`fits`] for a pure function of `input`, which need not be tried again.
+pub fn fits_once(input: impl Hash, work: impl Fn() + Sync) -> bool {
+    let key = hash(input);
+    matches!(on_large_stack(|| try_once(key, &work)), Ok(Ok(())))
+}
+
+/// Runs `work` with as much stack as a template may take.
+pub fn on_large_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, String> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(STACK_MIB << 20);
-        let thread = thread.spawn_scoped(scope, checked);
+        let thread = thread.spawn_scoped(scope, work);
         let thread =
             thread.map_err(|error| format!("no thread can render this template: {error}"))?;
-        thread
-            .join()
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        let result = thread.join();
+        Ok(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
+}
+
+fn hash(input: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    input.hash(&mut hasher);
+    hasher.finish()
+}
+
+fn try_once(key: u64, work: &dyn Fn()) -> Result<(), String> {
+    if !lock(&TRIED).contains(&key) {
+        try_in_child(work, 2)?;
+        lock(&TRIED).insert(key);
+    }
+    Ok(())
 }
 
 fn try_in_child(work: &dyn Fn(), attempts: u8) -> Result<(), String> {

@@ -3,6 +3,7 @@
 
 pub(super) mod ids;
 pub(super) mod inputs;
+mod rendering;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,11 +11,13 @@ use std::path::{Path, PathBuf};
 use checker_history::application::{AT_LEAST_ONCE, EXACTLY_ONCE};
 use harness_base::source::{SourceError, Text};
 use harness_base::table::{self, Parsed, Table, Value};
-use harness_base::template::{self, Template};
+use harness_base::template::{self, OUTPUT_MIB_MAX, Template};
 use regex_lite::Regex;
 use serde_json::{Value as Json, json};
 
 use ids::{IdPlace, Part};
+
+const SAMPLES_MIB_MAX: u64 = 16;
 
 const KEYS: [&str; 9] = [
     "guarantee",
@@ -172,10 +175,19 @@ impl ApplicationFile {
     }
 
     pub(super) fn environment(&self, variables: &template::Value) -> Parsed<Vec<(String, String)>> {
-        let render = |(name, it): (&String, &Template)| {
-            Ok((name.clone(), it.render(&self.source(), variables, false)?))
-        };
-        self.env.iter().map(render).collect()
+        let mut environment = Vec::new();
+        let mut bytes = 0;
+        for (name, template) in &self.env {
+            let value = template.render(&self.source(), variables, false)?;
+            bytes += value.len();
+            if bytes > OUTPUT_MIB_MAX << 20 {
+                let why =
+                    format!("[env] gives more than the limit of {OUTPUT_MIB_MAX} MiB; shorten it");
+                return Err(self.source().error_at(template.at.clone(), why));
+            }
+            environment.push((name.clone(), value));
+        }
+        Ok(environment)
     }
 }
 
@@ -319,7 +331,7 @@ fn input(table: &Table<'_>, dir: &Path) -> Parsed<Input> {
     })?;
     let samples = table.get("samples", |value| {
         let path = dir.join(table.string(value)?);
-        let text = harness_base::source::read(&path).map_err(|error| {
+        let text = harness_base::source::read_up_to(&path, SAMPLES_MIB_MAX).map_err(|error| {
             table.file.error_at(
                 value.span(),
                 format!("{} cannot be read: {error}", path.display()),

@@ -1,90 +1,24 @@
 //! Makes the records of the application's input topic, and recognises them and their ids again.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use harness_base::record::{Described, Record};
 use harness_base::source::SourceError;
 use harness_base::table::Parsed;
-use harness_base::template::{Template, Value};
 use harness_base::threads::lock;
-use serde_json::{Value as Json, json};
 
 use super::ApplicationFile;
-use super::ids::{self, Part};
-
-/// One input, before it has a partition.
-#[derive(Debug)]
-pub(in crate::workloads) struct Input {
-    pub record: Record,
-    pub is_filtered: bool,
-}
-
-/// Renders input `number`. With `is_first_try`, the templates are held to their limits.
-fn render(
-    file: &ApplicationFile,
-    number: i64,
-    timestamp: i64,
-    is_first_try: bool,
-) -> Parsed<Input> {
-    let (input, source) = (&file.input, file.source());
-    let text = |template: &Template, variables: &Json| {
-        let variables = Value::from_serialize(variables);
-        match is_first_try {
-            true => template.render(&source, &variables, false),
-            false => template.render_again(&source, &variables, false),
-        }
-    };
-    let mut variables = json!({"id": number, "uuid": ids::uuid(number), "timestamp": timestamp});
-    let sample = input
-        .samples
-        .get((number - 1) as usize % input.samples.len().max(1));
-    let value = match (&input.value, sample) {
-        (Some(template), _) => text(template, &variables)?,
-        (None, Some(sample)) => {
-            let id = input.id.as_ref().filter(|it| it.part == Part::Value);
-            id.and_then(|it| it.renumber(sample, number))
-                .unwrap_or(sample.clone())
-        }
-        (None, None) => number.to_string(),
-    };
-    variables["value"] = serde_json::from_str(&value).unwrap_or_else(|_| json!(value));
-    let key = input
-        .key
-        .as_ref()
-        .map(|it| text(it, &variables))
-        .transpose()?;
-    let headers = input.headers.iter().map(|(name, template)| {
-        Ok((
-            name.clone().into_bytes(),
-            Some(text(template, &variables)?.into_bytes()),
-        ))
-    });
-    let headers = headers.collect::<Parsed<_>>()?;
-    variables["key"] = json!(key);
-    let filtered = input.filtered.as_ref().map(|it| text(it, &variables));
-    Ok(Input {
-        is_filtered: filtered
-            .transpose()?
-            .is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
-        record: Record {
-            key: key.map(String::into_bytes),
-            value: Some(value.into_bytes()),
-            headers,
-            timestamp: None,
-        },
-    })
-}
+use super::{ids, rendering};
 
 /// Checks that the file gives inputs that can be told apart. `at` is its table `[input]`.
 pub(in crate::workloads) fn try_out(file: &ApplicationFile, at: Range<usize>) -> Parsed<()> {
     let again = 1 + file.input.samples.len().max(1) as i64;
-    let (first, other) = (
-        render(file, 1, 0, true)?.record,
-        render(file, again, 0, true)?.record,
-    );
+    let first = rendering::one(file, 1, 0)?.record;
+    let other = rendering::one(file, again, 0)?.record;
+    rendering::try_later_inputs(file)?;
     let id_of = |record: &Record| file.input.id.as_ref().map(|it| it.find(&record.borrowed()));
     let shown = ids::quote(&first.borrowed());
     let why = match id_of(&first) {
@@ -107,15 +41,16 @@ pub(in crate::workloads) fn try_out(file: &ApplicationFile, at: Range<usize>) ->
     Err(file.source().error_at(at, why))
 }
 
+/// The maps have hashes as their keys, because a template may give large texts.
 #[derive(Debug, Default)]
 struct Made {
     /// The partition of each input, from the first on.
     partitions: Vec<i32>,
     by_record: HashMap<u64, i64>,
     /// Empty unless the file says where an input has its id.
-    by_id: HashMap<String, i64>,
+    by_id: HashMap<u64, i64>,
     /// Keys get the partitions in turn, and keep them.
-    by_key: HashMap<Vec<u8>, i32>,
+    by_key: HashMap<u64, i32>,
     /// The batch that is being sent.
     batch: HashMap<i64, Record>,
 }
@@ -130,7 +65,11 @@ pub(in crate::workloads) struct Inputs {
 }
 
 fn hash(record: &Record<&[u8]>) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one((record.key, record.value, &record.headers))
+    hash_of((record.key, record.value, &record.headers))
+}
+
+fn hash_of(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 impl Inputs {
@@ -144,17 +83,15 @@ impl Inputs {
     }
 
     /// Makes the next batch: each input's number and partition, and whether it is filtered.
+    /// It has fewer than `size` inputs if they are large.
     pub fn next_batch(&self, size: usize) -> Result<Vec<(i64, i32, bool)>, SourceError> {
         let next = self.first + lock(&self.made).partitions.len() as i64;
         let now = broker::clock::unix_millis();
-        let rendered = (next..)
-            .take(size)
-            .map(|it| Ok((it, render(&self.file, it, now, false)?)));
-        let rendered = rendered.collect::<Parsed<Vec<_>>>()?;
+        let rendered = rendering::batch(&self.file, next..next + size as i64, now)?;
         let made = &mut *lock(&self.made);
         made.batch.clear();
         let mut batch = Vec::new();
-        for (number, input) in rendered {
+        for (number, input) in (next..).zip(rendered) {
             let (mut record, is_filtered) = (input.record, input.is_filtered);
             let in_turn = (number % i64::from(self.partitions)) as i32;
             // With one key per partition, repartitioning by key keeps the order.
@@ -164,7 +101,7 @@ impl Inputs {
             let partition = match self.file.input.key {
                 Some(_) => {
                     let next = (made.by_key.len() % self.partitions as usize) as i32;
-                    *made.by_key.entry(key.clone()).or_insert(next)
+                    *made.by_key.entry(hash_of(key)).or_insert(next)
                 }
                 None => in_turn,
             };
@@ -178,7 +115,7 @@ impl Inputs {
                 .by_record
                 .insert(hash(&record.borrowed()), number)
                 .is_none()
-                && id.is_none_or(|it| made.by_id.insert(it, number).is_none());
+                && id.is_none_or(|id| made.by_id.insert(hash_of(id), number).is_none());
             if !is_new {
                 let at = self
                     .file
@@ -201,7 +138,7 @@ impl Inputs {
     /// The number that an output's id names. It may be that of no input.
     pub fn number_of(&self, id: &str) -> Option<i64> {
         match self.file.input.id {
-            Some(_) => lock(&self.made).by_id.get(id).copied(),
+            Some(_) => lock(&self.made).by_id.get(&hash_of(id)).copied(),
             None => ids::number_in(id),
         }
     }
@@ -215,7 +152,7 @@ impl Inputs {
     /// An input for a message, or the first one. Its `timestamp` is the present one.
     pub fn quote(&self, number: Option<i64>) -> String {
         let now = broker::clock::unix_millis();
-        let input = render(&self.file, number.unwrap_or(self.first), now, false);
+        let input = rendering::one(&self.file, number.unwrap_or(self.first), now);
         input.map_or_else(|error| error.what, |it| ids::quote(&it.record.borrowed()))
     }
 }
