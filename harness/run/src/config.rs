@@ -1,7 +1,7 @@
 //! The configuration of a run, with every default resolved. Unless a comment says otherwise, a
 //! field is the value of the flag of that name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use broker::chaos::seeded_bug::SeededBug;
@@ -144,6 +144,9 @@ pub struct ClusterConfig {
     pub broker_binary: Option<PathBuf>,
     #[serde(with = "masked")]
     pub broker_config: Vec<Setting>,
+    /// See [`TargetCluster::spellings`].
+    #[serde(skip)]
+    pub broker_config_spellings: BTreeMap<Setting, String>,
     pub durability: DurabilityName,
     #[serde(with = "by_name")]
     pub seeded_bug: Option<SeededBug>,
@@ -198,6 +201,7 @@ impl Default for ClusterConfig {
             image: None,
             broker_binary: None,
             broker_config: Vec::new(),
+            broker_config_spellings: BTreeMap::new(),
             durability: DurabilityName::Fsync,
             seeded_bug: None,
             odd: Vec::new(),
@@ -257,6 +261,7 @@ impl Config {
         };
         let mut target = TargetCluster::new(file);
         target.durability = self.cluster.durability;
+        target.spellings = self.cluster.broker_config_spellings.clone();
         target.min_insync_replicas = self.topic.min_insync_replicas.unsigned_abs();
         target.upgrade_image = self.workload.flags.get(&UPGRADE_IMAGE);
         target.upgrades = self.has_fault(FaultKind::Upgrade);

@@ -3,10 +3,12 @@
 //!
 //! * [`parse`]: from TOML to a [`TargetFile`]
 //! * [`render`]: the variables of one node, and what it runs
+//! * [`renderer`]: escaping, and the values that are refused
 
 mod model;
 mod parse;
 mod render;
+mod renderer;
 #[cfg(test)]
 mod tests;
 

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use harness_base::source::SourceError;
 use harness_kafka::secure::concealed;
+use harness_security::java_properties::{escaped_key, escaped_value};
 use harness_security::secrets;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use super::model::{CONTAINER_CONFIG, Process, TargetFile, Task};
+use super::renderer::{Renderer, Syntax};
 use crate::target::{DurabilityName, Setting};
-use harness_base::template::{NEXT_ARGUMENT, Template, Value};
-
-const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "zsh", "ksh"];
+use harness_base::template::Template;
 
 /// A target file, and the flags of a run that its templates can read.
 #[derive(Clone, Debug)]
@@ -32,6 +32,8 @@ pub struct TargetCluster {
     pub upgrades: bool,
     /// Whether the run adds a broker, which needs an address from the start.
     pub adds_broker: bool,
+    /// How a properties file is to spell the values of some settings, instead of escaping them.
+    pub spellings: BTreeMap<Setting, String>,
 }
 
 /// A broker, or an instance of a service, as templates see it.
@@ -88,6 +90,7 @@ impl TargetCluster {
             upgrade_image: None,
             upgrades: false,
             adds_broker: false,
+            spellings: BTreeMap::new(),
             file: Arc::new(file),
         }
     }
@@ -159,34 +162,25 @@ impl TargetCluster {
     }
 
     pub(crate) fn render(&self, site: &Site<'_>) -> Result<Launch, SourceError> {
-        let (file, variables) = (&self.file, self.variables(site));
+        let file = &self.file;
         let upgraded = file.upgraded.as_ref().filter(|_| site.is_upgraded);
         let process = upgraded.unwrap_or(site.process);
-        let render = |template: &Template, is_script| {
-            let text = template.render(&file.source(), &variables, is_script)?;
-            let why = "`arguments` is only for `command`, `entrypoint` and `init`; use `commas` \
-                       or `lines`";
-            match text.contains(NEXT_ARGUMENT) {
-                true => Err(file.error_at(&template.at, why)),
-                false => Ok(text),
-            }
-        };
-        let text = |template: &Template| render(template, false);
+        let renderer = Renderer::new(file, site.settings, |syntax| self.variables(site, syntax));
+        let text = |template: &Template| renderer.text(template, Syntax::Plain);
         let mut launch = Launch::default();
         let mut line = Vec::new();
-        self.extend(&mut line, &process.entrypoint, site, &variables)?;
+        renderer.extend(&mut line, &process.entrypoint)?;
         let entrypoint = line.len();
-        self.extend(&mut line, &process.command, site, &variables)?;
+        renderer.extend(&mut line, &process.command)?;
         launch.command = line.split_off(entrypoint);
         launch.entrypoint = line;
-        self.extend(&mut launch.init, &process.init, site, &variables)?;
+        renderer.extend(&mut launch.init, &process.init)?;
         let of_brokers = file
             .tasks
             .iter()
             .filter(|_| process.name == file.broker.name);
         for (task, words) in of_brokers.chain([(&Task::Ready, &process.ready)]) {
-            let line = launch.tasks.entry(*task).or_default();
-            self.extend(line, words, site, &variables)?;
+            renderer.extend(launch.tasks.entry(*task).or_default(), words)?;
         }
         launch.tasks.retain(|_, line| !line.is_empty());
         for (name, template) in &process.env {
@@ -201,9 +195,7 @@ impl TargetCluster {
                 return Err(file.error_at(&template.at, why));
             }
             let path = Path::new(site.config).join(name).display().to_string();
-            launch
-                .files
-                .insert(path, render(template, is_script(name, template))?);
+            launch.files.insert(path, renderer.file(name, template)?);
         }
         let name = &process.name;
         if !site.in_container {
@@ -229,43 +221,32 @@ impl TargetCluster {
         }
     }
 
-    /// Appends arguments to a command line. A template that renders to nothing adds none.
-    fn extend(
-        &self,
-        line: &mut Vec<String>,
-        templates: &[Template],
-        site: &Site<'_>,
-        variables: &Value,
-    ) -> Result<(), SourceError> {
-        for template in templates {
-            let text = template.render(&self.file.source(), variables, expects_script(line))?;
-            let is_exposed = |(key, value): &&Setting| {
-                let is_there = template.uses("settings") && text.contains(value.as_str());
-                is_there && secrets::remember_setting(key, value)
-            };
-            if let Some((key, _)) = site.settings.iter().find(is_exposed) {
-                let why = format!(
-                    "--broker-config {key} is a secret, and every user can read a command line; \
-                     pass `settings` in a file"
-                );
-                return Err(self.file.error_at(&template.at, why));
-            }
-            if !text.is_empty() || template.source().is_empty() {
-                line.extend(text.split(NEXT_ARGUMENT).map(str::to_owned));
-            }
-        }
-        Ok(())
-    }
-
-    fn variables(&self, site: &Site<'_>) -> Value {
-        let (file, Instance { id, index, ip }) = (&self.file, site.instance);
+    fn variables(&self, site: &Site<'_>, syntax: Syntax) -> Json {
+        let file = &self.file;
+        let Instance { id, index, ip } = site.instance;
         let mut services = site.instances.clone();
         let brokers = services.remove(&file.broker.name).unwrap_or_default();
         let mut peers = site.instances[&site.process.name].clone();
         peers.retain(|peer| peer.index != index);
         let replicas = brokers.len().min(3) as u32;
-        let settings = site.settings.iter();
-        let settings = settings.map(|(key, value)| json!({"key": key, "value": value}));
+        let settings = site.settings.iter().map(|setting| {
+            let (key, value) = setting;
+            let (escaped_key, escaped_value) = self.property(setting);
+            let line = format!("{escaped_key}={escaped_value}");
+            match syntax {
+                Syntax::Properties => {
+                    json!({"key": escaped_key, "value": escaped_value, "property": line})
+                }
+                Syntax::Plain | Syntax::Script => {
+                    json!({"key": key, "value": value, "property": line})
+                }
+            }
+        });
+        let path = |path: &str| match syntax {
+            Syntax::Properties => escaped_value(path),
+            Syntax::Plain | Syntax::Script => path.to_owned(),
+        };
+        let data_dirs = Vec::from_iter(site.data.iter().map(|dir| path(dir)));
         let text = |text: std::ffi::OsString| text.into_string().ok();
         let env = std::env::vars_os().filter_map(|(k, v)| Some((text(k)?, text(v)?)));
         let env = env.filter(|(name, _)| !name.starts_with(concealed::VARIABLES));
@@ -289,9 +270,9 @@ impl TargetCluster {
             "advertised_host": site.advertised.ip(),
             "advertised_port": site.advertised.port(),
             "ports": file.ports,
-            "data_dirs": site.data,
-            "config": site.config,
-            "here": file.dir.display().to_string(),
+            "data_dirs": data_dirs,
+            "config": path(site.config),
+            "here": path(&file.dir.display().to_string()),
             "brokers": brokers,
             "peers": peers,
             "services": services,
@@ -303,38 +284,19 @@ impl TargetCluster {
             "in_container": site.in_container,
             "env": env,
         });
-        if let Some(data) = site.data.first() {
+        if let Some(data) = data_dirs.first() {
             all["data"] = json!(data);
         }
-        Value::from_serialize(all)
+        all
     }
-}
 
-/// Whether the next argument of this command line is the script of `sh -c`.
-fn expects_script(line: &[String]) -> bool {
-    // The script is the first word that is neither an option nor the value of `-o`.
-    let is_option = |at: &usize| {
-        let follows_o = *at > 0 && line[at - 1].starts_with('-') && line[at - 1].ends_with('o');
-        line[*at].starts_with(['-', '+']) || follows_o
-    };
-    let first = (0..line.len()).rev().take_while(is_option).last();
-    let (before, options) = line.split_at(first.unwrap_or(line.len()));
-    let is_c =
-        |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
-    // A line that begins with `-c` follows an image's entrypoint, which may be a shell.
-    options.iter().any(is_c) && before.last().is_none_or(|program| is_shell(program))
-}
-
-fn is_shell(program: &str) -> bool {
-    SHELLS.contains(&program.rsplit('/').next().unwrap_or_default())
-}
-
-/// Whether a file is a shell script, by its name or its first line.
-fn is_script(name: &str, template: &Template) -> bool {
-    let interpreter = template
-        .source()
-        .lines()
-        .next()
-        .and_then(|it| it.strip_prefix("#!"));
-    name.ends_with(".sh") || interpreter.is_some_and(|it| it.split_whitespace().any(is_shell))
+    /// A setting as a Java properties file spells it.
+    fn property(&self, setting: &Setting) -> Setting {
+        let (key, value) = setting;
+        let spelling = self.spellings.get(setting).cloned();
+        (
+            escaped_key(key),
+            spelling.unwrap_or_else(|| escaped_value(value)),
+        )
+    }
 }
