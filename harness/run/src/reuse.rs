@@ -275,7 +275,10 @@ impl ReusedCluster {
         }
         match tokio.block_on(running.cluster.leave(false)) {
             Ok(()) => remove(&running.folder),
-            Err(error) => notice!("warning: {error:#}"),
+            Err(error) => {
+                concealed::wipe_logs(running.folder.path());
+                notice!("warning: {error:#}");
+            }
         }
     }
 }

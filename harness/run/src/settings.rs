@@ -152,9 +152,13 @@ pub fn online_checker(config: &Config) -> OnlineChecker {
 
 /// The settings as JSON, with secrets masked. The last value of a repeated name wins.
 fn masked(settings: &[Setting]) -> Json {
+    let is_stray_secret = |key: &str, value: &str| {
+        secrets::is_confidential(key, value) && secrets::may_be_stray_secret(key, value)
+    };
     let named = settings
         .iter()
-        .map(|(k, v)| (k.clone(), json!(concealed::value(k, v))));
+        .filter(|(key, value)| !is_stray_secret(key, value))
+        .map(|(key, value)| (key.clone(), json!(concealed::value(key, value))));
     Json::Object(named.collect())
 }
 

@@ -29,6 +29,7 @@ mod values;
 #[cfg(test)]
 mod workloads_test;
 
+pub(crate) use broker_config_file::{BrokerConfigFile, conceal_unless_harmless};
 pub use client_args::{ClientArgs, read_broker_config};
 pub use flags::Form;
 pub use harness_cluster::runtime::RuntimeName;

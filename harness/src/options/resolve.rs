@@ -127,6 +127,7 @@ impl RunOptions {
         cluster.image = self.get(&IMAGE);
         cluster.broker_binary = self.get(&BROKER_BINARY);
         cluster.broker_config = self.get(&BROKER_CONFIG);
+        cluster.broker_config_spellings = self.broker_config_spellings();
         cluster.durability = self.durability();
         cluster.seeded_bug = self.get(&SEEDED_BUG);
         cluster.odd = self.odd();

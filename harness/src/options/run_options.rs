@@ -1,7 +1,6 @@
 //! The settings of a run, and what has been read from the files and the cluster that they name.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::Once;
 
 use clap::{Args as _, FromArgMatches as _};
 use harness_base::flag::Settings;
@@ -10,7 +9,7 @@ use nemesis_core::{Chain, Fault, FaultKind, Service};
 
 use super::client_args::read_broker_config;
 use super::flags::{self, clap_args};
-use super::{Choice, ClientArgs, NemesisList, RuntimeName, broker_config_file};
+use super::{Choice, ClientArgs, NemesisList, RuntimeName};
 use crate::schedules::ScheduleFile;
 
 #[derive(Clone, Debug, Default)]
@@ -103,20 +102,10 @@ impl RunOptions {
             self.get(&flags::TOPIC_CONFIG),
         );
         read_broker_config(&mut of_brokers, of_reference)?;
-        if let Some(path) = self.get(&flags::BROKER_CONFIG_FILE) {
-            let (mut taken, left) = broker_config_file::read(&path)?;
-            taken.retain(|it| of_brokers.iter().all(|given| given.0 != it.0));
-            of_brokers.splice(..0, taken);
-            // A hunt reads the file again for each plan.
-            static SAID: Once = Once::new();
-            if !left.is_empty() {
-                let (path, left) = (path.display(), left.join(", "));
-                SAID.call_once(|| to_stderr!("note: {path}: the target keeps its own {left}"));
-            }
-        }
         concealed::recover(&mut of_topics)?;
         self.derive(&flags::BROKER_CONFIG, of_brokers);
         self.derive(&flags::TOPIC_CONFIG, of_topics);
+        self.read_broker_config_file()?;
         clients.read(self.runtime() == RuntimeName::External)?;
         self.access = clients.access;
         if self.access.tuning.is_empty() {

@@ -136,6 +136,12 @@ impl RunOptions {
         if self.get(&flags::IMAGE).is_some() && !in_container {
             return Err("--image cannot be applied: --runtime namespaces runs no image".to_owned());
         }
+        self.check_templates()
+    }
+
+    /// Renders the templates of every node, to find mistakes before anything starts.
+    pub(super) fn check_templates(&self) -> Result<(), String> {
+        let in_container = self.platform() == Platform::Docker;
         let cluster = self.resolve(0).target();
         let Some(mut cluster) = cluster.map_err(|error| error.to_string())? else {
             return Ok(());
@@ -152,14 +158,15 @@ impl RunOptions {
         cluster.secure = self
             .get(&flags::SECURE)
             .then(|| BTreeMap::from(placeholders));
-        let (image, settings) = (self.get(&flags::IMAGE), self.get(&flags::BROKER_CONFIG));
+        let image = self.get(&flags::IMAGE);
+        let settings = self.get(&flags::BROKER_CONFIG);
         let checked = cluster.check(
             self.get(&flags::BROKERS),
             in_container,
             image.as_deref(),
             &settings,
         );
-        checked.map_err(|error| match file.has_image() && !in_container {
+        checked.map_err(|error| match cluster.file.has_image() && !in_container {
             true => format!("{error}\n--runtime docker would run the file's image instead"),
             false => error.to_string(),
         })

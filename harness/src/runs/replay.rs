@@ -143,6 +143,7 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
 /// Resolves a flag's path against the run's original working `directory`, if the file is there.
 fn resolve_path(word: &str, directory: &Path) -> String {
     let of_files = [
+        "--broker-config-file",
         "--client-config-file",
         "--application",
         "--target",

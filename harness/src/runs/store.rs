@@ -138,6 +138,10 @@ pub fn failure(
     folder: Option<&Folder>,
     why: &str,
 ) -> anyhow::Result<Outcome> {
+    // The run may have ended before it could do so.
+    if let Some(folder) = folder {
+        concealed::wipe_logs(folder.path());
+    }
     let mut config = args.resolve(seed);
     config.folder = folder.map(|folder| folder.path().to_owned());
     let failed = Outcome::failed(&config, why)?;

@@ -18,10 +18,10 @@ pub fn variable(key: &str) -> String {
     format!("{VARIABLES}{}", name.to_ascii_uppercase())
 }
 
-/// Redacts a value if its key is secret.
+/// Redacts a value if its key is secret, or if it is a confidential one of a user's file.
 #[must_use]
 pub fn value<'a>(key: &str, value: &'a str) -> &'a str {
-    if secrets::remember_setting(key, value) {
+    if secrets::remember_setting(key, value) || secrets::is_confidential(key, value) {
         HIDDEN
     } else {
         value
@@ -33,8 +33,8 @@ pub fn value<'a>(key: &str, value: &'a str) -> &'a str {
 pub fn word(text: &str) -> String {
     match text.split_once('=') {
         Some((flag, rest)) if flag.starts_with("--") => format!("{flag}={}", word(rest)),
-        Some((key, rest)) => format!("{key}={}", value(key, rest)),
-        None => text.to_owned(),
+        Some((key, value)) if secrets::remember_setting(key, value) => format!("{key}={HIDDEN}"),
+        _ => text.to_owned(),
     }
 }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use async_trait::async_trait;
 use checker_history::conformance::{CASE, CaseResult, PHASE};
 use harness_conform::{Listener, matches};
+use harness_security::secrets;
 use serde_json::json;
 
 use super::Run;
@@ -41,6 +42,11 @@ impl Listener for Run<'_> {
         case.accepted = accepted
             .find(|it| it.patterns.iter().any(|it| matches(it, &case.name)))
             .map(|it| it.reason.clone());
+        // A broker may repeat its settings in a response, or in an error's message.
+        case.message = secrets::hidden(&case.message);
+        for exchange in &mut case.exchanges {
+            secrets::hide_in_json(&mut exchange.response);
+        }
         self.session
             .recorder
             .observe_with(CASE, &case.message, json!(case));
