@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use harness_cluster::artifacts::Executable;
 use harness_results::stored::is_drawn;
+use harness_security::secrets;
 use nemesis_core::Schedule;
 use serde_json::{Value as Json, json};
 
@@ -57,7 +58,18 @@ pub(crate) fn compared(config: &Config, schedule: &Schedule, settings: &Json) ->
     if let Some(file) = &cluster.target_file {
         all.insert("target-file".to_owned(), json!(content(file)));
     }
+    if let Some(digest) = digest_of_confidential_settings(config) {
+        all.insert("masked-broker-config".to_owned(), json!(digest));
+    }
     Json::Object(all)
+}
+
+/// Tells most runs apart whose masked values differ. One byte cannot confirm a guessed password.
+fn digest_of_confidential_settings(config: &Config) -> Option<u8> {
+    let mut settings = config.cluster.broker_config.clone();
+    settings.retain(|(key, value)| secrets::is_confidential(key, value));
+    let checksum = crc32c::crc32c(json!(settings).to_string().as_bytes());
+    (!settings.is_empty()).then_some(checksum.to_le_bytes()[0])
 }
 
 fn checksum(bytes: &[u8]) -> String {
