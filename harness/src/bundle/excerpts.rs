@@ -4,14 +4,14 @@
 //! also masked by the names of settings.
 
 use std::collections::VecDeque;
-use std::io::{BufRead as _, BufReader};
+use std::io::BufRead as _;
 use std::path::Path;
 
 use anyhow::Context as _;
 use checker_base::text::clip;
 use checker_report::broker_log::time_of;
 use checker_verdict::Incident;
-use harness_security::secrets::{HIDDEN, is_secret, masked};
+use harness_security::secrets::{HIDDEN, hide, is_secret, masked};
 use serde_json::Value as Json;
 
 /// How much of a log is kept before an incident's first step and after its last.
@@ -38,7 +38,9 @@ pub(super) fn of_logs(
     let excerpt = |path: &Path| {
         let (mut around, mut end, mut time) = (VecDeque::new(), VecDeque::new(), None);
         let mut redactor = Redactor::default();
-        for line in BufReader::new(std::fs::File::open(path)?).split(b'\n') {
+        let mut log = std::fs::read(path)?;
+        hide(&mut log);
+        for line in std::io::Cursor::new(log).split(b'\n') {
             // Before anything is cut, which could separate a secret from its name.
             let line = redactor.line(&String::from_utf8_lossy(&line?));
             let line = clip(&line, LINE_CHARS_MAX) + "\n";

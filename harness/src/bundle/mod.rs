@@ -1,5 +1,6 @@
 //! `harness bundle`: one small archive with all that a broker's authors need for a bug report.
 
+mod broker_settings;
 mod excerpts;
 mod text;
 
@@ -20,6 +21,7 @@ use serde_json::{Value as Json, json};
 
 use crate::options::remember_secrets;
 use crate::search::{SHRUNK, ShrinkFile};
+use broker_settings::BrokerSettings;
 use excerpts::redacted;
 
 /// Packs a failed run into one small archive for a bug report: a ready text, the witness, the
@@ -32,6 +34,9 @@ pub(crate) struct BundleArgs {
     /// Where to write the archive [default: RUN/bug-report.tar.gz].
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// The run's server.properties, whose values are masked in the logs [default: where it was].
+    #[arg(long, value_name = "FILE")]
+    broker_config_file: Option<PathBuf>,
     /// One JSON object on standard output.
     #[arg(long)]
     json: bool,
@@ -50,7 +55,12 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
     let verdict = failed_verdict(&smallest)?;
     let output = args.output.clone();
     let output = output.unwrap_or_else(|| dir.join(format!("{NAME}.tar.gz")));
-    let files = collect(&smallest, &verdict, shrunk.as_ref());
+    let files = collect(
+        &smallest,
+        &verdict,
+        shrunk.as_ref(),
+        args.broker_config_file.as_deref(),
+    );
     let files = files.map_err(|error| (Exit::BadInput, format!("{shown}: {error:#}")))?;
     let unwritable = |error| {
         let why = format!(
@@ -86,7 +96,11 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
         to_stdout!("It has the whole schedule. For a small one, first: {harness} shrink {shown}");
     }
     to_stdout!("Add the broker's version, and any file that README.md says it lacks.");
-    to_stdout!("Secrets are masked. Host names and addresses in the logs are not.");
+    to_stdout!(
+        "Masked: what is named like a secret, and the values of --broker-config-file that are not \
+         known to be harmless. The logs may have other secrets, host names and addresses; read them \
+         before you send it."
+    );
     Ok(())
 }
 
@@ -120,52 +134,69 @@ fn failed_verdict(dir: &Path) -> Result<Verdict, (Exit, String)> {
     }
 }
 
-fn collect(dir: &Path, verdict: &Verdict, shrunk: Option<&ShrinkFile>) -> anyhow::Result<Files> {
-    let read = |path: PathBuf| std::fs::read(path).ok();
-    let run = read(dir.join("run.json")).and_then(|it| serde_json::from_slice(&it).ok());
-    let (run, mut files): (Json, Files) = (run.unwrap_or_default(), Vec::new());
-    let schedule = read(dir.join("schedule.toml"));
-    files.extend(schedule.map(|bytes| ("schedule.toml".to_owned(), bytes)));
-    let settings = json!({"settings": run["config"], "environment": run["environment"]});
-    let settings = format!("{:#}\n", excerpts::without_secrets(settings));
-    let start = broker_log::started(&run);
-    for (name, excerpt) in excerpts::of_logs(dir, &verdict.incidents[0], start)? {
-        let folder = if name == excerpts::APPLICATION_LOG {
-            ""
-        } else {
-            "brokers/"
-        };
-        files.push((format!("{folder}{name}"), excerpt.into_bytes()));
+fn collect(
+    dir: &Path,
+    verdict: &Verdict,
+    shrunk: Option<&ShrinkFile>,
+    broker_config_file: Option<&Path>,
+) -> anyhow::Result<Files> {
+    let read = |name: &str| std::fs::read(dir.join(name)).ok();
+    let run = read("run.json").and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let mut run: Json = run.unwrap_or_default();
+    let of_brokers = BrokerSettings::of(&run, broker_config_file);
+    if let Some(settings) = run.get_mut("config") {
+        of_brokers.mask(settings);
     }
-    files.push(("settings.json".to_owned(), settings.into_bytes()));
-    let failures = Vec::from_iter(
-        verdict
-            .cases
-            .iter()
-            .filter(|it| it.is_failure())
-            .map(transcript),
-    );
-    match failures.is_empty() {
-        true => files.extend(explained(dir, verdict)?),
-        false => files.push((
-            "cases.txt".to_owned(),
-            redacted(&failures.join("\n")).into_bytes(),
-        )),
-    }
-    let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
-    let text = redacted(&text::report(verdict, &run, shrunk, &names));
-    files.insert(0, ("README.md".to_owned(), text.into_bytes()));
     // The run has already hidden the secrets of its settings, but not those in its commands.
     let commands = text::PROGRAMS.map(|name| run["config"][name].as_str());
     commands.into_iter().flatten().for_each(remember_secrets);
+
+    let mut files = Files::new();
+    files.extend(read("schedule.toml").map(|bytes| ("schedule.toml".to_owned(), bytes)));
+    let place_of_logs = files.len();
+    let settings = json!({"settings": run["config"], "environment": run["environment"]});
+    let settings = format!("{:#}\n", excerpts::without_secrets(settings));
+    files.push(("settings.json".to_owned(), settings.into_bytes()));
+    let failures = Vec::from_iter(verdict.cases.iter().filter(|case| case.is_failure()));
+    if failures.is_empty() {
+        files.extend(explained(dir, verdict, &of_brokers)?);
+    }
     for (_, bytes) in files.iter_mut().filter(|(name, _)| !name.ends_with(".png")) {
         secrets::hide(bytes);
+    }
+
+    // Only the remaining files quote brokers. A value such as `offset` would garble the others.
+    for warning in of_brokers.remember() {
+        to_stderr!("warning: {warning}");
+    }
+    let masked = |text: &str| redacted(&secrets::hidden(text)).into_bytes();
+    files.splice(place_of_logs..place_of_logs, logs(dir, verdict, &run)?);
+    if !failures.is_empty() {
+        let transcripts = Vec::from_iter(failures.into_iter().map(transcript));
+        files.push(("cases.txt".to_owned(), masked(&transcripts.join("\n"))));
+    }
+    let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
+    let text = masked(&text::report(verdict, &run, shrunk, &names));
+    files.insert(0, ("README.md".to_owned(), text));
+    Ok(files)
+}
+
+/// The logs around the first incident.
+fn logs(dir: &Path, verdict: &Verdict, run: &Json) -> anyhow::Result<Files> {
+    let start = broker_log::started(run);
+    let mut files = Files::new();
+    for (name, excerpt) in excerpts::of_logs(dir, &verdict.incidents[0], start)? {
+        let name = match name == excerpts::APPLICATION_LOG {
+            true => name,
+            false => format!("brokers/{name}"),
+        };
+        files.push((name, excerpt.into_bytes()));
     }
     Ok(files)
 }
 
 /// The pictures, and the explanation of the first finding with its witness.
-fn explained(dir: &Path, verdict: &Verdict) -> anyhow::Result<Files> {
+fn explained(dir: &Path, verdict: &Verdict, of_brokers: &BrokerSettings) -> anyhow::Result<Files> {
     #[derive(Parser)]
     struct Flags {
         #[command(flatten)]
@@ -193,10 +224,11 @@ fn explained(dir: &Path, verdict: &Verdict) -> anyhow::Result<Files> {
     }
     let witness = std::fs::read_to_string(path("witness.jsonl"))?;
     let event = |line| {
-        Ok(format!(
-            "{}\n",
-            excerpts::without_secrets(serde_json::from_str(line)?)
-        ))
+        let mut event: Json = serde_json::from_str(line)?;
+        if let Some(settings) = event.get_mut("value") {
+            of_brokers.mask(settings);
+        }
+        Ok(format!("{}\n", excerpts::without_secrets(event)))
     };
     let witness: anyhow::Result<String> = witness.lines().map(event).collect();
     files.push(("witness.jsonl".to_owned(), witness?.into_bytes()));

@@ -100,6 +100,9 @@ pub(super) fn report(
         if !needed.is_empty() {
             parts.push("That also reads these files, which this archive lacks:".to_owned());
             parts.push(block("text", &needed.join("\n")));
+            let hint = "Name your own copy of one with its flag, such as `--target FILE` or \
+                        `--broker-config-file FILE`.";
+            parts.push(hint.to_owned());
         }
         if PROGRAMS
             .iter()
