@@ -18,6 +18,7 @@ use crate::matrix::MatrixArgs;
 use crate::options::RunOptions;
 use crate::options::settings::Listed;
 use crate::runs::availability::ClusterFlags;
+use crate::runs::replay::MovedFiles;
 use crate::runs::{PowerLossArgs, ReplayArgs, Sparing};
 use crate::search::{HuntArgs, HuntFlags, OnRunArgs};
 use harness_base::exit;
@@ -87,6 +88,8 @@ pub enum Command {
     Replay {
         #[command(flatten)]
         args: ReplayArgs,
+        #[command(flatten)]
+        moved: MovedFiles,
         #[command(flatten)]
         sparing: Sparing,
     },

@@ -95,7 +95,11 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         Command::Cause(args) => search::cause(&args)?,
         Command::Explain(args) => explain(&args)?,
         Command::Bundle(args) => bundle::main(&args).map(|()| Exit::Valid)?,
-        Command::Replay { args, sparing } => sparing.replay(&args)?,
+        Command::Replay {
+            args,
+            moved,
+            sparing,
+        } => sparing.replay(&args, &moved)?,
         Command::Bench(args) => bench::main(&args),
         Command::Matrix {
             args,

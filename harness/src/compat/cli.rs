@@ -84,6 +84,9 @@ impl Command {
             New::Replay { sparing, .. } if sparing.is_given() => {
                 return Err(has_no_field("--no-restart and --compare-replicas"));
             }
+            New::Replay { moved, .. } if moved.broker_config_file.is_some() => {
+                return Err(has_no_field("--broker-config-file"));
+            }
             New::Run(run) => Self::Run(Box::new(run_args(&run)?)),
             New::Replay { args, .. } => Self::Replay(args),
             New::Bench(args) => Self::Bench(args),

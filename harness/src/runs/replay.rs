@@ -1,6 +1,6 @@
 //! `harness replay`: repeats a stored run.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::ValueEnum as _;
@@ -11,9 +11,30 @@ use serde_json::Value as Json;
 
 use super::command::carry_out;
 use super::replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
+use crate::options::settings::Origin;
 use crate::options::{RunOptions, RuntimeName, flags};
 use crate::schedules::ScheduleFile;
 use harness_base::exit::Exit;
+
+/// Where a stored run's files are now, if they have moved.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct MovedFiles {
+    /// The brokers' settings, whose values a run does not store [default: the file that it had].
+    #[arg(long, value_name = "FILE")]
+    pub broker_config_file: Option<PathBuf>,
+}
+
+impl MovedFiles {
+    pub(crate) fn apply(&self, run: &mut RunOptions) -> Result<(), String> {
+        let Some(path) = &self.broker_config_file else {
+            return Ok(());
+        };
+        run.set(&flags::BROKER_CONFIG_FILE, path.clone());
+        run.drop_inapplicable(|name| {
+            (name == flags::BROKER_CONFIG_FILE.name).then_some(Origin::Flag)
+        })
+    }
+}
 
 #[must_use]
 pub fn replay(args: &ReplayArgs) -> Exit {

@@ -6,7 +6,7 @@ use harness_cluster::runtime::namespaces;
 use harness_run::ComparisonMethod;
 
 use super::command::try_carry_out;
-use super::replay::again;
+use super::replay::{MovedFiles, again};
 use super::replay_args::ReplayArgs;
 use crate::options::{RunOptions, flags};
 
@@ -49,9 +49,10 @@ impl Sparing {
     }
 
     /// `harness replay`.
-    pub fn replay(&self, args: &ReplayArgs) -> Result<Exit, (Exit, String)> {
+    pub fn replay(&self, args: &ReplayArgs, moved: &MovedFiles) -> Result<Exit, (Exit, String)> {
         let mut run = again(args).map_err(|error| (Exit::Usage, format!("{error:#}")))?;
         let stored = run.words();
+        moved.apply(&mut run).map_err(|why| (Exit::Usage, why))?;
         self.apply(&mut run);
         let added = Vec::from_iter(
             run.words()

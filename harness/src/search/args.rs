@@ -9,6 +9,7 @@ use harness_base::flag::{Definition, InHunts, Scope, Section, Settings};
 use crate::dry_run::{self, DryRun};
 use crate::options::flags;
 use crate::runs::Sparing;
+use crate::runs::replay::MovedFiles;
 
 /// The flags that only `hunt` has.
 #[derive(Clone, Debug, Default, Args)]
@@ -56,6 +57,8 @@ pub struct OnRunArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
+    pub moved: MovedFiles,
+    #[command(flatten)]
     pub dry_run: DryRun,
     #[command(flatten)]
     pub sparing: Sparing,
@@ -69,6 +72,7 @@ impl OnRunArgs {
             time: Some(time),
             anomaly: None,
             json: false,
+            moved: MovedFiles::default(),
             dry_run: DryRun { form: None },
             sparing: Sparing::default(),
         }

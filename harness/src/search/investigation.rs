@@ -79,6 +79,10 @@ impl Failure {
             out: PathBuf::new(),
         });
         let mut args = args.map_err(usage)?;
+        command
+            .moved
+            .apply(&mut args)
+            .map_err(|why| (Exit::Usage, why))?;
         command.sparing.apply(&mut args);
         let (cluster, mut trial) = split(&args).map_err(usage)?;
         trial.lasted_ms = checker_history::read::read_path(dir).map_or(0, |it| main_phase_ms(&it));
