@@ -3,6 +3,7 @@
 //! program so that they wait concurrently.
 
 mod applications;
+mod broker_config_file;
 mod changes;
 mod compose;
 mod compose_faults;
@@ -16,6 +17,7 @@ mod http_faults;
 mod hunt;
 mod image;
 mod interrupts;
+mod input_limits;
 mod kernel;
 mod kubernetes;
 mod librdkafka;
