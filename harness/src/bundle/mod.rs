@@ -98,8 +98,8 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
     to_stdout!("Add the broker's version, and any file that README.md says it lacks.");
     to_stdout!(
         "Masked: what is named like a secret, and the values of --broker-config-file that are not \
-         known to be harmless. The logs may have other secrets, host names and addresses; read them \
-         before you send it."
+         known to be harmless. The logs may have other secrets, host names and addresses; read \
+         them before you send it."
     );
     Ok(())
 }
