@@ -6,6 +6,7 @@ use harness_base::threads::block_on;
 use harness_kafka::secure::claim::{self, Names};
 use harness_kafka::secure::concealed;
 use harness_run::{ComparisonMethod, Config, OpenDriver};
+use harness_security::secrets;
 use nemesis_core::FaultKind;
 
 use super::Description;
@@ -123,8 +124,9 @@ impl<'a> Footprint<'a> {
         let runtime = self.args.runtime().name();
         steps.push(format!("start {brokers} ({target}, --runtime {runtime})"));
         // The values may come from a user's file, and be secret.
-        let settings = &self.config.cluster.broker_config;
-        let names = Vec::from_iter(settings.iter().map(|(name, _)| name.as_str()));
+        let settings = self.config.cluster.broker_config.iter();
+        let settings = settings.filter(|(name, value)| !secrets::may_be_stray_secret(name, value));
+        let names = Vec::from_iter(settings.map(|(name, _)| name.as_str()));
         if !names.is_empty() {
             steps.push(format!("give them the settings {}", names.join(", ")));
         }

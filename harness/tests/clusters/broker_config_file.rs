@@ -195,7 +195,7 @@ fn the_bundle_masks_what_an_earlier_release_has_stored() {
 #[test]
 fn a_dry_run_warns_of_what_is_outside_the_test_cluster() {
     let properties = "s3.wal.path=0@s3://INVENTED?region=x\nmetrics.host=localhost\n\
-                      tier.bucket=INVENTED\nnum.io.threads=4\n";
+                      tier.bucket=INVENTED\nnum.io.threads=4\nINVENTEDstray\n";
     let project = Project::new("", properties.as_bytes());
     let output = project.run(
         "--target kafka --runtime docker --broker-config-file server.properties \
@@ -209,6 +209,18 @@ fn a_dry_run_warns_of_what_is_outside_the_test_cluster() {
     assert_no_secret_printed(&output);
     let printed = String::from_utf8_lossy(&output.stderr);
     assert_eq!(printed.matches("outside the test cluster").count(), 1);
+    for command in ["hunt", "conform"] {
+        let output = project.run(&format!(
+            "{command} --target kafka --runtime docker --broker-config-file server.properties \
+             --dry-run"
+        ));
+        assert_exit(
+            &output,
+            0,
+            "server.properties:3: tier.bucket names a bucket",
+        );
+        assert_no_secret_printed(&output);
+    }
 }
 
 /// Keeps its properties, its argument and its variable, and exits.
