@@ -86,7 +86,9 @@ pub async fn run_on(
     observer: Observer,
     (shutdown, sharing): (ShutdownSignal, Sharing),
 ) -> anyhow::Result<Outcome> {
-    let (folder, began) = (config.open_folder()?, Instant::now());
+    let folder = config.open_folder()?;
+    let began = Instant::now();
+    let logs = concealed::OpenLogs::new(folder.path());
     config
         .workload
         .flags
@@ -181,7 +183,7 @@ pub async fn run_on(
         summary.note("warnings", json!([format!("{error:#}")]));
     }
     written.context("the history is incomplete")?;
-    concealed::wipe_logs(folder.path());
+    drop(logs);
     let mut setup = setup.await?;
     setup["settings"] = setup::compared(config, schedule, &summary.settings);
     summary.setup = Some(setup);

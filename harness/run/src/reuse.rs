@@ -72,6 +72,7 @@ struct Running {
     cluster: RealCluster,
     /// The brokers' data and logs, and the folders of the runs.
     folder: Folder,
+    _logs: concealed::OpenLogs,
     /// The settings that the brokers were started with.
     settings: Json,
 }
@@ -249,16 +250,17 @@ impl ReusedCluster {
                 true => schedule.clone(),
                 false => with_every_kind(schedule, &self.kinds),
             };
+            let logs = concealed::OpenLogs::new(folder.path());
             let started = tokio.block_on(RealCluster::start(config, &needs, &source, &folder));
             // The folder stays, with the logs and with what `harness heal` needs.
             let cluster = started.with_context(|| {
-                concealed::wipe_logs(folder.path());
                 format!("no cluster was started in {}", folder.path().display())
             })?;
             self.running = Some(Running {
                 source,
                 cluster,
                 folder,
+                _logs: logs,
                 settings,
             });
         }
@@ -275,10 +277,7 @@ impl ReusedCluster {
         }
         match tokio.block_on(running.cluster.leave(false)) {
             Ok(()) => remove(&running.folder),
-            Err(error) => {
-                concealed::wipe_logs(running.folder.path());
-                notice!("warning: {error:#}");
-            }
+            Err(error) => notice!("warning: {error:#}"),
         }
     }
 }

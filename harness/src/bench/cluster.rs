@@ -34,6 +34,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct BenchCluster {
     pub testbed: Testbed,
     pub folder: Folder,
+    _logs: concealed::OpenLogs,
     /// Human-readable description of the cluster.
     pub named: String,
     /// `None` for an external cluster.
@@ -60,6 +61,7 @@ impl BenchCluster {
         let out = args.out.join("bench");
         let folder = Folder::create(&out, 0)
             .with_context(|| format!("cannot create a folder in {}", out.display()))?;
+        let logs = concealed::OpenLogs::new(folder.path());
         let free_bytes = free_bytes(&folder)?;
         let (testbed, journal, named) = match (own, &args.bootstrap) {
             (Some(own), _) => {
@@ -122,6 +124,7 @@ impl BenchCluster {
         let bed = Self {
             testbed,
             folder,
+            _logs: logs,
             named,
             journal,
             replicas: i16::try_from(brokers.min(3)).unwrap_or(3),

@@ -121,6 +121,7 @@ impl Line<'_> {
         if let Command::Run(options) = &mut command {
             let origin = |flag: &str| Some(origins.taken.get(flag)?.origin.clone());
             (options.drop_inapplicable(origin)).map_err(ParseError::Inapplicable)?;
+            options.warn_of_flags_without_effect(origin);
         }
         Ok(command)
     }

@@ -1,7 +1,9 @@
 //! Flags that have no effect on a given run. On the command line they are an error. Files and
 //! environment variables serve many kinds of runs, so there they are ignored with a warning.
 
+use harness_base::flag::AnyFlag;
 use harness_workload::workloads::GUARANTEE;
+use nemesis_core::FaultKind;
 
 use super::RunOptions;
 use super::RuntimeName;
@@ -111,6 +113,39 @@ impl RunOptions {
             }
             _ => return self.why_no_upgrade(flag),
         })
+    }
+
+    /// Why a flag has nothing to act on in this run. Releases have accepted such flags, so they are
+    /// not refused.
+    fn why_without_effect(&self, flag: &dyn AnyFlag) -> Option<&'static str> {
+        let has_own_faults = self.is_given(&flags::SCHEDULE) || self.faults.is_some();
+        let kinds = self.nemesis().0;
+        let lacks =
+            |wanted: fn(FaultKind) -> bool| has_own_faults || !kinds.iter().copied().any(wanted);
+        if flag.name == flags::KEEP_GOING.name && self.get(&flags::SEEDS) == 1 {
+            return Some("it needs --seeds");
+        }
+        if flag.name == flags::CUT_CLIENTS.name && lacks(FaultKind::is_of_links) {
+            return Some("it needs a --nemesis that cuts links, such as partition");
+        }
+        if flag.name == flags::REQUESTS.name && lacks(FaultKind::is_of_the_wire) {
+            return Some("it needs a --nemesis of requests, such as error-code");
+        }
+        None
+    }
+
+    /// Warns of the flags that have nothing to act on.
+    pub(crate) fn warn_of_flags_without_effect(&self, origin: impl Fn(&str) -> Option<Origin>) {
+        // A schedule file repeats the flags from which its faults were drawn.
+        let has_schedule = self.is_given(&flags::SCHEDULE);
+        let is_of_user =
+            |origin: &Origin| *origin == Origin::Flag || origin.is_stored() && !has_schedule;
+        for flag in flags::ALL.iter().filter(|flag| self.is_given(flag)) {
+            let origin = origin(flag.name).filter(is_of_user);
+            if let (Some(why), Some(origin)) = (self.why_without_effect(*flag), origin) {
+                origin.warn(flag.name, why);
+            }
+        }
     }
 
     /// Takes inapplicable flags out of the given ones, and fails if one came from the command line.

@@ -1,11 +1,15 @@
 //! Secrets in `KEY=VALUE` settings of brokers or topics. They are stored as `KEY=[hidden]`, read
 //! from the environment on a replay, and wiped wherever other users could read them.
 
+use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
+use harness_base::interrupt;
+use harness_base::threads::lock;
 use harness_security::secrets::{self, HIDDEN};
 
 /// The prefix of environment variables that hold hidden values.
@@ -90,6 +94,32 @@ fn overwrite_arguments() -> io::Result<()> {
         _ => Err(io::Error::other(
             "the kernel does not report the address of the arguments",
         )),
+    }
+}
+
+/// The folders of the [`OpenLogs`] that exist.
+static OPEN_LOGS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+
+/// A folder in which programs are logging. Its secrets are wiped when this is dropped, and also if
+/// an interrupt ends the process first.
+#[must_use]
+pub struct OpenLogs(PathBuf);
+
+impl OpenLogs {
+    pub fn new(folder: &Path) -> Self {
+        lock(&OPEN_LOGS).insert(folder.to_owned());
+        interrupt::wipe_secrets_with(|| {
+            let folders = lock(&OPEN_LOGS).clone();
+            folders.iter().for_each(|folder| wipe_logs(folder));
+        });
+        Self(folder.to_owned())
+    }
+}
+
+impl Drop for OpenLogs {
+    fn drop(&mut self) {
+        wipe_logs(&self.0);
+        lock(&OPEN_LOGS).remove(&self.0);
     }
 }
 
