@@ -32,6 +32,12 @@ const CHOICES: [(&str, &[&str]); 13] = [
     ("remote.log.storage.manager.impl.prefix", &["rsm.config."]),
 ];
 
+/// Settings that name a release of Kafka.
+const VERSIONS: [&str; 2] = [
+    "inter.broker.protocol.version",
+    "log.message.format.version",
+];
+
 /// Settings that name a Java class, which stack traces need to stay readable.
 const CLASSES: [&str; 8] = [
     "alter.config.policy.class.name",
@@ -55,6 +61,11 @@ pub fn is_harmless(name: &str, value: &str) -> bool {
             choices.any(|choice| choice.eq_ignore_ascii_case(word.trim()))
         };
         return value.split(',').all(is_choice);
+    }
+    if VERSIONS.contains(&name.as_str()) {
+        // Such as 3.8.1 or 3.7-IV4.
+        let parts = value.replace("-IV", ".");
+        return parts.split('.').all(|part| part.parse::<u8>().is_ok());
     }
     if CLASSES.contains(&name.as_str()) {
         return is_class_name(value);

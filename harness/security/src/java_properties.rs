@@ -15,6 +15,8 @@ pub struct Entry {
     pub value: String,
     /// Its value as the file spells it, with the escapes, but on one line.
     pub spelling: String,
+    /// Whether its line has nothing but the name, not even a separator.
+    pub is_name_alone: bool,
 }
 
 /// A line with an invalid escape.
@@ -52,6 +54,7 @@ pub fn entries(text: &str) -> Result<Vec<Entry>, InvalidEscape> {
             key: unescaped(key).ok_or(InvalidEscape { line })?,
             value: unescaped(spelling).ok_or(InvalidEscape { line })?,
             spelling: spelling.to_owned(),
+            is_name_alone: key == joined.trim_end(),
         });
     }
     Ok(entries)

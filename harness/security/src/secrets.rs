@@ -50,12 +50,15 @@ struct Known {
     patterns: BTreeSet<Pattern>,
     /// Names and values.
     confidential: BTreeSet<(String, String)>,
+    /// Words that stood on a line of their own.
+    stray: BTreeSet<String>,
 }
 
 fn known() -> MutexGuard<'static, Known> {
     static KNOWN: Mutex<Known> = Mutex::new(Known {
         patterns: BTreeSet::new(),
         confidential: BTreeSet::new(),
+        stray: BTreeSet::new(),
     });
     KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -113,12 +116,18 @@ pub fn is_confidential(key: &str, value: &str) -> bool {
     known().confidential.contains(&setting)
 }
 
+/// Registers a word on a line of its own, which Java takes for a setting without a value.
+pub fn remember_stray(word: &str) {
+    known().stray.insert(word.to_owned());
+}
+
 /// Whether a setting may really be a secret on a line of its own, such as a part of a PEM key.
 #[must_use]
 pub fn may_be_stray_secret(key: &str, value: &str) -> bool {
     let is_of_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
     let is_usual_name = key.contains(['.', '_']) && key.chars().all(is_of_name);
-    !is_usual_name && value.trim().trim_matches('=').is_empty()
+    let has_no_value = value.trim().trim_matches('=').is_empty();
+    has_no_value && (!is_usual_name || known().stray.contains(key))
 }
 
 /// Registers the secrets in a setting, and returns whether there are any.

@@ -230,6 +230,7 @@ impl Line<'_> {
         for source in self.around.one_by_one() {
             match settings::layers(self.clap, &source) {
                 Ok(read) => layers.extend(read),
+                Err(error) if self.may_be_spared_by(&source) => return Err(error),
                 Err(error) => to_stderr!(
                     "warning: these settings are not applied: {}",
                     secrets::masked(&error.to_string())
@@ -237,6 +238,18 @@ impl Line<'_> {
             }
         }
         Ok(layers)
+    }
+
+    /// Whether `source` may hold a setting without which this command would do more to a cluster.
+    fn may_be_spared_by(&self, source: &settings::Surroundings) -> bool {
+        let sparing = [
+            flags::DRY_RUN.name,
+            flags::NO_RESTART.name,
+            flags::COMPARE_REPLICAS.name,
+        ];
+        let own_flags = settings::flags(self.clap, self.name);
+        let mut names = own_flags.filter_map(|arg| arg.get_long());
+        names.any(|name| sparing.contains(&name) && source.mentions(name))
     }
 
     /// clap never sees `--switch=false`, so it cannot refuse that of another command.

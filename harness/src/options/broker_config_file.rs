@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Once;
+use std::sync::{Mutex, Once};
 
+use harness_base::threads::lock;
 use harness_cluster::runtime::namespaces;
 use harness_cluster::target::Setting;
 use harness_security::harmless::is_harmless;
@@ -64,12 +65,7 @@ impl BrokerConfigFile {
     /// An error never quotes the file.
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let name = path.display();
-        if std::fs::metadata(path).is_ok_and(|found| found.file_type().is_fifo()) {
-            return Err(format!(
-                "{name} is a pipe, but each run and each replay reads it again; name a regular file"
-            ));
-        }
-        let bytes = file::read(path, FILE_MIB_MAX).map_err(|error| match error.kind() {
+        let bytes = read_bytes(path).map_err(|error| match error.kind() {
             ErrorKind::NotFound => format!(
                 "{name} cannot be read: it does not exist, and a run stores only its path; if it \
                  is elsewhere, name it with --broker-config-file FILE"
@@ -86,6 +82,9 @@ impl BrokerConfigFile {
         let mut by_name = BTreeMap::new();
         for mut entry in entries {
             check(&entry).map_err(|why| format!("{name}:{}: {why}", entry.line))?;
+            if entry.is_name_alone {
+                secrets::remember_stray(&entry.key);
+            }
             // Kafka trims its own settings, but a broker that takes them as flags may not.
             if is_harmless(&entry.key, &entry.value) {
                 entry.value = entry.value.trim().to_owned();
@@ -146,6 +145,20 @@ impl BrokerConfigFile {
         }
         remarks
     }
+}
+
+/// Reads the file. A pipe can be read only once, so its content is kept for this process.
+fn read_bytes(path: &Path) -> std::io::Result<Vec<u8>> {
+    static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
+    let mut pipes = lock(&PIPES);
+    if let Some(bytes) = pipes.get(path) {
+        return Ok(bytes.clone());
+    }
+    let bytes = file::read(path, FILE_MIB_MAX)?;
+    if std::fs::metadata(path)?.file_type().is_fifo() {
+        pipes.insert(path.to_owned(), bytes.clone());
+    }
+    Ok(bytes)
 }
 
 fn check(entry: &Entry) -> Result<(), &'static str> {

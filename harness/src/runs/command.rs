@@ -15,7 +15,7 @@ use serde_json::json;
 use super::console::{Console, print_next_steps, print_not_checked, print_verdict};
 use super::{driven, publish, repeat, seeds, series, store};
 use crate::dry_run::Footprint;
-use crate::options::{Choice, Form, RunOptions, chains_of, flags, schedule_of};
+use crate::options::{Choice, Form, NemesisList, RunOptions, chains_of, flags, schedule_of};
 
 #[must_use]
 pub fn main(args: &RunOptions) -> Exit {
@@ -103,13 +103,19 @@ fn print_dry_run(args: &RunOptions, config: &Config, schedule: &Schedule, form: 
         to_stderr!("warning: {missing}");
     }
     let mut kinds = Vec::from_iter(schedule.faults.iter().map(|fault| fault.action.kind()));
-    let subject = match args.get(&flags::SEEDS) {
-        1 => "a run will".to_owned(),
-        seeds => {
-            // Later seeds may draw kinds that the first has not.
-            kinds.extend(args.nemesis().0);
-            format!("each of {seeds} runs may")
-        }
+    let seeds = args.get(&flags::SEEDS);
+    let is_fixed = args.is_given(&flags::SEED) || args.is_given(&flags::SCHEDULE);
+    let NemesisList(possible, choice) = args.nemesis();
+    let subject = if seeds > 1 {
+        // Later seeds may draw kinds that the first has not.
+        kinds.extend(possible);
+        format!("each of {seeds} runs may")
+    } else if !is_fixed && choice != Choice::Named {
+        // So may the seed that the real run draws.
+        kinds.extend(possible);
+        "a run may".to_owned()
+    } else {
+        "a run will".to_owned()
     };
     let footprint = Footprint::new(args, config.cluster.open_driver.as_ref(), kinds);
     to_stderr!("{}", footprint.of_runs(&subject));

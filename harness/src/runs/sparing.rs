@@ -32,6 +32,10 @@ impl Sparing {
     pub fn apply(&self, run: &mut RunOptions) {
         if self.0.get(&flags::NO_RESTART) {
             run.set(&flags::NO_RESTART, true);
+            let stored = run.get(&flags::COMPARE_REPLICAS).unwrap_or_default();
+            if ComparisonMethod::named(&stored) == Ok(ComparisonMethod::Restart) {
+                run.set(&flags::COMPARE_REPLICAS, "elect".to_owned());
+            }
         }
         let Some(wanted) = self.0.get(&flags::COMPARE_REPLICAS) else {
             return;

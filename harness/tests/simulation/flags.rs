@@ -222,3 +222,19 @@ fn a_flag_that_has_nothing_to_act_on_draws_a_warning() {
         );
     }
 }
+
+#[test]
+fn an_invalid_file_that_spares_the_cluster_is_not_skipped() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let settings = "no-restart = true\nmesages = 5\n";
+    std::fs::write(dir.path().join("harness.toml"), settings).expect("a file");
+    for command in ["shrink", "cause"] {
+        let (code, _, errors) = crate::ci::step(dir.path(), &format!("{command} absent"));
+        assert_ne!(code, 0);
+        assert!(errors.contains("mesages"), "{errors}");
+        assert!(
+            !errors.contains("absent"),
+            "it stops before the run: {errors}"
+        );
+    }
+}

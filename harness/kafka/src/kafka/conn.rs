@@ -8,7 +8,7 @@ use broker::meta::image::Endpoint;
 use broker::net;
 use bytes::{Buf, Bytes, BytesMut};
 use harness_base::seed::mix;
-use harness_security::{Connector, Failure, Session, Stream};
+use harness_security::{Connector, Failure, Session, Stream, secrets};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
@@ -528,7 +528,8 @@ impl Conn {
             address: self.address.clone(),
             what,
             code: super::name_of(code),
-            message: message.unwrap_or_default().to_string(),
+            // A broker may quote one of its settings.
+            message: secrets::hidden(&message.unwrap_or_default()),
         }
     }
 

@@ -196,7 +196,11 @@ impl Run<'_> {
             record(StepKind::Asked);
             let restart = async {
                 cluster.stop(node, STOP_WITHIN).await?;
-                cluster.change(ClusterChange::Downgrade(node)).await?;
+                if let Err(error) = cluster.change(ClusterChange::Downgrade(node)).await {
+                    // A broker of the second release is better than none.
+                    cluster.start(node).await?;
+                    return Err(error);
+                }
                 self.upgrades.remove(node);
                 record(StepKind::Effective);
                 cluster.start(node).await

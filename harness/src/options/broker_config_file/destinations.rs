@@ -77,7 +77,10 @@ fn locate(key: &str, value: &str, services: &[String]) -> Location {
     let value = value.trim().to_lowercase();
     let named = by_name(key);
     let is_unset = matches!(value.as_str(), "" | "null" | "none");
-    if is_unset || is_number_or_switch(&value) || is_harmless(key, &value) {
+    // A bucket's name has at least three characters, and may be all digits.
+    let is_bucket_name =
+        key.to_lowercase().ends_with("bucket") && value.len() >= 3 && value.parse::<u64>().is_ok();
+    if is_unset || is_number_or_switch(&value) && !is_bucket_name || is_harmless(key, &value) {
         return Location::Nowhere;
     }
     let mentions = Mentions::of(&value, is_secret(key));

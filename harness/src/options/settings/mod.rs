@@ -157,6 +157,15 @@ impl Surroundings {
         });
         variables.chain(files).collect()
     }
+
+    /// Whether a variable or a file has the name of this flag, even a file that is invalid.
+    pub(crate) fn mentions(&self, flag: &str) -> bool {
+        let files = [&self.project, &self.user].into_iter().flatten();
+        let texts = files.filter_map(|path| harness_base::source::read(path).ok());
+        let names = self.variables.iter().map(|(name, _)| name.clone());
+        let mut all = texts.chain(names);
+        all.any(|text| text.to_lowercase().replace('_', "-").contains(flag))
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
