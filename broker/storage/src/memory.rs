@@ -56,6 +56,8 @@ struct DiskState {
     /// Changes left until the disk dies; `None` means never.
     fuse: Option<u64>,
     capacity: Option<usize>,
+    /// A directory, and the bytes that its files may take.
+    quota: Option<(PathBuf, usize)>,
     fail_datasync: bool,
     fail_reads: bool,
     /// Injected read failures since `fail_reads` was last called.
@@ -222,6 +224,12 @@ impl MemoryStorage {
         self.state().capacity = capacity;
     }
 
+    /// Makes the free space of `dir` what its own files leave of `bytes`, however the others grow.
+    /// It is a soft quota: writes beyond it succeed.
+    pub fn set_quota(&self, dir: &Path, bytes: Option<usize>) {
+        self.state().quota = bytes.map(|bytes| (dir.to_owned(), bytes));
+    }
+
     /// Makes the next datasync fail. Its unsynced data will be lost in a crash.
     pub fn fail_next_datasync(&self) {
         self.state().fail_datasync = true;
@@ -340,6 +348,16 @@ impl DiskState {
             .values()
             .map(|inode| locked(inode).current.len())
             .sum()
+    }
+
+    /// The bytes that a quota leaves for `dir`.
+    fn left_of_quota(&self, dir: &Path) -> usize {
+        let Some((_, quota)) = self.quota.as_ref().filter(|(limited, _)| limited == dir) else {
+            return usize::MAX;
+        };
+        let files = self.files.iter().filter(|(path, _)| path.starts_with(dir));
+        let used = files.map(|(_, inode)| locked(inode).current.len()).sum();
+        quota.saturating_sub(used)
     }
 
     fn room(&self) -> usize {
@@ -530,8 +548,9 @@ impl Storage for MemoryStorage {
         Ok(())
     }
 
-    fn free_space(&self, _dir: &Path) -> io::Result<u64> {
-        Ok(self.state().room() as u64)
+    fn free_space(&self, dir: &Path) -> io::Result<u64> {
+        let state = self.state();
+        Ok(state.room().min(state.left_of_quota(dir)) as u64)
     }
 
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn Send + Sync>> {

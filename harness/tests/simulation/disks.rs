@@ -10,6 +10,13 @@ const LIGHT: &str = "--runtime sim --seed 1 --partitions 1 --messages 1 --rate 5
 const LOST_DISK: &str = "[[chain]]
     at-ms = 1_000
     [[chain.fault]]
+    kind = 'partition'
+    shape = 'isolate'
+    target = { role = 'leader', partition = 0 }
+    only = ['controller']
+    until = 'last-fault'
+    for-ms = 3_000
+    [[chain.fault]]
     kind = 'new-disk'
     target = { role = 'leader', partition = 0 }
     until = 'last-fault'

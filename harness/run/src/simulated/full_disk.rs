@@ -23,8 +23,11 @@ use crate::backend::Stop;
 
 const TOPIC: &str = "filler";
 /// The topic fills several WAL files.
-const BATCHES: i64 = 24;
+const BATCHES: i64 = 32;
 const BATCH_BYTES: usize = 24 << 10;
+/// By so much the log is too large: more than a file that dies by chance gives back, and less than
+/// the topic has.
+const EXCESS_BYTES: usize = 256 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Other faults may keep the topic from being written. The ambush is then given up.
@@ -78,7 +81,7 @@ impl FullDisk {
             () = self.play() => {}
         }
         for node in cluster.all() {
-            cluster.limit_wal(node, None);
+            cluster.limit_log(node, None);
         }
     }
 
@@ -87,8 +90,8 @@ impl FullDisk {
         let Ok(node) = timeout(FILL_TIMEOUT, self.write_topic()).await else {
             return self.record("given up, because the topic could not be written");
         };
-        let limit = self.cluster.wal_bytes(node).saturating_sub(1);
-        self.cluster.limit_wal(node, Some(limit));
+        let limit = self.cluster.log_bytes(node).saturating_sub(EXCESS_BYTES);
+        self.cluster.limit_log(node, Some(limit));
         self.record(&format!(
             "the topic {TOPIC} has filled the disk of {node:#}"
         ));
@@ -194,9 +197,7 @@ impl FullDisk {
         while Instant::now() < deadline {
             self.request(relief, node).await;
             sleep(POLL_INTERVAL).await;
-            // The metadata may have grown, which is no fault of the log.
-            self.cluster.limit_wal(node, Some(limit));
-            if self.cluster.wal_bytes(node) <= limit {
+            if self.cluster.log_bytes(node) <= limit {
                 return true;
             }
             // Catching up on the other topics may have filled the disk again at once.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::admin::Admin;
 use crate::node::NodeId;
 use crate::replica::{PartitionState, Replica};
-use crate::roles::{Leadership, Roles};
+use crate::roles::{Leadership, ReplicaSet, Roles};
 
 /// The brokers take turns, so this is the time between two requests to any of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
@@ -161,6 +161,10 @@ impl Roles for ObservedRoles {
             Some(state) => Some(state.isr),
             None => self.cluster.in_sync(partition).await,
         }
+    }
+
+    async fn replica_sets(&self) -> Option<Vec<ReplicaSet>> {
+        self.cluster.replica_sets().await
     }
 
     async fn last_seen(&self, partition: u32) -> Option<PartitionState> {

@@ -1,7 +1,7 @@
 //! One simulated machine: its disk, and its broker if one is running.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{oneshot, watch};
 
-use super::address_of;
+use super::{LOG_DIR, address_of};
 
 /// The range of an fdatasync's duration.
 const SYNC: (Duration, Duration) = (Duration::from_micros(300), Duration::from_millis(4));
@@ -68,10 +68,6 @@ pub struct Machine {
     sync_ms: Arc<AtomicU64>,
     /// A fault is expected to make the broker exit.
     may_end: bool,
-    /// A fault has taken all the disk's free space.
-    is_disk_taken: bool,
-    /// The size of the WAL from which the broker finds the disk full.
-    wal_limit: Option<usize>,
 }
 
 impl Machine {
@@ -95,8 +91,6 @@ impl Machine {
             ended: Vec::new(),
             sync_ms: Arc::default(),
             may_end: false,
-            is_disk_taken: false,
-            wal_limit: None,
         }
     }
 
@@ -210,13 +204,10 @@ impl Machine {
             DiskOrder::LosePower { torn: false } => self.crash(Crash::PowerLoss),
             DiskOrder::LosePower { torn: true } => self.crash(Crash::TornWrites),
             DiskOrder::Full(true) => {
-                self.is_disk_taken = true;
-                self.disk.set_capacity(Some(self.used_bytes()));
+                let used = self.disk.files().iter().map(|(_, size)| size).sum();
+                self.disk.set_capacity(Some(used));
             }
-            DiskOrder::Full(false) => {
-                self.is_disk_taken = false;
-                self.limit_wal(self.wal_limit);
-            }
+            DiskOrder::Full(false) => self.disk.set_capacity(None),
             DiskOrder::FailSync(true) => {
                 self.may_end = true;
                 self.disk.fail_next_datasync();
@@ -236,28 +227,18 @@ impl Machine {
         }
     }
 
-    fn used_bytes(&self) -> usize {
-        self.disk.files().iter().map(|(_, size)| size).sum()
-    }
-
-    /// The size of all WAL files.
-    pub fn wal_bytes(&self) -> usize {
+    /// The size of the log's files.
+    pub fn log_bytes(&self) -> usize {
         let mut files = self.disk.files();
-        files.retain(|(path, _)| is_wal_file(path));
+        files.retain(|(path, _)| path.starts_with(LOG_DIR));
         files.iter().map(|(_, size)| size).sum()
     }
 
-    /// Gives the disk such a capacity that only `--log-min-free-bytes` are left when the WAL has
-    /// `limit` bytes, provided that the other files keep their size.
-    pub fn limit_wal(&mut self, limit: Option<usize>) {
-        self.wal_limit = limit;
-        if self.is_disk_taken {
-            return;
-        }
-        let other_files = self.used_bytes() - self.wal_bytes();
+    /// Leaves the log only `--log-min-free-bytes` of free space when it has `limit` bytes.
+    pub fn limit_log(&self, limit: Option<usize>) {
         let reserve = self.config.log_min_free_bytes as usize;
-        let capacity = limit.map(|limit| limit + other_files + reserve);
-        self.disk.set_capacity(capacity);
+        let quota = limit.map(|limit| limit + reserve);
+        self.disk.set_quota(LOG_DIR.as_ref(), quota);
     }
 
     /// Replaces the disk by an empty one, and returns the bytes that the old one held.
@@ -269,7 +250,7 @@ impl Machine {
     /// Corrupts a random WAL file at a random offset, without the broker's knowledge.
     fn corrupt_wal(&mut self, change: impl FnOnce(&mut Vec<u8>, usize)) {
         let mut files = self.disk.files();
-        files.retain(|(path, size)| *size > 0 && is_wal_file(path));
+        files.retain(|(path, size)| *size > 0 && path.extension().is_some_and(|e| e == "wal"));
         if let Some((path, size)) = files.choose(&mut self.rng) {
             let at = self.rng.random_range(0..*size);
             self.disk.tamper(path, |bytes| change(bytes, at));
@@ -347,10 +328,6 @@ impl Machine {
 }
 
 const STOPPED: &str = "it was asked to shut down";
-
-fn is_wal_file(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "wal")
-}
 
 /// The broker's `main`.
 async fn serve(

@@ -184,16 +184,16 @@ impl SimCluster {
         Some(ends)
     }
 
-    /// The size of one broker's WAL files.
+    /// The size of one broker's log.
     #[must_use]
-    pub fn wal_bytes(&self, node: NodeId) -> usize {
-        self.machine(node).map_or(0, |machine| machine.wal_bytes())
+    pub fn log_bytes(&self, node: NodeId) -> usize {
+        self.machine(node).map_or(0, |machine| machine.log_bytes())
     }
 
-    /// Makes a broker's disk so small that it is full when the WAL has `limit` bytes.
-    pub fn limit_wal(&self, node: NodeId, limit: Option<usize>) {
-        if let Ok(mut machine) = self.machine(node) {
-            machine.limit_wal(limit);
+    /// Makes a broker's disk so small that it is full when its log has `limit` bytes.
+    pub fn limit_log(&self, node: NodeId, limit: Option<usize>) {
+        if let Ok(machine) = self.machine(node) {
+            machine.limit_log(limit);
         }
     }
 

@@ -2,7 +2,7 @@
 //! then no longer trusts any of them, and may take the empty log for the last complete one.
 
 use nemesis_core::Trigger::{LastFault, PreviousFault};
-use nemesis_core::{FaultKind, Replica, Target};
+use nemesis_core::{FaultKind, Listener, Replica, Shape, Target};
 
 use super::Chains;
 use crate::Step;
@@ -20,11 +20,19 @@ impl Chains<'_> {
             true => replicas.remove(0),
             false => replicas.remove(1),
         };
-        // The disk goes first, while every broker can still tell that it is not the last copy.
+        // The disk goes at once, while every broker can still tell that it is not the last copy.
         let Some(new_disk) = self.aimed(FaultKind::NewDisk, &lost) else {
             return Vec::new();
         };
-        let mut steps = vec![Step::new(new_disk, self.long_delay_ms()).until(LastFault)];
+        let away_ms = self.long_delay_ms() + self.speed.failover_ms / 2;
+        let mut steps = Vec::new();
+        if self.rng.percent(70) {
+            // A machine that is gone refuses no connection, so the controller notices it late.
+            let target = lost.clone();
+            let silence = self.cut(Shape::Isolate { target }, &[Listener::Controller], &[]);
+            steps.extend(silence.map(|cut| Step::new(cut, away_ms).until(LastFault)));
+        }
+        steps.push(Step::new(new_disk, away_ms).until(LastFault));
         for replica in &replicas {
             steps.extend(self.restart(replica));
         }
