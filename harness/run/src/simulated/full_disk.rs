@@ -19,6 +19,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::churn::produce;
+use super::disks::{Offsets, offsets_on};
 use crate::backend::Stop;
 
 const TOPIC: &str = "filler";
@@ -174,7 +175,7 @@ impl FullDisk {
     fn draw_replica_with_batches(&mut self) -> Option<NodeId> {
         let filler = self.filler()?;
         let node = *filler.replicas.choose(&mut self.rng)?;
-        let end = *self.cluster.log_ends(node)?.get(&filler.partition)?;
+        let end = offsets_on(&self.cluster, node)?.get(&filler.partition)?.end;
         (end.get() >= BATCHES).then_some(node)
     }
 
@@ -192,7 +193,7 @@ impl FullDisk {
 
     /// Gives up the topic's space, and returns whether `node` accepts writes again in time.
     async fn reclaims(&mut self, node: NodeId, limit: usize, relief: Relief) -> bool {
-        let ends_when_full = self.cluster.log_ends(node);
+        let when_full = offsets_on(&self.cluster, node);
         let deadline = Instant::now() + RECLAIM_TIMEOUT;
         while Instant::now() < deadline {
             self.request(relief, node).await;
@@ -201,12 +202,9 @@ impl FullDisk {
                 return true;
             }
             // Catching up on the other topics may have filled the disk again at once.
-            let (Some(before), Some(now)) = (&ends_when_full, self.cluster.log_ends(node)) else {
-                continue;
-            };
-            let filler = self.filler().map(|filler| filler.partition);
-            let mut others = now.iter().filter(|(tp, _)| Some(**tp) != filler);
-            if others.any(|(tp, end)| before.get(tp).is_some_and(|earlier| earlier < end)) {
+            if let (Some(before), Some(now)) = (&when_full, offsets_on(&self.cluster, node))
+                && has_appended(before, &now)
+            {
                 return true;
             }
         }
@@ -244,4 +242,13 @@ impl FullDisk {
             }
         }
     }
+}
+
+/// Whether a log has new records. A follower that retention has overtaken raises its log end offset
+/// too, but its log is then empty.
+fn has_appended(before: &Offsets, now: &Offsets) -> bool {
+    now.iter().any(|(partition, log)| {
+        let has_grown = before.get(partition).is_some_and(|old| old.end < log.end);
+        has_grown && !log.is_empty()
+    })
 }

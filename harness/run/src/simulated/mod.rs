@@ -2,6 +2,7 @@
 
 mod ambush;
 mod churn;
+mod disks;
 mod elections;
 mod full_disk;
 mod lateness;

@@ -20,6 +20,7 @@ use nemesis_core::NodeId;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use super::disks::offsets_on;
 use crate::backend::Stop;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -84,8 +85,9 @@ fn longest_log(
 ) -> Option<BrokerId> {
     let mut ends = Vec::new();
     for replica in replicas {
-        let of_broker = cluster.log_ends(NodeId(replica.get().unsigned_abs()))?;
-        ends.push((of_broker.get(&partition).copied(), *replica));
+        let of_broker = offsets_on(cluster, NodeId(replica.get().unsigned_abs()))?;
+        let end = of_broker.get(&partition).map(|log| log.end);
+        ends.push((end, *replica));
     }
     let (_, longest) = ends.into_iter().max()?;
     Some(longest)
