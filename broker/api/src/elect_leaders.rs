@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker_base::types::BrokerId;
 use broker_controller::command::{Command, MAX_ELECTIONS};
 use broker_controller::image::{MetadataImage, PartitionImage};
 use kafka_protocol::error::ResponseError;
@@ -146,10 +147,7 @@ async fn elect(
         }
         Election::Unclean => {
             for (partition, known) in candidates {
-                // A replica that is still being added may have next to nothing.
-                let adding = known.adding_replicas();
-                let active = known.replicas.iter().filter(|id| image.is_active(**id));
-                let Some(&leader) = active.min_by_key(|id| adding.contains(id)) else {
+                let Some(leader) = unclean_candidate(image, known) else {
                     continue;
                 };
                 let command = Command::ElectUnclean { partition, leader };
@@ -159,4 +157,13 @@ async fn elect(
         }
     }
     Ok(())
+}
+
+/// The running replica that is most likely to have records. A new log has none, and one that is
+/// still being added may have next to nothing.
+fn unclean_candidate(image: &MetadataImage, partition: &PartitionImage) -> Option<BrokerId> {
+    let adding = partition.adding_replicas();
+    let replicas = partition.replicas.iter().copied();
+    let running = replicas.filter(|id| image.is_active(*id));
+    running.min_by_key(|id| (partition.new_logs.contains(id), adding.contains(id)))
 }

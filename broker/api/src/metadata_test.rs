@@ -28,6 +28,7 @@ fn partition(leader: Option<i32>) -> Arc<PartitionImage> {
         isr: ids(&[1, 2]),
         elr: Vec::new(),
         last_known_elr: Vec::new(),
+        new_logs: Vec::new(),
         last_known_leader: None,
         leader: leader.map(BrokerId),
         leader_epoch: LeaderEpoch(4),

@@ -55,6 +55,7 @@ pub fn create(replicas: Vec<BrokerId>) -> PartitionImage {
         isr: replicas.clone(),
         elr: Vec::new(),
         last_known_elr: Vec::new(),
+        new_logs: Vec::new(),
         last_known_leader: leader,
         leader,
         leader_epoch: LeaderEpoch(0),
@@ -173,6 +174,8 @@ pub fn lose(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<
     others.isr.retain(|id| *id != broker);
     others.elr.retain(|id| *id != broker);
     others.last_known_elr.retain(|id| *id != broker);
+    let is_new = |id| id == broker || old.new_logs.contains(&id);
+    others.new_logs = in_order_of(&old.replicas, is_new);
     if others.last_known_leader == Some(broker) {
         // An unclean recovery needs a replica that compares the logs.
         others.last_known_leader = others.last_known_elr.first().copied();

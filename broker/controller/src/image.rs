@@ -77,6 +77,9 @@ pub struct PartitionImage {
     /// minimum. Each had every committed record, and has unless it lost power. Metadata format 6.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_known_elr: Vec<BrokerId>,
+    /// Replicas that have lost their log, and have not been in sync since. Metadata format 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub new_logs: Vec<BrokerId>,
     /// The current or most recent leader, for when ISR and ELR are both empty (KIP-966). If it has
     /// lost its log, a member of the last known ELR takes its place, from metadata format 8 on.
     pub last_known_leader: Option<BrokerId>,
@@ -350,8 +353,15 @@ impl MetadataImage {
         let reason = if !partition.elr.is_empty() {
             let eligible = list(&partition.elr, " or ");
             format!("it waits for {eligible}, which has every committed record")
-        } else if partition.last_known_leader.is_none() {
+        } else if partition.last_known_leader.is_none() && partition.new_logs.is_empty() {
             "the logs of all in-sync replicas are gone".to_owned()
+        } else if partition.last_known_leader.is_none() {
+            let emptied = list(&partition.new_logs, " and ");
+            format!(
+                "the logs of all in-sync replicas are gone, and {emptied} came back with a new \
+                 log; another replica may have every record (topic id {})",
+                tp.topic
+            )
         } else if missing.is_empty() {
             format!(
                 "it waits until the logs of {} are compared",

@@ -515,7 +515,9 @@ impl MetadataState {
 /// Stores every change of a partition, and completes its reassignment if the change allows that. A
 /// leader whose proposal did so learns of the new leader epoch from the image.
 fn replace_partition(topic: &mut TopicImage, number: usize, new: PartitionImage, bugs: BugSet) {
-    let new = reassignment::complete(&new, topic, bugs).unwrap_or(new);
+    let mut new = reassignment::complete(&new, topic, bugs).unwrap_or(new);
+    let is_still_new = |id: &BrokerId| new.replicas.contains(id) && !new.isr.contains(id);
+    new.new_logs.retain(is_still_new);
     topic.partitions[number] = Arc::new(new);
 }
 

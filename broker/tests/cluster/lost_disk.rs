@@ -2,6 +2,7 @@
 
 use broker::chaos::seeded_bug::{BugSet, SeededBug};
 use broker::types::{BrokerId, Durability, TopicPartition};
+use kafka_protocol::messages::ElectLeadersRequest;
 
 use crate::support::nodes::Nodes;
 use crate::support::records::{batch, numbered};
@@ -86,6 +87,19 @@ fn with_a_minimum_of_one_the_partition_waits_for_an_operator() {
             .elect_unclean(outage.partition, outage.survivor);
         outage.assert_nothing_is_lost();
     }
+}
+
+#[test]
+fn an_unclean_election_that_names_no_broker_passes_over_the_new_log() {
+    let outage = outage(Durability::Replicated, "1", BugSet::NONE);
+    let all_offline = ElectLeadersRequest::default()
+        .with_election_type(1)
+        .with_topic_partitions(None);
+    let mut client = outage.nodes.client();
+    let response = client.round_trip(outage.survivor, 2, &all_offline);
+    assert_eq!(response.error_code, 0);
+    assert_eq!(outage.leader(), Some(BrokerId(outage.survivor)));
+    outage.assert_nothing_is_lost();
 }
 
 #[test]

@@ -35,6 +35,7 @@ static IMAGES: LazyLock<Vec<MetadataImage>> = LazyLock::new(|| {
         isr: Vec::new(),
         elr: Vec::new(),
         last_known_elr: Vec::new(),
+        new_logs: Vec::new(),
         last_known_leader: None,
         leader: None,
         leader_epoch: Default::default(),
