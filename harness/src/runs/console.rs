@@ -140,6 +140,8 @@ impl Console {
                  check"
             )),
             Event::BrokerFailed(text) | Event::Irregular(text) => self.board.say(text),
+            // An aborted run has not looked at the cluster.
+            Event::NotRecovered("") => {}
             Event::NotRecovered(missing) => self.board.say(&format!("not recovered: {missing}")),
             Event::Checking(failures) => {
                 self.finish();

@@ -108,12 +108,18 @@ fn is_whole_word(text: &[u8], place: &Range<usize>) -> bool {
     !neighbours.any(u8::is_ascii_alphanumeric)
 }
 
+/// After its name, a value of this length is masked whatever follows it.
+const UNBOUNDED_BYTES_MIN: usize = 4;
+
 fn value_after(text: &[u8], name_end: usize, value: &[u8]) -> Option<Range<usize>> {
     let separator = text[name_end..].iter().take(SEPARATOR_BYTES_MAX);
     let separator = separator.take_while(|byte| b" \t=:\"'\\[".contains(byte));
     let starts = name_end + 1..=name_end + separator.count();
     let mut places = starts.map(|start| start..start + value.len());
-    places.find(|place| text.get(place.clone()) == Some(value) && is_whole_word(text, place))
+    // A file without a final line break runs into the next line of a log.
+    let is_distinct =
+        |place: &Range<usize>| value.len() >= UNBOUNDED_BYTES_MIN || is_whole_word(text, place);
+    places.find(|place| text.get(place.clone()) == Some(value) && is_distinct(place))
 }
 
 /// The places of the runs of ASCII letters and digits.
@@ -178,4 +184,19 @@ fn ends_of_escapes(text: &[u8], start: usize, punctuation: &str) -> RangeInclusi
         end += 1;
     }
     start..=end
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_found_after_its_name_even_if_a_timestamp_follows() {
+        let pattern = Pattern::Assigned {
+            name: "vendor.pin".to_owned(),
+            value: "73914682".to_owned(),
+        };
+        let found = pattern.find_in(b"vendor.pin=739146822026-12-29");
+        assert_eq!(found.first(), Some(&(11..19)));
+    }
 }
