@@ -128,9 +128,6 @@ impl RunOptions {
         if flag.name == flags::CUT_CLIENTS.name && lacks(FaultKind::is_of_links) {
             return Some("it needs a --nemesis that cuts links, such as partition");
         }
-        if flag.name == flags::REQUESTS.name && lacks(FaultKind::is_of_the_wire) {
-            return Some("it needs a --nemesis of requests, such as error-code");
-        }
         None
     }
 

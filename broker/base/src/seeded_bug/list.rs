@@ -730,7 +730,7 @@ macro_rules! with_seeded_bugs {
         }
         /// M82: once a producer has expired, any first sequence is accepted, as in Apache Kafka.
         82 ExpiryAcceptsAnySequence "expiry-accepts-any-sequence" {
-            rule: "The newest producers keep their sequence numbers when they expire (KAFKA-15591).",
+            rule: "The newest producers keep their sequences when they expire (KAFKA-15591).",
             decided: "replica/src/sequences.rs", breaks: ["I20"], needs: Any,
             anomalies: ["sequence-refused", "lost-write"], nemeses: ["error-code"],
             shown: ["replica/src/actor/expiry_test.rs": "SeededBug::ExpiryAcceptsAnySequence"],

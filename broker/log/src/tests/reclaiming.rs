@@ -63,7 +63,7 @@ fn settle(store: &LogStore) {
 }
 
 impl Full {
-    /// Fills the disk. `is_kept` says for each batch's number whether it is of the topic that stays.
+    /// Fills the disk. `is_kept` tells the batches of the topic that stays by their numbers.
     fn of(disk: MemoryStorage, store: LogStore, mut is_kept: impl FnMut(u64) -> bool) -> Self {
         let mut full = Self {
             stays: take(&store, tp(1, 0)),
