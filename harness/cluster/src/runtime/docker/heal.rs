@@ -67,7 +67,11 @@ pub async fn abandoned(dead: &[Found]) -> Result<Vec<String>, RuntimeError> {
     let mut all = Vec::new();
     for left in list(&docker, None).await?.into_values() {
         if alive(&left.labels, dead).is_none() {
-            all.extend(left.containers.iter().map(|name| format!("container {name}")));
+            all.extend(
+                left.containers
+                    .iter()
+                    .map(|name| format!("container {name}")),
+            );
             all.extend(left.volumes.iter().map(|name| format!("volume {name}")));
             all.extend(left.networks.iter().map(|name| format!("network {name}")));
         }

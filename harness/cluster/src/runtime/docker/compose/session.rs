@@ -190,7 +190,10 @@ pub async fn trial<T>(
         image: image.clone(),
         labels: engine::labels(&owner.run, journal.path()),
     };
-    let copy = format!("the containers of the Compose project harness-{}", owner.run);
+    let copy = format!(
+        "the containers of the Compose project harness-{}",
+        owner.run
+    );
     let _reminder = interrupt::remind_of(Leftover::InEngine(copy));
     let interrupted = async {
         while !interrupt::is_interrupted() {
