@@ -16,12 +16,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use broker::config::BrokerConfig;
-use broker::log::dump::{Found, scan_log_on};
 use broker::meta::handle::MetadataHandle;
 use broker::net;
 use broker::sim::{World, process};
-use broker::storage::Storage;
-use broker::types::{Offset, TopicPartition};
+use broker::storage::Storage as _;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::peers::PeerProxy;
 use nemesis_core::agent::{AgentCommand, AgentReply};
@@ -167,21 +165,6 @@ impl SimCluster {
     pub fn newest_metadata(&self) -> Option<MetadataHandle> {
         let handles = self.each().filter_map(|machine| machine.metadata());
         handles.max_by_key(|handle| handle.image().index)
-    }
-
-    /// The log end offsets on one broker's disk, as `broker dump-log` shows them. Returns `None` if
-    /// the log cannot be read.
-    #[must_use]
-    pub fn log_ends(&self, node: NodeId) -> Option<BTreeMap<TopicPartition, Offset>> {
-        let disk: Arc<dyn Storage> = Arc::new(self.disk_of(node).ok()?);
-        let mut ends = BTreeMap::new();
-        let mut note_end = |found: Found<'_>| {
-            if let Found::Partition { tp, log_end, .. } = found {
-                ends.insert(tp, log_end);
-            }
-        };
-        scan_log_on(&disk, LOG_DIR.as_ref(), &mut note_end).ok()?;
-        Some(ends)
     }
 
     /// The size of one broker's log.
