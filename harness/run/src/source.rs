@@ -16,7 +16,7 @@ use crate::driver::OpenDriver;
 use crate::leftovers::{journal_dir, report_leftovers_in};
 
 pub(crate) enum ClusterSource {
-    Managed(ManagedRuntime),
+    Managed(Box<ManagedRuntime>),
     Driver(OpenDriver),
     Bootstrap(String),
 }
@@ -43,7 +43,7 @@ impl ClusterSource {
                 Self::Driver(driver)
             }
             (None, Some(bootstrap)) => Self::Bootstrap(bootstrap.clone()),
-            (None, None) => Self::Managed(ManagedRuntime::select(config, faults)?),
+            (None, None) => Self::Managed(Box::new(ManagedRuntime::select(config, faults)?)),
         })
     }
 
