@@ -4,21 +4,23 @@ use serde_json::Value as Json;
 
 use crate::ci::{read, step};
 
-const LIGHT: &str = "--runtime sim --seed 1 --partitions 1 --messages 1 --rate 50 --size 100..200";
+const LIGHT: &str = "--runtime sim --seed 1 --partitions 2 --messages 1 --rate 50 --size 100..200";
 
-/// The leader loses its disk, and both followers restart before it is fenced.
+/// A leader that is not the controller loses its disk, and both followers restart before it is
+/// fenced.
 const LOST_DISK: &str = "[[chain]]
     at-ms = 1_000
+    partition = 1
     [[chain.fault]]
     kind = 'partition'
     shape = 'isolate'
-    target = { role = 'leader', partition = 0 }
+    target = { role = 'leader', partition = 1 }
     only = ['controller']
     until = 'last-fault'
     for-ms = 3_000
     [[chain.fault]]
     kind = 'new-disk'
-    target = { role = 'leader', partition = 0 }
+    target = { role = 'leader', partition = 1 }
     until = 'last-fault'
     for-ms = 3_000
     [[chain.fault]]
