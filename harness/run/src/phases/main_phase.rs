@@ -43,11 +43,17 @@ impl Run<'_> {
         // A fault proves nothing before the first acknowledgement. Simulated clients have no
         // start-up time, so their clock starts at once.
         if !self.config.is_simulated() && !self.await_first_acks(clients).await {
-            self.nothing_to_read = true;
             workload.producers.abandon();
             workload.consumers.stop();
             self.join(producers, &workload.producers).await;
             self.join(consumers, &workload.consumers).await;
+            // An acknowledgement may have arrived while the producers stopped.
+            self.nothing_to_read = self.is_fruitless();
+            if !self.nothing_to_read {
+                self.enter("healed")?;
+                self.recover(0).await;
+                self.await_end_of_transactions(0).await;
+            }
             return Ok(());
         }
         let secondaries = self.await_other_runs().await;
