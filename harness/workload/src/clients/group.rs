@@ -2,7 +2,7 @@
 //! revocation.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use harness_base::record::Format;
@@ -113,8 +113,8 @@ pub struct GroupReader {
     topic: String,
     run: u64,
     format: Format,
-    /// A request of the last commit got no response.
-    has_unanswered: AtomicBool,
+    /// How many requests of the last commit got no response.
+    unanswered: AtomicUsize,
 }
 
 impl GroupReader {
@@ -133,7 +133,7 @@ impl GroupReader {
             topic: topic.to_owned(),
             run,
             format: settings.record_format(),
-            has_unanswered: AtomicBool::new(false),
+            unanswered: AtomicUsize::new(0),
         })
     }
 
@@ -149,15 +149,15 @@ impl GroupReader {
         self.log.count(COMMIT);
         let committed = native::commit(self.consumer.client(), &list);
         let count = self.log.count(COMMIT);
-        let has_unanswered = count.requests > count.responses;
-        self.has_unanswered.store(has_unanswered, Ordering::Relaxed);
+        let unanswered = count.requests.saturating_sub(count.responses);
+        self.unanswered
+            .store(unanswered as usize, Ordering::Relaxed);
         committed.map_err(|code| NotCommitted::after(count.requests, code))
     }
 
     /// The APIs of the last commit's requests that got no response.
     pub(super) fn unanswered(&self) -> Vec<String> {
-        let has_any = self.has_unanswered.load(Ordering::Relaxed);
-        Vec::from_iter(has_any.then(|| COMMIT.to_owned()))
+        vec![COMMIT.to_owned(); self.unanswered.load(Ordering::Relaxed)]
     }
 
     pub(super) fn list(&self, next: &[(i32, i64)]) -> KafkaResult<TopicPartitionList> {

@@ -242,14 +242,13 @@ impl Member {
         }
     }
 
-    /// Whether a request of the last commit got no response, and may still reach the coordinator.
-    pub(crate) fn has_unanswered_commit(&mut self) -> bool {
+    /// How many requests of the last commit got no response, and may still reach the coordinator.
+    /// `None` if the client was killed before it could tell.
+    pub(crate) fn unanswered_commits(&mut self) -> Option<usize> {
         match self {
-            Self::Here(member) => !member.unanswered().is_empty(),
-            Self::Apart(member) => member
-                .take_unanswered(false)
-                .is_none_or(|it| !it.is_empty()),
-            Self::Own(member) => member.has_unanswered,
+            Self::Here(member) => Some(member.unanswered().len()),
+            Self::Apart(member) => member.take_unanswered(false).map(|apis| apis.len()),
+            Self::Own(member) => Some(member.unanswered),
         }
     }
 

@@ -22,7 +22,7 @@ use super::consumers::{POLL, polled, record_start};
 use super::{Clients, threads};
 use crate::clients::own::SESSION;
 use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
-use checker_history::transactions::UNANSWERED;
+use checker_history::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::Membership;
 
@@ -252,8 +252,16 @@ async fn commit(
         }
     };
     let mut completion = event(kind).with_error(error);
-    if kind == Kind::Ok && reader.has_unanswered_commit() {
-        (completion.beside).insert(UNANSWERED.to_owned(), json!(["OffsetCommit"]));
+    let unanswered = match kind {
+        Kind::Ok => reader.unanswered_commits(),
+        _ => Some(0),
+    };
+    if unanswered != Some(0) {
+        let beside = &mut completion.beside;
+        beside.insert(UNANSWERED.to_owned(), json!(["OffsetCommit"]));
+        if let Some(count) = unanswered {
+            beside.insert(UNANSWERED_COUNTS.to_owned(), json!({"OffsetCommit": count}));
+        }
     }
     clients.recorder.record(completion);
     kind

@@ -48,8 +48,8 @@ pub struct OwnMember {
     state: State,
     /// When the coordinator last confirmed its membership.
     confirmed_at: Instant,
-    /// A request of the last commit got no response.
-    pub(in crate::clients) has_unanswered: bool,
+    /// How many requests of the last commit got no response.
+    pub(in crate::clients) unanswered: usize,
 }
 
 impl OwnMember {
@@ -80,7 +80,7 @@ impl OwnMember {
             owned: Vec::new(),
             state: State::Joining,
             confirmed_at: Instant::now(),
-            has_unanswered: false,
+            unanswered: 0,
         }
     }
 
@@ -216,13 +216,13 @@ impl OwnMember {
     /// Commits the next offsets to read in its current generation, however stale that is.
     pub async fn commit(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
         let (began, mut tries) = (Instant::now(), 0);
-        self.has_unanswered = false;
+        self.unanswered = 0;
         loop {
             tries += 1;
             let Err(error) = self.coordinator.commit(&self.membership, next).await else {
                 return Ok(());
             };
-            self.has_unanswered |= matches!(error, GroupError::Request(_));
+            self.unanswered += usize::from(matches!(error, GroupError::Request(_)));
             let code = code(&error);
             let is_late = began.elapsed() > self.settings.session_timeout();
             if WriteKind::Commit.is_refused_by(code) || is_late {
