@@ -16,13 +16,20 @@ use crate::wire::shapes::{decode, encode};
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// The requested timestamp of each partition.
-pub type Timestamps = BTreeMap<PartitionKey, i64>;
+/// How many responses of each partition are remembered for the requests that follow them.
+const REMEMBERED: usize = 16;
+
+/// What a ListOffsets request asks for.
+pub struct Timestamps {
+    by_partition: BTreeMap<PartitionKey, i64>,
+    is_read_committed: bool,
+}
 
 /// Extracts the timestamps from a ListOffsets request.
 pub fn timestamps(head: RequestHead, frame: &Bytes) -> Option<Timestamps> {
     let at = head.body_at(frame)?;
     let request: ListOffsetsRequest = decode(head.version, &frame.slice(at..))?;
+    let is_read_committed = request.isolation_level != 0;
     let topics = request.topics.into_iter();
     let all = topics.flat_map(|topic| {
         let name = topic.name.to_string();
@@ -34,7 +41,10 @@ pub fn timestamps(head: RequestHead, frame: &Bytes) -> Option<Timestamps> {
             )
         })
     });
-    Some(all.collect())
+    Some(Timestamps {
+        by_partition: all.collect(),
+        is_read_committed,
+    })
 }
 
 /// How stale the latest offset is.
@@ -51,6 +61,10 @@ pub struct Ends {
     lag: Lag,
     /// By partition, each offset with the time when it was first reported, newest last.
     seen: BTreeMap<PartitionKey, VecDeque<(Instant, i64)>>,
+    /// By partition, the correlation ids of the last read_committed requests, each with its stale
+    /// offset. A client that then asks for the high watermark gets it from the same moment.
+    /// Otherwise the last stable offset would lag further, and suggest an open transaction.
+    reported: BTreeMap<PartitionKey, VecDeque<(i32, i64)>>,
 }
 
 impl Ends {
@@ -59,8 +73,15 @@ impl Ends {
             true => Lag::Time(Duration::from_millis(rng.random_range(200..5_000))),
             false => Lag::Change,
         };
-        let seen = BTreeMap::new();
-        Self { lag, seen }
+        Self::new(lag)
+    }
+
+    fn new(lag: Lag) -> Self {
+        Self {
+            lag,
+            seen: BTreeMap::new(),
+            reported: BTreeMap::new(),
+        }
     }
 
     /// Returns the response with distorted offsets.
@@ -79,14 +100,23 @@ impl Ends {
         for topic in &mut response.topics {
             for reported in &mut topic.partitions {
                 let key = (topic.name.to_string(), reported.partition_index);
-                let requested = timestamps.get(&key).copied();
+                let requested = timestamps.by_partition.get(&key).copied();
                 if reported.error_code != 0 {
                     continue;
                 }
                 reported.offset = match requested {
                     Some(LATEST) => {
-                        let behind = self.behind(key, reported.offset, Instant::now());
-                        if lagging { behind } else { reported.offset }
+                        let mut stale = self.stale(key.clone(), reported.offset, Instant::now());
+                        if timestamps.is_read_committed {
+                            self.remember(key, head.correlation, stale);
+                        } else if let Some(same) = self.recall(&key, head.correlation) {
+                            stale = same;
+                        }
+                        if lagging {
+                            stale.min(reported.offset)
+                        } else {
+                            reported.offset
+                        }
                     }
                     Some(EARLIEST) if moving && rng.random_ratio(1, 4) => {
                         let last = self.seen.get(&key).and_then(VecDeque::back);
@@ -100,8 +130,25 @@ impl Ends {
         encode(head.version, &encoded[..at], &response)
     }
 
-    /// The offset to report for a log that now ends at `end`. It regresses only if the log does.
-    fn behind(&mut self, key: PartitionKey, end: i64, now: Instant) -> i64 {
+    fn remember(&mut self, key: PartitionKey, correlation: i32, stale: i64) {
+        let reported = self.reported.entry(key).or_default();
+        reported.push_back((correlation, stale));
+        if reported.len() > REMEMBERED {
+            reported.pop_front();
+        }
+    }
+
+    /// The stale offset of the request just before the one with this correlation id.
+    fn recall(&mut self, key: &PartitionKey, correlation: i32) -> Option<i64> {
+        let reported = self.reported.get_mut(key)?;
+        let previous = correlation.wrapping_sub(1);
+        let position = reported.iter().rposition(|(id, _)| *id == previous)?;
+        let (_, stale) = reported.remove(position)?;
+        Some(stale)
+    }
+
+    /// An earlier end of a log that now ends at `end`. It never decreases.
+    fn stale(&mut self, key: PartitionKey, end: i64, now: Instant) -> i64 {
         let seen = self.seen.entry(key).or_default();
         if seen.back().is_none_or(|(_, last)| end > *last) {
             seen.push_back((now, end));
@@ -113,7 +160,7 @@ impl Ends {
         while passed(seen) {
             seen.pop_front();
         }
-        seen.front().map_or(end, |(_, before)| end.min(*before))
+        seen.front().map_or(end, |(_, before)| *before)
     }
 }
 
@@ -122,14 +169,11 @@ mod tests {
     use super::*;
 
     fn reported(lag: Lag) -> Vec<i64> {
-        let mut ends = Ends {
-            lag,
-            seen: BTreeMap::new(),
-        };
+        let mut ends = Ends::new(lag);
         let start = Instant::now();
         let key = || ("t".to_owned(), 0);
         [(0, 0), (1, 10), (2, 20), (3, 20), (9, 20)]
-            .map(|(at, end)| ends.behind(key(), end, start + Duration::from_secs(at)))
+            .map(|(at, end)| ends.stale(key(), end, start + Duration::from_secs(at)))
             .to_vec()
     }
 
@@ -140,5 +184,16 @@ mod tests {
             [0, 0, 0, 10, 20]
         );
         assert_eq!(reported(Lag::Change), [0, 0, 10, 10, 10]);
+    }
+
+    #[test]
+    fn two_requests_in_a_row_see_the_same_moment() {
+        let mut ends = Ends::new(Lag::Change);
+        let key = || ("t".to_owned(), 0);
+        ends.remember(key(), 7, 10);
+        ends.remember(key(), 50, 20);
+        assert_eq!(ends.recall(&key(), 9), None);
+        assert_eq!(ends.recall(&key(), 8), Some(10));
+        assert_eq!(ends.recall(&key(), 8), None);
     }
 }
