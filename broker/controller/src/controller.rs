@@ -77,6 +77,17 @@ pub fn create_among(replicas: Vec<BrokerId>, active: impl Fn(BrokerId) -> bool) 
     }
 }
 
+/// Gives a new partition its ELR. While the ISR is below its minimum nothing is committed, so the
+/// inactive replicas have every committed record.
+#[must_use]
+pub(crate) fn with_initial_elr(new: &PartitionImage, min_isr: usize) -> PartitionImage {
+    let is_eligible = |id| new.isr.len() < min_isr && !new.isr.contains(&id);
+    PartitionImage {
+        elr: in_order_of(&new.replicas, is_eligible),
+        ..new.clone()
+    }
+}
+
 /// Whether the preferred replica is in sync but is not the leader.
 #[must_use]
 pub fn can_prefer(partition: &PartitionImage) -> bool {

@@ -37,6 +37,22 @@ fn another_replica_compares_the_logs_when_the_last_leader_has_lost_its_own() {
 }
 
 #[test]
+fn a_partition_that_was_created_on_one_broker_survives_its_lost_disk() {
+    let mut world = World::upgraded_with(2);
+    world.fence(2);
+    world.fence(3);
+    world.ok(Command::CreatePartitions {
+        topic: TOPIC,
+        count: 2,
+        replicas: None,
+    });
+    world.register(1, LogClaim::Lost);
+    world.unfence(2);
+    let image = world.state.image();
+    assert_eq!(image.topics[&TOPIC].partitions[1].leader, Some(BrokerId(2)));
+}
+
+#[test]
 fn an_eligible_replica_that_restarts_later_compares_the_logs() {
     let mut world = World::upgraded_with(2);
     world.fence(2);

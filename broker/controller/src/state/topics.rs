@@ -59,6 +59,7 @@ impl MetadataState {
         let image = Arc::make_mut(&mut self.image);
         image.topics.insert(id, Arc::new(topic));
         image.topic_ids.insert(name, id);
+        self.set_initial_elrs(id, 0);
         Ok(Applied::TopicCreated { id })
     }
 
@@ -106,12 +107,28 @@ impl MetadataState {
                 return Err(Rejected::InvalidAssignment(reason));
             }
         };
-        let new = self.lay_out(layout)?;
+        let (first_new, new) = (there.len(), self.lay_out(layout)?);
         let topic = Arc::make_mut(&mut self.image).topics.get_mut(&id);
         Arc::make_mut(topic.expect("it was found"))
             .partitions
             .extend(new);
+        self.set_initial_elrs(id, first_new);
         Ok(Applied::Done)
+    }
+
+    /// Without an ELR, a partition that is created on too few brokers would stay offline if they
+    /// lost their disks. Brokers before metadata format 8 compute none, and all must agree.
+    fn set_initial_elrs(&mut self, id: TopicId, first_new: usize) {
+        if !self.image.recovers_without_lost_logs() || !controller::follows_kip_966(self.bugs) {
+            return;
+        }
+        let topic = Arc::make_mut(&mut self.image).topics.get_mut(&id);
+        let topic = Arc::make_mut(topic.expect("it has new partitions"));
+        for number in first_new..topic.partitions.len() {
+            let new = &topic.partitions[number];
+            let new = controller::with_initial_elr(new, topic.min_isr(new));
+            topic.partitions[number] = Arc::new(new);
+        }
     }
 
     fn lay_out(&self, layout: Layout) -> Result<Vec<Arc<PartitionImage>>, Rejected> {
