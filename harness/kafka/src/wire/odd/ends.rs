@@ -65,6 +65,9 @@ pub struct Ends {
     /// offset. A client that then asks for the high watermark gets it from the same moment.
     /// Otherwise the last stable offset would lag further, and suggest an open transaction.
     reported: BTreeMap<PartitionKey, VecDeque<(i32, i64)>>,
+    /// By partition, the last stale high watermark. Another connection may use the same
+    /// correlation id, and must not make it decrease.
+    high_watermarks: BTreeMap<PartitionKey, i64>,
 }
 
 impl Ends {
@@ -81,6 +84,7 @@ impl Ends {
             lag,
             seen: BTreeMap::new(),
             reported: BTreeMap::new(),
+            high_watermarks: BTreeMap::new(),
         }
     }
 
@@ -109,8 +113,8 @@ impl Ends {
                         let mut stale = self.stale(key.clone(), reported.offset, Instant::now());
                         if timestamps.is_read_committed {
                             self.remember(key, head.correlation, stale);
-                        } else if let Some(same) = self.recall(&key, head.correlation) {
-                            stale = same;
+                        } else {
+                            stale = self.high_watermark(key, head.correlation, stale);
                         }
                         if lagging {
                             stale.min(reported.offset)
@@ -136,6 +140,14 @@ impl Ends {
         if reported.len() > REMEMBERED {
             reported.pop_front();
         }
+    }
+
+    /// The high watermark for a request whose own offset would be `stale`.
+    fn high_watermark(&mut self, key: PartitionKey, correlation: i32, stale: i64) -> i64 {
+        let offset = self.recall(&key, correlation).unwrap_or(stale);
+        let highest = self.high_watermarks.entry(key).or_insert(offset);
+        *highest = offset.max(*highest);
+        *highest
     }
 
     /// The stale offset of the request just before the one with this correlation id.
@@ -192,8 +204,8 @@ mod tests {
         let key = || ("t".to_owned(), 0);
         ends.remember(key(), 7, 10);
         ends.remember(key(), 50, 20);
-        assert_eq!(ends.recall(&key(), 9), None);
-        assert_eq!(ends.recall(&key(), 8), Some(10));
-        assert_eq!(ends.recall(&key(), 8), None);
+        assert_eq!(ends.high_watermark(key(), 8, 30), 10);
+        assert_eq!(ends.high_watermark(key(), 8, 30), 30);
+        assert_eq!(ends.high_watermark(key(), 51, 40), 30, "it never decreases");
     }
 }
