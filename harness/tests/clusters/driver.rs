@@ -83,8 +83,7 @@ logs = "cat $NODE_ID.log"
     }
 
     fn run(&self, arguments: &[&str]) -> Output {
-        let run = self.harness().args(arguments).output();
-        run.expect("the binary runs")
+        crate::support::unless_vacuous(self.harness().args(arguments))
     }
 
     /// The kernel's state letter for a broker's process; `None` if there is no process.
