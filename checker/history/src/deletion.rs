@@ -5,7 +5,7 @@
 
 use serde_json::Value as Json;
 
-use crate::{History, KeyId, Op};
+use crate::{History, KeyId, Op, OpId};
 
 /// The operation's `f`.
 pub const DELETE_RECORDS: &str = "delete-records";
@@ -14,6 +14,8 @@ pub const DELETE_RECORDS: &str = "delete-records";
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Deletion<'h> {
+    /// Its number among the operations.
+    pub id: OpId,
     /// Its time and outcome.
     pub op: &'h Op,
     /// The partition.
@@ -38,7 +40,12 @@ impl History {
         self.observed(DELETE_RECORDS).filter_map(|one| {
             let (key, before) = request(one.value)?;
             let (op, key) = (one.op, self.keys().find(&key)?);
-            Some(Deletion { op, key, before })
+            Some(Deletion {
+                id: one.id,
+                op,
+                key,
+                before,
+            })
         })
     }
 }

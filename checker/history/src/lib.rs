@@ -26,6 +26,7 @@ pub mod script;
 pub mod select;
 mod short_text;
 mod subset;
+mod times;
 pub mod transactions;
 mod value;
 mod write;
@@ -44,9 +45,6 @@ use serde_json::{Map, Value as Json};
 
 /// The detail index of an operation without a [`Detail`].
 pub(crate) const NO_DETAIL: u32 = u32::MAX;
-
-/// The number of final operations that are searched for the last time.
-const LAST_TIME_LOOKBACK: usize = 10_000;
 
 /// The number of client events of each `type`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -463,10 +461,9 @@ impl History {
         let Some(number) = number() else {
             return !value.is_null();
         };
-        let times = self.ops.iter().rev().map(|op| op.completed.time);
-        let last = times.take(LAST_TIME_LOOKBACK).find(|&time| time >= 0);
+        let span = self.time_span().filter(|_| self.has_nanosecond_times());
         // -1 means unlimited.
-        number >= 0 && last.is_none_or(|last| number.saturating_mul(unit) < last)
+        number >= 0 && span.is_none_or(|(first, last)| number.saturating_mul(unit) < last - first)
     }
 
     /// Whether consumers used read_uncommitted.

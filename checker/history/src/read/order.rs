@@ -10,7 +10,7 @@ use std::io::{self, Cursor, Read};
 use std::path::Path;
 
 use checker_base::CheckError;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::scan::Scanner;
 use super::ties::{read_by, sent_by};
@@ -42,8 +42,16 @@ pub(super) fn reorder(history: History, file: &Path) -> Result<History, CheckErr
     };
     let mut again = read_from(Cursor::new(sorted), &name)?;
     let (before, after) = (flaws(&history), flaws(&again));
+    if after.all > after.of_one_client && has_several_clocks(&history, before, after) {
+        return Err(several_clocks(&name));
+    }
     if after > before || (after == before && history.indexed) {
-        return Ok(in_file_order(history));
+        let text = "The events are not in time order, and were judged in the file's order, \
+                    because sorting them gives an impossible one.";
+        return Ok(match history.indexed {
+            true => in_file_order(history),
+            false => remark(in_file_order(history), text),
+        });
     }
     again.remarks = history.remarks;
     ties::make_concurrent(&mut again);
@@ -51,6 +59,21 @@ pub(super) fn reorder(history: History, file: &Path) -> Result<History, CheckErr
         again,
         "The events in the file are not in time order, so they were sorted by time.",
     ))
+}
+
+/// Whether reads that precede their sends in time order show that the clients' clocks differ. The
+/// file then consists of their separate logs, so its own order says nothing about real time either.
+fn has_several_clocks(history: &History, in_file: Flaws, sorted: Flaws) -> bool {
+    let are_logs_intact = sorted.of_one_client <= in_file.of_one_client;
+    let is_concatenated = history.jumps_back || in_file.all < sorted.all;
+    are_logs_intact && is_concatenated && !history.indexed && !history.has_late_invocations()
+}
+
+fn several_clocks(name: &str) -> CheckError {
+    let reason = "its events are not in time order, and by their times a message is read before it \
+                  is sent, so they come from clocks that differ; take every `time` from one \
+                  monotonic clock";
+    unreadable(name, io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
 /// Like [`reorder`], for input that cannot be reread.
@@ -66,13 +89,28 @@ fn require_order(history: History, name: &str, fix: &str) -> Result<History, Che
     let flaws = flaws(&history);
     // Clock jitter beside a flaw that sorting would not remove is no reason.
     let is_jitter = history.step_back < CLOCK_JITTER && !history.misnumbered;
-    if flaws.all == 0 || is_jitter && !flaws.times_contradict {
+    let is_possible = flaws.all == 0 || is_jitter && !flaws.times_contradict;
+    // Separate logs may give a possible order, but hardly the real one.
+    if is_possible && (history.indexed || !history.jumps_back || !has_overlapping_logs(&history)) {
         let text = format!("The events are not in time order, and were judged as they are; {fix}.");
         return Ok(remark(in_file_order(history), &text));
     }
     let reason = format!("its events are not in time order; {fix}");
     let reason = io::Error::new(io::ErrorKind::InvalidData, reason);
     Err(unreadable(name, reason))
+}
+
+/// Whether the file has the operations of one client before those of another, although by their
+/// times the second began before the first had ended.
+fn has_overlapping_logs(history: &History) -> bool {
+    let mut latest = i64::MIN;
+    let mut known = FxHashSet::default();
+    history.ops().iter().any(|op| {
+        let time = op.completed.time;
+        let is_behind = time >= 0 && time.saturating_add(CLOCK_JITTER) < latest;
+        latest = latest.max(time);
+        known.insert(op.process) && is_behind
+    })
 }
 
 /// Trusts the file's order, among equal times too unless a read shows that it is arbitrary there.
