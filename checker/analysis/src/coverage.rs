@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use checker_history::deletion::DELETE_RECORDS;
 use checker_history::observation::RECOVERED;
 use checker_history::record_keys::TOMBSTONES;
 use checker_history::transactions::{BY_TIME, UNANSWERED};
 use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, RunKind};
 
 use crate::anomalies;
+use crate::evidence::faults::Faults;
 use crate::evidence::retention::Retention;
 use crate::evidence::timeouts;
 use crate::facts::{Dialect, Facts, Message};
@@ -59,10 +61,10 @@ impl Need {
                 transactions.any(|op| sends_and_polls(history, op))
             }
             Need::OffsetsInTransactions => any_detail(|detail| !detail.sent_offsets.is_empty()),
-            Need::TransactionTimeout => history.transaction_timeout().is_some(),
+            Need::TransactionTimeout => timeouts::transaction_timeout(history).is_some(),
             Need::UnansweredRequests => any_detail(|it| it.other.contains_key(UNANSWERED)),
             Need::SearchesByTime => any_detail(|it| it.other.contains_key(BY_TIME)),
-            Need::SteadyClocks => timeouts::has_steady_clocks(history),
+            Need::SteadyClocks => Faults::of(history).of_clocks(0, u32::MAX).next().is_none(),
             Need::ProducerEpochs => any_detail(|detail| detail.producer.is_some()),
             Need::Commits => {
                 let mut ops = history.group_offsets.iter().map(|one| history.op(one.op));
@@ -100,8 +102,9 @@ fn sends_and_polls(history: &History, op: &Op) -> bool {
 
 /// Whether the settings rule out the deletion of some record.
 fn limits_deletion(facts: &Facts) -> bool {
-    !facts.history.deletes_records()
-        || Retention::of(facts.history).is_some_and(|limits| !limits.is_size_unbounded())
+    let history = facts.history;
+    !history.unknown_functions.contains_key(DELETE_RECORDS)
+        && Retention::of(history).is_some_and(|limits| !limits.is_size_unbounded())
 }
 
 /// The checks that could not have failed, each with the reason.

@@ -1,5 +1,7 @@
 //! The definition of an anomaly, which each file in `anomalies/` fills in.
 
+use std::sync::OnceLock;
+
 use checker_base::Options;
 use checker_history::{History, OpId};
 use serde_json::{Map, Value as Json};
@@ -12,6 +14,7 @@ use crate::evidence::reach::Reached;
 use crate::evidence::rebalances::Rebalances;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::Watermarks;
+use crate::excuses::Excuses;
 use crate::facts::Facts;
 use crate::findings::{Finding, Findings};
 use crate::list_append::index::Lists;
@@ -203,7 +206,16 @@ pub(crate) struct Context<'h> {
     pub facts: &'h Facts<'h>,
     pub watermarks: &'h Watermarks,
     pub ends: &'h ReportedWatermarks<'h>,
+    pub excuses: &'h Excuses<'h>,
     pub options: &'h Options,
+    pub jumps: OnceLock<Jumps>,
+}
+
+impl Context<'_> {
+    /// The steps of polls and sends that do not go to the next record, collected on first use.
+    pub fn jumps(&self) -> &Jumps {
+        self.jumps.get_or_init(|| Jumps::walk(self.facts))
+    }
 }
 
 /// The analysis of an anomaly in lists.

@@ -6,7 +6,15 @@ use std::collections::BTreeMap;
 use checker_history::{History, KeyId, OpId, Value};
 use serde_json::{Map, Value as Json};
 
+pub(crate) use crate::about::About;
+use crate::excuses::{Excuse, Lack, Ruling};
 use crate::kind::Kind;
+
+/// The detail of an allowed finding that describes its ruling.
+pub const REASON: &str = "reason";
+
+/// How many reasons of one excuse, for one type, are kept to be rechecked.
+const REASONS_KEPT: usize = 64;
 
 /// One occurrence of an anomaly.
 #[derive(Clone, Debug)]
@@ -19,88 +27,42 @@ pub struct Finding {
     pub value: Option<Value>,
 }
 
-/// The properties of a finding that a profile uses to decide whether to allow it.
-#[derive(Clone, Copy, Debug)]
-pub struct About {
-    /// The key.
-    pub key: KeyId,
-    /// For missing messages: an ok poll had returned it before.
-    pub was_read: bool,
-    /// The type's usual excuse is known not to apply: a consumer's position moved without a
-    /// rebalance, a cycle has no ww edge, a lost message left a hole or had been committed, no
-    /// EndTxn request can have been late, or a broker neither crashed nor was replaced.
-    pub inexcusable: bool,
-    /// A transaction sent it.
-    pub transactional: bool,
-    /// The event at which the missing message's send began; 0 if there is none.
-    pub sent: u32,
-    /// The event by which it was missing; `u32::MAX` if that is not known.
-    pub missed: u32,
-    /// The event by which the missing message was stored; `u32::MAX` if there is none.
-    pub stored: u32,
-    /// The producer's epoch was bumped while the message was in flight, so no broker could
-    /// deduplicate a retry.
-    pub renewed: bool,
-}
-
-impl About {
-    /// Describes a missing message.
-    #[must_use]
-    pub fn message(key: KeyId, was_read: bool) -> About {
-        About {
-            was_read,
-            ..About::from(key)
-        }
-    }
-
-    /// Sets the event by which the message was stored.
-    #[must_use]
-    pub fn stored(self, stored: u32) -> About {
-        About { stored, ..self }
-    }
-
-    pub(crate) fn missed(self, missed: u32) -> About {
-        About { missed, ..self }
-    }
-
-    /// Sets whether the usual excuse is known not to apply.
-    #[must_use]
-    pub fn inexcusable(self, inexcusable: bool) -> About {
-        About {
-            inexcusable,
-            ..self
-        }
-    }
-
-    /// Sets whether a transaction sent the message.
-    #[must_use]
-    pub fn transactional(self, transactional: bool) -> About {
-        About {
-            transactional,
-            ..self
-        }
-    }
-}
-
-impl From<KeyId> for About {
-    fn from(key: KeyId) -> About {
-        About {
-            key,
-            was_read: false,
-            inexcusable: false,
-            transactional: false,
-            sent: 0,
-            missed: u32::MAX,
-            stored: u32::MAX,
-            renewed: false,
-        }
-    }
-}
-
 /// Decides which findings are allowed. Profiles implement this.
 pub trait Judge: Sync {
     /// Whether a finding of that type is allowed.
     fn allows(&self, kind: Kind, about: Option<About>) -> bool;
+
+    /// The same with the reason.
+    fn rule(&self, kind: Kind, about: Option<&About>) -> Ruling {
+        match self.allows(kind, about.copied()) {
+            true => Ruling::Allowed,
+            false => Ruling::Forbidden,
+        }
+    }
+}
+
+/// The findings of one type that have the same excuse, or that lack the same evidence.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Case {
+    /// The number of findings.
+    pub total: u64,
+    /// The first of them.
+    pub examples: Vec<(About, Ruling)>,
+}
+
+impl Case {
+    fn add(&mut self, total: u64, example: (About, Ruling)) {
+        self.total += total;
+        if self.examples.len() < REASONS_KEPT {
+            self.examples.push(example);
+        }
+    }
+
+    fn absorb(&mut self, other: Case) {
+        self.total += other.total;
+        self.examples.extend(other.examples);
+    }
 }
 
 /// The findings of one type.
@@ -118,6 +80,10 @@ pub struct Findings<'j> {
     limit: usize,
     forbidden: BTreeMap<Kind, Found>,
     allowed: BTreeMap<Kind, Found>,
+    excused: BTreeMap<(Excuse, Kind), Case>,
+    not_judged: BTreeMap<(Lack, Kind), Case>,
+    /// The allowed findings whose ruling is yet to be described, each by its place in the list.
+    undescribed: Vec<(Kind, usize, KeyId, Ruling)>,
 }
 
 impl<'j> Findings<'j> {
@@ -129,11 +95,20 @@ impl<'j> Findings<'j> {
             limit,
             forbidden: BTreeMap::new(),
             allowed: BTreeMap::new(),
+            excused: BTreeMap::new(),
+            not_judged: BTreeMap::new(),
+            undescribed: Vec::new(),
         }
     }
 
     /// Merges in the findings of another analysis.
     pub fn absorb(&mut self, other: Findings) {
+        for (place, case) in other.excused {
+            self.excused.entry(place).or_default().absorb(case);
+        }
+        for (place, case) in other.not_judged {
+            self.not_judged.entry(place).or_default().absorb(case);
+        }
         for (mine, theirs) in [
             (&mut self.forbidden, other.forbidden),
             (&mut self.allowed, other.allowed),
@@ -147,30 +122,21 @@ impl<'j> Findings<'j> {
         }
     }
 
-    fn found(&mut self, kind: Kind, about: Option<About>) -> &mut Found {
-        let allowed = self.judge.allows(kind, about);
-        let found = if allowed {
-            &mut self.allowed
-        } else {
-            &mut self.forbidden
-        };
-        found.entry(kind).or_default()
+    /// Counts a finding, and keeps it if there is room. Returns the ruling.
+    #[inline]
+    pub fn add(
+        &mut self,
+        kind: Kind,
+        about: impl Into<About>,
+        detail: impl FnOnce() -> Finding,
+    ) -> Ruling {
+        self.add_several(kind, 1, Some(about.into()), detail)
     }
 
-    /// Counts a finding, and keeps it if there is room.
-    pub fn add(&mut self, kind: Kind, about: impl Into<About>, detail: impl FnOnce() -> Finding) {
-        let limit = self.limit;
-        let found = self.found(kind, Some(about.into()));
-        found.total += 1;
-        if found.listed.len() < limit {
-            found.listed.push(detail());
-        }
-    }
-
-    /// Whether the profile would allow such a finding.
+    /// The ruling that such a finding would get.
     #[must_use]
-    pub fn allows(&self, kind: Kind, about: About) -> bool {
-        self.judge.allows(kind, Some(about))
+    pub fn rule(&self, kind: Kind, about: &About) -> Ruling {
+        (about.dismissal).unwrap_or_else(|| self.judge.rule(kind, Some(about)))
     }
 
     /// Adds a finding that concerns no single key and counts as `total` findings.
@@ -179,31 +145,95 @@ impl<'j> Findings<'j> {
     }
 
     /// Adds a finding that counts as `total` findings; `about` describes the most severe of them.
+    #[inline]
     pub fn add_several(
         &mut self,
         kind: Kind,
         total: u64,
         about: Option<About>,
         detail: impl FnOnce() -> Finding,
-    ) {
-        let limit = self.limit;
-        let found = self.found(kind, about);
+    ) -> Ruling {
+        let ruling = match &about {
+            Some(about) => self.rule(kind, about),
+            None => self.judge.rule(kind, None),
+        };
+        let is_explained = !matches!(ruling, Ruling::Forbidden | Ruling::Allowed);
+        let about = is_explained.then(|| about.unwrap_or(About::from(KeyId(0))));
+        if let Some(about) = about {
+            self.count_ruling(kind, total, about, ruling);
+            if about.dismissal.is_some() {
+                return ruling;
+            }
+        }
+        let found = match ruling {
+            Ruling::Forbidden => self.forbidden.entry(kind).or_default(),
+            _ => self.allowed.entry(kind).or_default(),
+        };
         found.total += total;
-        if found.listed.len() < limit {
+        if found.listed.len() < self.limit {
+            let place = found.listed.len();
             found.listed.push(detail());
+            (self.undescribed).extend(about.map(|about| (kind, place, about.key, ruling)));
+        }
+        ruling
+    }
+
+    /// Counts findings that are excused or not judged, without listing them.
+    pub(crate) fn count_ruling(&mut self, kind: Kind, total: u64, about: About, ruling: Ruling) {
+        let case = match ruling {
+            Ruling::Excused(reason) => self.excused.entry((reason.excuse, kind)).or_default(),
+            Ruling::NotJudged(lack) => self.not_judged.entry((lack, kind)).or_default(),
+            Ruling::Forbidden | Ruling::Allowed => return,
+        };
+        case.add(total, (about, ruling));
+    }
+
+    /// Counts a finding if it is no anomaly or cannot be judged, and returns whether that is so.
+    pub(crate) fn dismisses(&mut self, kind: Kind, about: About) -> bool {
+        if let Some(ruling) = about.dismissal {
+            self.count_ruling(kind, 1, about, ruling);
+        }
+        about.dismissal.is_some()
+    }
+
+    /// Adds to each allowed finding its reason. It must be called before [`Findings::absorb`].
+    pub(crate) fn describe_rulings(&mut self, history: &History) {
+        for (kind, place, key, ruling) in std::mem::take(&mut self.undescribed) {
+            let found = self.allowed.get_mut(&kind);
+            let finding = found.and_then(|found| found.listed.get_mut(place));
+            if let Some((finding, reason)) = finding.zip(ruling.describe(history, key)) {
+                (finding.details).insert(REASON.to_owned(), serde_json::json!(reason));
+            }
         }
     }
 
     /// Discards the findings of all other types.
     pub fn keep_only(&mut self, kind: Kind) {
-        self.forbidden.retain(|&found, _| found == kind);
-        self.allowed.retain(|&found, _| found == kind);
+        self.retain(|found| found == kind);
     }
 
     /// Discards the findings of these types.
     pub fn forget(&mut self, kinds: &[Kind]) {
-        self.forbidden.retain(|found, _| !kinds.contains(found));
-        self.allowed.retain(|found, _| !kinds.contains(found));
+        self.retain(|found| !kinds.contains(&found));
+    }
+
+    fn retain(&mut self, keeps: impl Fn(Kind) -> bool) {
+        self.forbidden.retain(|&kind, _| keeps(kind));
+        self.allowed.retain(|&kind, _| keeps(kind));
+        self.excused.retain(|&(_, kind), _| keeps(kind));
+        self.not_judged.retain(|&(_, kind), _| keeps(kind));
+    }
+
+    /// The findings that have a reason, whether they are listed as allowed or are no anomalies.
+    pub fn excused(&self) -> impl Iterator<Item = (Excuse, Kind, &Case)> {
+        let all = self.excused.iter();
+        all.map(|(&(excuse, kind), case)| (excuse, kind, case))
+    }
+
+    /// The findings that could not be judged.
+    pub fn not_judged(&self) -> impl Iterator<Item = (Lack, Kind, &Case)> {
+        let all = self.not_judged.iter();
+        all.map(|(&(lack, kind), case)| (lack, kind, case))
     }
 
     /// The forbidden findings, most severe type first.

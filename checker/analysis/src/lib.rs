@@ -2,18 +2,22 @@
 //!
 //! The [`facts`] are derived once, as is the further `evidence` that several analyses share. Each
 //! of the [`anomalies`] is one file, which fills in a [`definition`] and has a line in `list.rs`.
-//! [`run()`] runs the analyses for logs, and [`list_append`] those for lists. A [`profile`] decides
-//! whether each finding is allowed, and [`recheck`] verifies it against the raw history.
+//! [`run()`] runs the analyses for logs, and [`list_append`] those for lists. [`excuses`] looks for
+//! a reason for each finding, a [`profile`] says which excuses count, and [`recheck`] verifies
+//! findings and reasons against the raw history. [`accounts`] says what became of each message.
 //!
 //! The analyses are independent, with one exception: a message that is proven lost is not also
 //! reported as `unseen` ([`ProvenLosses`]).
 
+mod about;
+pub mod accounts;
 pub mod anomalies;
 pub mod consume_counts;
 pub mod coverage;
 pub mod cycles;
 pub mod definition;
 mod evidence;
+pub mod excuses;
 pub mod expected;
 pub mod facts;
 mod findings;
@@ -29,6 +33,7 @@ pub mod recheck;
 mod run;
 pub mod wording;
 
+pub use about::About;
 pub use anomalies::final_end;
 pub use cycles::read_skew;
 pub use evidence::full_reads::{FullRead, FullReads};
@@ -37,7 +42,7 @@ pub use evidence::losses::ProvenLosses;
 pub use evidence::reported_watermarks::ReportedWatermarks;
 pub use evidence::retention;
 pub use evidence::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};
-pub use findings::{About, Details, Finding, Findings, Found, Judge};
+pub use findings::{Case, Details, Finding, Findings, Found, Judge, REASON};
 pub use kind::Kind;
 pub use run::{Evidence, run};
 

@@ -98,6 +98,8 @@ macro_rules! every_anomaly {
             malformed_response: MalformedResponse;
             nonconformance: Nonconformance;
             stale_committed_offset: StaleCommittedOffset;
+            wrong_out_of_range: WrongOutOfRange;
+            read_below_log_start: ReadBelowLogStart;
         }
     };
 }

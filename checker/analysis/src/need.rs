@@ -59,7 +59,7 @@ impl Need {
             Need::Transactions => "there were no transactions",
             Need::TransactionsThatPoll => "no operation both sent and polled",
             Need::OffsetsInTransactions => "no transaction committed offsets",
-            Need::TransactionTimeout => "the transaction timeout was not recorded",
+            Need::TransactionTimeout => "the transaction timeout or the times were not recorded",
             Need::UnansweredRequests => "the clients do not record unanswered requests",
             Need::SearchesByTime => "no search by time was recorded",
             Need::SteadyClocks => "a fault changed a broker's clock",

@@ -5,23 +5,25 @@
 //! least 2. Each anomaly lists where other profiles differ. `jepsen` allows exactly what
 //! jepsen.tests.kafka allows.
 
+mod rulings;
+
 use std::borrow::Cow;
 use std::ops::Deref;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use checker_base::{CheckError, Options, SubVia};
 use checker_history::{Acks, History};
 
-use crate::Judge;
 use crate::definition::Tag;
-use crate::evidence::restarts::crashes;
+use crate::evidence::timeouts::recovery_limit;
+use crate::evidence::watermarks::Watermarks;
+use crate::excuses::replication::Timeline;
 use crate::facts::{Dialect, Facts};
-use crate::findings::About;
 use crate::kind::Kind;
 use crate::list_append::models;
 use crate::promise::{ProfileId, source};
 
-pub use crate::evidence::restarts::elects_uncleanly;
+pub use crate::evidence::settings::elects_uncleanly;
 pub use crate::promise::Allowed;
 
 /// Every profile.
@@ -213,15 +215,8 @@ pub struct AppliedProfile {
     strict_reads: bool,
     before_kip_890: bool,
     always_forbidden: Vec<Kind>,
-    /// By key. A missing key has not been sampled yet.
-    leader_changed: Vec<Changed>,
-    /// The events between which the only copy of a record may have been lost.
-    copy_lost: Vec<(u32, u32)>,
-    has_one_replica: bool,
-    /// Brokers sync each write, so only a move lets `acks1` lose one of a sole replica.
-    is_moved_and_synced: bool,
-    /// By key, the events between which its only replica may have had a successor.
-    moves: Vec<Option<(u32, u32)>>,
+    /// For the profiles that allow losses. Without it, any election or crash may be yet to be seen.
+    timeline: Option<Arc<Timeline>>,
     compacts: bool,
 }
 
@@ -280,7 +275,7 @@ impl AppliedProfile {
             ProfileId::Acks1 => Acks::Leader,
             ProfileId::Safe | ProfileId::OneCopy | ProfileId::Txn | ProfileId::Jepsen => Acks::All,
         });
-        Ok(AppliedProfile {
+        let applied = AppliedProfile {
             profile,
             acks,
             subscribed: subscribed(history, options),
@@ -290,37 +285,30 @@ impl AppliedProfile {
             strict_reads: options.strict_reads,
             before_kip_890: before_kip_890(history),
             always_forbidden,
-            leader_changed: leader_changes(history),
-            copy_lost: if elects_uncleanly(history) {
-                vec![(0, u32::MAX)]
-            } else {
-                crashes(history)
-            },
-            has_one_replica: history.replication_factor() == Some(1),
-            is_moved_and_synced: history.first_move(None).is_some()
-                && history
-                    .config
-                    .get("durability")
-                    .is_some_and(|it| it == "fsync"),
-            moves: match history.first_move(None) {
-                Some(_) => Vec::from_iter(history.keys().iter().map(|it| history.moves(it))),
-                None => Vec::new(),
-            },
+            timeline: None,
             compacts: history.compacts() && !history.has_record_keys(),
+        };
+        Ok(match profile.id {
+            ProfileId::Safe | ProfileId::Txn | ProfileId::Jepsen => applied,
+            _ => applied.with_timeline(history, options),
         })
+    }
+
+    /// Collects the faults and elections, so that `profile` can be changed to any other.
+    #[must_use]
+    pub fn with_timeline(mut self, history: &History, options: &Options) -> AppliedProfile {
+        self.timeline.get_or_insert_with(|| {
+            let limit = recovery_limit(history, options);
+            Arc::new(Timeline::of(history, &Watermarks::collect(history), limit))
+        });
+        self
     }
 
     /// Adapts the profile to a run in progress, where a leader change may be observed only later.
     #[must_use]
     pub fn while_it_runs(mut self) -> AppliedProfile {
-        self.leader_changed.clear();
-        self.copy_lost = vec![(0, u32::MAX)];
+        self.timeline = None;
         self
-    }
-
-    /// Whether a rebalance may have moved the consumer.
-    fn may_have_moved(&self, about: Option<About>) -> bool {
-        self.subscribed && !about.is_some_and(|about| about.inexcusable)
     }
 
     /// Whether the protocol itself may abort a transaction that is then reported as committed, so
@@ -348,64 +336,6 @@ impl AppliedProfile {
     }
 }
 
-impl Judge for AppliedProfile {
-    fn allows(&self, kind: Kind, about: Option<About>) -> bool {
-        if self.always_forbidden.contains(&kind) {
-            return false;
-        }
-        if self.may_be_compacted(kind) {
-            return true;
-        }
-        let changed = about.and_then(|about| self.leader_changed.get(about.key.at()));
-        let changed = changed.is_none_or(|changed| match changed {
-            Changed::Known(changed) => *changed,
-            Changed::Before(first_seen) => about.is_some_and(|about| about.stored < *first_seen),
-        });
-        let read = about.is_some_and(|about| about.was_read);
-        // Neither a graceful shutdown nor a clean election loses the only copy.
-        let (sent, missed) = about.map_or((0, u32::MAX), |it| (it.sent, it.missed));
-        let crashed = self
-            .copy_lost
-            .iter()
-            .any(|&(from, to)| from <= missed && sent <= to);
-        let profile = match self.profile.id {
-            ProfileId::OneCopy if !crashed => &PROFILES[ProfileId::Safe as usize],
-            _ => self.profile,
-        };
-        let moves = about.and_then(|it| *self.moves.get(it.key.at())?);
-        let was_moved = moves.is_some_and(|(from, to)| from <= missed && sent <= to);
-        let may_lose_tail =
-            crashed && !(self.is_moved_and_synced && profile.id == ProfileId::Acks1);
-        let changed = changed && (may_lose_tail || was_moved || !self.has_one_replica);
-        match profile.clause(kind).allowed {
-            Allowed::Never => false,
-            Allowed::Always => true,
-            Allowed::Subscribed => self.subscribed,
-            Allowed::Rebalanced => self.may_have_moved(about),
-            Allowed::LeaderChangedOrRebalanced => changed || self.may_have_moved(about),
-            Allowed::WriteDependencies => self.ww_deps,
-            Allowed::NotIsolated | Allowed::CrashedOrReplaced => {
-                !about.is_some_and(|about| about.inexcusable)
-            }
-            Allowed::NotIdempotent => !self.idempotent || about.is_some_and(|about| about.renewed),
-            Allowed::ReadUncommitted => {
-                self.reads_uncommitted && about.is_none_or(|about| about.transactional)
-            }
-            Allowed::LeaderChangedUnread => {
-                changed && !read && !about.is_some_and(|about| about.inexcusable)
-            }
-            Allowed::LeaderChanged => changed,
-            Allowed::Unread => !read,
-            Allowed::UnlessStrictReads => !self.strict_reads,
-            Allowed::BeforeKip890 => {
-                // A message that was read was committed, and no EndTxn can undo that.
-                let is_explained = |it: About| it.transactional && !it.inexcusable && !it.was_read;
-                self.before_kip_890 && about.is_some_and(is_explained)
-            }
-        }
-    }
-}
-
 /// Whether the run's settings show that the epoch is not bumped for each transaction (KIP-890).
 #[must_use]
 pub fn before_kip_890(history: &History) -> bool {
@@ -427,37 +357,6 @@ fn subscribed(history: &History, options: &Options) -> bool {
             .iter()
             .any(|op| op.function == checker_history::Function::Subscribe),
     }
-}
-
-/// Whether a partition changed its leader.
-#[derive(Clone, Copy, Debug)]
-enum Changed {
-    /// Known either way.
-    Known(bool),
-    /// It changed, if at all, before this event, at which a nonzero epoch was first seen. A new log
-    /// starts at epoch 0.
-    Before(u32),
-}
-
-/// By key: whether two epochs were seen, or the leader may have changed before the first sample.
-/// Without samples, a change is assumed.
-fn leader_changes(history: &History) -> Vec<Changed> {
-    // The first epoch, when it was seen, and whether there were others.
-    let mut epochs: Vec<Option<(i64, u32, bool)>> = vec![None; history.keys().len()];
-    for sample in &history.samples {
-        if let Some(epoch) = sample.epoch {
-            let first_seen = history.op(sample.op).completed.seq;
-            let slot = &mut epochs[sample.key.at()];
-            let (first, _, several) = slot.get_or_insert((epoch, first_seen, false));
-            *several |= *first != epoch;
-        }
-    }
-    let changed = epochs.into_iter().map(|epochs| match epochs {
-        None | Some((_, _, true)) => Changed::Known(true),
-        Some((1.., first_seen, _)) => Changed::Before(first_seen),
-        Some(_) => Changed::Known(false),
-    });
-    changed.collect()
 }
 
 impl Dialect {
@@ -552,6 +451,7 @@ mod tests {
             sample x hw=2 epoch=1 leader=1 asked=1
             sample x hw=1 epoch=2 leader=2 asked=2
             1 ok poll x:1@0
+            sample x hw=1 epoch=2 leader=2 asked=2
         ";
         assert_eq!(forbidden("one-copy", truncated), [""; 0]);
         let same_leader = truncated.replace("epoch=2 leader=2 asked=2", "epoch=0");

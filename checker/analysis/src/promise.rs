@@ -20,13 +20,12 @@ pub enum Allowed {
     NotIdempotent,
     /// A transaction sent the message, and consumers used read_uncommitted.
     ReadUncommitted,
-    /// The message was never delivered, is not known to have been committed, and left no hole, and
-    /// its partition changed its leader (or was not sampled).
+    /// The message was never delivered and left no hole, and an election may have lost it before it
+    /// was committed.
     LeaderChangedUnread,
-    /// The partition changed its leader (or was not sampled).
+    /// The partition's leader crashed, or was elected uncleanly, in the time that it concerns.
     LeaderChanged,
-    /// The partition changed its leader (or was not sampled), or a rebalance may have moved the
-    /// consumer.
+    /// The same, or a rebalance may have moved the consumer.
     LeaderChangedOrRebalanced,
     /// The message was never delivered.
     Unread,

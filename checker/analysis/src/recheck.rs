@@ -1,4 +1,4 @@
-//! Verifies every witness against the raw history before it is reported.
+//! Verifies every witness and reason against the raw history before it is reported.
 //!
 //! The recheck does not use facts, logs, graphs or full reads. It takes a finding's details as they
 //! will be printed, looks up the operations that they name, and verifies each claim. A witness that
@@ -10,14 +10,33 @@ use checker_history::History;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Recheck};
+use crate::excuses::{Ruling, confirm};
 use crate::findings::Findings;
 use crate::lookup::Lookup;
 
-/// Rechecks every listed finding of a Kafka history.
+/// Rechecks every listed finding of a Kafka history, and the reasons for excused ones.
 ///
 /// Returns [`CheckError::Witness`] for the first that does not hold.
 pub fn kafka(history: &History, findings: &Findings) -> Result<(), CheckError> {
-    all(history, findings, |anomaly| Some(anomaly.logs?.recheck))
+    all(history, findings, |anomaly| Some(anomaly.logs?.recheck))?;
+    reasons(history, findings)
+}
+
+/// Confirms the reasons that were kept for each excuse.
+fn reasons(history: &History, findings: &Findings) -> Result<(), CheckError> {
+    for (_, kind, case) in findings.excused() {
+        for (about, ruling) in &case.examples {
+            let Ruling::Excused(reason) = ruling else {
+                continue;
+            };
+            confirm(history, about, reason).map_err(|claim| CheckError::Witness {
+                anomaly: kind.name(),
+                claim,
+                detail: serde_json::json!(ruling.describe(history, about.key)).to_string(),
+            })?;
+        }
+    }
+    Ok(())
 }
 
 /// Rechecks every listed finding of a list-append history. Fails like [`kafka`].

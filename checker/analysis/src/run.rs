@@ -5,9 +5,12 @@
 //! ([`checker_base::marks`]), and one scan serves all analyses that need the same evidence.
 //! Analyses that need different evidence run in parallel.
 
+use std::sync::OnceLock;
+
 use checker_base::Options;
 use checker_base::parallel::both_if;
 
+use crate::accounts::Accounts;
 use crate::cycles;
 use crate::cycles::read_skew::{self, SearchExtent};
 use crate::definition::{
@@ -15,12 +18,13 @@ use crate::definition::{
 };
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::group_offsets::GroupOffsets;
-use crate::evidence::jumps::Jumps;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::reach;
 use crate::evidence::rebalances::Rebalances;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
+use crate::evidence::timeouts::recovery_limit;
 use crate::evidence::watermarks::Watermarks;
+use crate::excuses::Excuses;
 use crate::facts::{Dialect, Facts};
 use crate::findings::{Findings, Judge};
 use crate::kind::Kind;
@@ -39,6 +43,8 @@ pub struct Evidence {
     pub worst_lag: Option<RealtimeLag>,
     /// The extent of the search for rw cycles on polls.
     pub read_skew: SearchExtent,
+    /// What became of each acknowledged message.
+    pub accounts: Accounts,
 }
 
 /// Runs every analysis of the dialect.
@@ -46,18 +52,21 @@ pub struct Evidence {
 pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
     let found = analyse(facts, judge, options);
     match facts.late_end_txn() {
-        Some(late) if late.refuse_excess(facts.history) => analyse(facts, judge, options),
+        Some(late) if late.share_out() => analyse(facts, judge, options),
         _ => found,
     }
 }
 
 fn analyse<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
     let watermarks = Watermarks::collect(facts.history);
+    let excuses = Excuses::new(facts, &watermarks, recovery_limit(facts.history, options));
     let context = &Context {
         facts,
         watermarks: &watermarks,
         ends: &ReportedWatermarks::new(facts, &watermarks),
+        excuses: &excuses,
         options,
+        jumps: OnceLock::new(),
     };
     let searches = Searches::of(facts.dialect);
     let [mut findings, mut of_jumps, mut of_reach, mut of_others] =
@@ -67,12 +76,14 @@ fn analyse<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     let reach = || searches.reach(context, &mut of_reach);
     let others = || searches.others(context, &mut of_others);
     let threads = facts.history.is_worth_threads();
-    let (((), worst_lag), (read_skew, (full_reads, losses))) = both_if(
+    let (((), worst_lag), (read_skew, (full_reads, losses, accounts))) = both_if(
         threads,
         || both_if(threads, jumps, reach),
         || both_if(threads, others, messages),
     );
-    for other in [of_jumps, of_reach, of_others] {
+    findings.describe_rulings(facts.history);
+    for mut other in [of_jumps, of_reach, of_others] {
+        other.describe_rulings(facts.history);
         findings.absorb(other);
     }
     let evidence = Evidence {
@@ -81,6 +92,7 @@ fn analyse<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
         claims: losses,
         worst_lag,
         read_skew,
+        accounts,
     };
     (findings, evidence)
 }
@@ -113,7 +125,11 @@ impl Searches {
     }
 
     /// Runs the analyses of lost and unseen messages.
-    fn messages(&self, context: &Context, findings: &mut Findings) -> (FullReads, ProvenLosses) {
+    fn messages(
+        &self,
+        context: &Context,
+        findings: &mut Findings,
+    ) -> (FullReads, ProvenLosses, Accounts) {
         let full_reads = match context.facts.dialect {
             Dialect::Own => FullReads::collect(context.facts),
             Dialect::Jepsen => FullReads::default(),
@@ -122,18 +138,20 @@ impl Searches {
         for find in &self.messages {
             find(context, &full_reads, &mut losses, findings);
         }
-        (full_reads, losses)
+        let (excuses, facts) = (context.excuses, context.facts);
+        let accounts = Accounts::of(excuses, facts, &full_reads, &losses, findings);
+        (full_reads, losses, accounts)
     }
 
     /// Runs the analyses of poll and send order.
     fn jumps(&self, context: &Context, findings: &mut Findings) {
-        let jumps = Jumps::walk(context.facts, context.watermarks);
+        let jumps = context.jumps();
         let rebalances = match context.facts.dialect {
             Dialect::Own => Rebalances::collect(context.facts),
             Dialect::Jepsen => Rebalances::default(),
         };
         for find in &self.jumps {
-            find(context, &jumps, &rebalances, findings);
+            find(context, jumps, &rebalances, findings);
         }
     }
 

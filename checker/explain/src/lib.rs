@@ -26,14 +26,14 @@ use checker_analysis::definition::Picture;
 use checker_analysis::facts::{Dialect, Facts};
 use checker_analysis::list_append::Demand;
 use checker_analysis::profile::AppliedProfile;
-use checker_analysis::{Details, Finding, Findings, Kind, anomalies};
+use checker_analysis::{Details, Finding, Findings, Kind, REASON, anomalies};
 use checker_base::text::moment;
 use checker_base::{CheckError, Model, Options, suggest};
 use checker_draw::Scene;
 use checker_history::{History, Moment};
 use checker_verdict::hints::hint;
-use checker_verdict::{Evidence, Story};
-use serde::Serialize;
+use checker_verdict::{Evidence, Reason, Story};
+use serde::{Deserialize as _, Serialize};
 use serde_json::Value as Json;
 
 use operations::Operations;
@@ -272,6 +272,12 @@ impl Inputs<'_, '_> {
             None if is_cycle => steps::contradiction(name.kind, &detail),
             None => anomalies::sentence(name.kind.name(), &detail),
         };
+        let reason = picked.finding.details.get(REASON);
+        let reason = reason.and_then(|it| Reason::deserialize(it).ok());
+        steps.extend(reason.map(|reason| Step {
+            says: reason.says,
+            operations: reason.operations,
+        }));
         let hint = hint(self.history, name.kind, &[&picked.finding.details]);
         steps.extend(hint.map(|says| Step {
             says,

@@ -5,17 +5,21 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use checker_analysis::profile::Profile;
+use checker_base::text::capitalised;
 use checker_base::{CheckError, Options};
 use checker_draw::{Scene, Theme, png, svg};
 use checker_explain::{Name, explain_path, trace_path};
 use checker_history::read::{Format, STDIN, copy, jsonl_to_edn};
 use checker_verdict::{Verdict, check_path};
+use serde_json::json;
 
 use super::files::{convert_to, into_file, unwritable};
 use super::{Explain, Shown, Trace, print};
 
 /// Two screens.
 const LINES_MAX: usize = 60;
+/// In place of a finding, this asks for the messages that were not read back.
+const MISSING: &str = "missing";
 
 impl Explain {
     /// Writes the files that were asked for, and returns the text to print.
@@ -25,7 +29,14 @@ impl Explain {
         let witness: Option<(_, Format)> = witness.transpose().map_err(|e: CheckError| e)?;
         let options = with_stored_profile(&self.path, self.by.options());
         let (story, name) = match self.finding.as_str() {
-            "" => first_incident(&self.path, &options, self.all)?,
+            MISSING => return self.missing(&check_path(&self.path, &options)?),
+            "" => {
+                let verdict = check_again(&self.path, &options)?;
+                if verdict.anomalies.is_empty() && !verdict.missing.is_empty() {
+                    return self.missing(&verdict);
+                }
+                first_incident(&verdict, self.all)?
+            }
             name => (String::new(), name.parse()?),
         };
         let result = explain_path(&self.path, &options, &name)?;
@@ -53,6 +64,22 @@ impl Explain {
             story + &abridged(&print::explanation(&result), room)
         };
         Ok(text)
+    }
+
+    /// The messages that were not read back, each group with its reason.
+    fn missing(&self, verdict: &Verdict) -> anyhow::Result<String> {
+        if self.witness.is_some() || self.shown.svg.is_some() || self.shown.png.is_some() {
+            let why = "--witness, --svg and --png need a finding, such as lost-write/1; \
+                       `checker trace` draws a missing message";
+            return Err(CheckError::Usage(why.to_owned()).into());
+        }
+        if self.shown.json {
+            let json = json!({"messages": verdict.messages, "missing": verdict.missing});
+            return Ok(format!("{json}\n"));
+        }
+        let account = verdict.messages.map(|it| capitalised(&it.clause()) + ".\n");
+        let shown = if self.all { usize::MAX } else { LINES_MAX / 2 };
+        Ok(account.unwrap_or_default() + &print::missing(&verdict.missing, shown))
     }
 }
 
@@ -113,13 +140,17 @@ fn draw(shown: &Shown, picture: &Scene) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The incidents as text, and the finding that the first of them rests on.
-fn first_incident(path: &Path, options: &Options, all: bool) -> Result<(String, Name), CheckError> {
+/// Checks a history that is then read once more.
+fn check_again(path: &Path, options: &Options) -> Result<Verdict, CheckError> {
     if path == Path::new(STDIN) {
         let why = "standard input can be read only once: name a finding, such as lost-write/1";
         return Err(CheckError::Usage(why.to_owned()));
     }
-    let verdict = check_path(path, options)?;
+    check_path(path, options)
+}
+
+/// The incidents as text, and the finding that the first of them rests on.
+fn first_incident(verdict: &Verdict, all: bool) -> Result<(String, Name), CheckError> {
     let of_incident = verdict.incidents.iter().flat_map(|it| &it.findings).next();
     let first = of_incident.map(String::as_str);
     let first = first.or(print::by_severity(&verdict.anomalies).first().copied());
@@ -135,7 +166,7 @@ fn first_incident(path: &Path, options: &Options, all: bool) -> Result<(String, 
     } else {
         print::INCIDENTS_SHOWN
     };
-    Ok((print::incidents(&verdict, in_full) + "\n", name))
+    Ok((print::incidents(verdict, in_full) + "\n", name))
 }
 
 #[cfg(test)]

@@ -91,8 +91,8 @@ pub struct Shown {
 pub struct Explain {
     /// A history file, a run's folder, or - for standard input.
     pub path: PathBuf,
-    /// The type and number of a finding, such as `lost-write/3`. Without one, it tells the
-    /// incidents and explains the first.
+    /// The type and number of a finding, such as `lost-write/3`, or `missing` for the reasons why
+    /// messages were not read back. Without one, it tells the incidents and explains the first.
     #[arg(default_value = "", hide_default_value = true)]
     pub finding: String,
     /// Also writes a minimal history that shows the finding, without unrelated messages (`.jsonl`

@@ -8,11 +8,13 @@ use checker_analysis::consume_counts::ConsumeCounts;
 use checker_analysis::profile::{PROTOCOL, Profile};
 use checker_base::text::{plural, visible};
 use checker_explain::{Explanation, Operation, Trace};
-use checker_verdict::{Evidence, Incident, Verdict};
+use checker_verdict::{Evidence, Incident, Missing, Verdict};
 use serde_json::{Value as Json, json};
 
 /// The number of stories printed; `--json` has more.
 const STORIES_SHOWN: usize = 3;
+/// The same for groups of missing messages.
+const MISSING_SHOWN: usize = 3;
 
 /// Escapes text from a history and puts it on one line.
 fn plain(text: &str) -> String {
@@ -98,6 +100,12 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
             }
         }
     }
+    let with_reason = verdict.missing.iter().filter(|it| it.reason.is_some());
+    let with_reason = Vec::from_iter(with_reason.cloned());
+    if !with_reason.is_empty() {
+        text += "\nMessages that were not read back:\n";
+        text += &missing(&with_reason, MISSING_SHOWN);
+    }
     for story in verdict.stories.iter().take(STORIES_SHOWN) {
         write_line(&mut text, &format!("\n{}", plain(&story.sentence)));
         evidence(&mut text, &story.evidence);
@@ -124,6 +132,25 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
     };
     for note in verdict.notes.iter().filter(|note| !in_sentence(note)) {
         write_line(&mut text, &plain(note));
+    }
+    text
+}
+
+/// Formats the first groups of missing messages, each with its reason.
+pub fn missing(groups: &[Missing], shown: usize) -> String {
+    let mut text = String::new();
+    for group in groups.iter().take(shown) {
+        write_line(&mut text, &format!("  {}", plain(&group.sentence())));
+        if let Some(why) = group.why() {
+            write_line(&mut text, &format!("    {}", plain(&why)));
+        }
+    }
+    if groups.len() > shown {
+        let more = plural((groups.len() - shown) as u64, "more group", "more groups");
+        write_line(
+            &mut text,
+            &format!("  `explain missing --all` lists {more}."),
+        );
     }
     text
 }
@@ -217,6 +244,12 @@ pub fn explanation(result: &Explanation) -> String {
 pub fn trace(result: &Trace) -> String {
     let mut text = format!("{}\n\n", plain(&result.story.sentence));
     evidence(&mut text, &result.story.evidence);
+    if let Some(reason) = &result.story.reason {
+        write_line(
+            &mut text,
+            &format!("\nIt is missing. {}", plain(&reason.says)),
+        );
+    }
     if result.findings.is_empty() {
         text += "\nNo finding involves this message.\n"
     } else {

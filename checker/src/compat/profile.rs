@@ -131,7 +131,10 @@ impl Applied for AppliedProfile {
 impl AppliedProfile {
     /// Evaluates the profile's conditions from the history and the options.
     pub fn new(history: &History, options: &Options) -> Result<AppliedProfile, CheckError> {
-        let product = product::AppliedProfile::new(history, &options.into())?;
+        let options = options.into();
+        let product = product::AppliedProfile::new(history, &options)?;
+        // The caller may change the profile.
+        let product = product.with_timeline(history, &options);
         Ok(AppliedProfile {
             profile: Profile::of(product.profile),
             acks: product.acks,

@@ -339,9 +339,11 @@ mod tests {
         );
         let no_list = observed("application-unchecked", r#","message":"its list hangs""#);
         let verdict = judged(GAP, &format!("{POLLED}\n{no_list}"));
-        assert_eq!(
-            verdict.sentence,
-            format!("Unknown: {NOT_CHECKED}, because its list hangs.")
+        let expected = format!("Unknown: {NOT_CHECKED}, because its list hangs.");
+        assert!(
+            verdict.sentence.starts_with(&expected),
+            "{}",
+            verdict.sentence
         );
         let lost = format!("{POLLED}\n2 ok send x=1@0 x=2@1\n3 ok poll x:2@1\n{no_list}");
         assert_eq!(judged(GAP, &lost).verdict, Conclusion::Invalid);

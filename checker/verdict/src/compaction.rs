@@ -61,7 +61,7 @@ impl Removed {
         }
     }
 
-    pub fn clause(self) -> String {
+    fn clause(self) -> String {
         format!(
             "compaction removed {}, including {}",
             plural(self.messages, "message", "messages"),

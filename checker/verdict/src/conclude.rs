@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use checker_analysis::definition::Tag;
+use checker_analysis::excuses::Excuse;
 use checker_analysis::facts::{Dialect, Facts, KeyFacts, Message, NONE};
 use checker_analysis::profile::{self, Allowed, AppliedProfile, PROTOCOL, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
@@ -20,6 +21,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::compaction::Removed;
 use crate::faults::faults;
+use crate::messages::{self, Explained, Messages, Missing};
 use crate::missing_results::{fix_hint, missing_results};
 use crate::phrase::phrase;
 use crate::sentence::{self, Summary};
@@ -71,7 +73,7 @@ pub fn conclude(
     let cut = unfinished(history, &faults, &counts, findings).filter(|_| own);
     let insufficient_data =
         missing_results(history).or_else(|| insufficient_data(&counts, findings));
-    let why_unknown = || why_unknown(facts, applied, findings, evidence).filter(|_| own);
+    let why_unknown = || why_unknown(facts, findings, evidence).filter(|_| own);
     let cut = cut.or_else(|| truncated_history(history, findings).filter(|_| own));
     let excused = cut.as_ref().is_some_and(|cut| cut.excuses);
     let mut forbidden = findings.forbidden().map(|(kind, _)| kind);
@@ -111,10 +113,6 @@ pub fn conclude(
         _ if !own => Vec::new(),
         Conclusion::Invalid => Vec::from_iter(reasons::of_loss(facts, findings, evidence)),
         Conclusion::Stalled => Vec::from_iter(reasons::of_stall(facts, findings, evidence)),
-        Conclusion::Valid => {
-            let deleted = reasons::deleted(facts, evidence).into_iter();
-            deleted.chain(removed.map(Removed::clause)).collect()
-        }
         Conclusion::Vacuous | Conclusion::Unknown if !excused && unchecked.is_none() => {
             let unmet = |one: &Criterion| !one.met && vacuity::is_about_acknowledgements(one);
             let error = match counts.acknowledged == 0 || criteria.iter().any(unmet) {
@@ -136,7 +134,11 @@ pub fn conclude(
     let lost = (!losses.is_empty()).then(|| phrase(Kind::LostWrite, counts.lost));
     let others = others.into_iter().map(|(kind, it)| phrase(kind, it.total));
     let late_end_txn = Vec::from_iter(lost.into_iter().chain(others));
+    let is_excerpt = history.excerpt_for().and_then(Kind::named).is_some();
+    let accounts = Some(&evidence.accounts).filter(|_| !is_excerpt);
+    let messages = accounts.map(Messages::of);
     let summary = Summary {
+        messages: messages.unwrap_or_default(),
         late_end_txn: &late_end_txn,
         verdict,
         findings,
@@ -158,7 +160,7 @@ pub fn conclude(
     let notes = notes.chain(of_lists(history, &counts));
     let notes = notes.chain(excuse(history, applied, findings));
     let notes = notes.chain(hints::hints(history, findings));
-    let notes = notes.chain(renewed(history, findings));
+    let notes = notes.chain(renewed(findings));
     let notes = notes
         .chain(missing_process_note(history).filter(|_| own))
         .collect();
@@ -193,6 +195,9 @@ pub fn conclude(
         excused: harmful(applied, findings),
         totals: totals(findings),
         counts,
+        messages,
+        missing: accounts.map_or_else(Vec::new, |it| Missing::list(history, it)),
+        explained: Explained::list(history, findings),
         worst_realtime_lag: lag(facts, evidence),
         info_txn_causes: causes(history),
         profile: applied.profile.name.to_owned(),
@@ -242,9 +247,15 @@ fn harmful(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, u6
             || Profile::named("safe").is_ok_and(|it| it.clause(kind).allowed == Allowed::Never)
     };
     let harmful = findings.allowed().filter(|&(kind, _)| is_harmful(kind));
-    harmful
-        .map(|(kind, it)| (kind.name().to_owned(), it.total))
-        .collect()
+    let excused = harmful.map(|(kind, found)| {
+        let not_judged = findings.not_judged().filter(|(_, of, _)| *of == kind);
+        let not_judged: u64 = not_judged.map(|(.., case)| case.total).sum();
+        (
+            kind.name().to_owned(),
+            found.total.saturating_sub(not_judged),
+        )
+    });
+    excused.filter(|(_, total)| *total > 0).collect()
 }
 
 /// The findings that are allowed because a late EndTxn request explains them.
@@ -415,19 +426,8 @@ pub(super) fn causes(history: &History) -> Vec<Json> {
 }
 
 /// Returns why the result is unknown although messages were acknowledged and read.
-fn why_unknown(
-    facts: &Facts,
-    applied: &AppliedProfile,
-    findings: &Findings,
-    evidence: &Evidence,
-) -> Option<String> {
-    let mut compacted = findings.allowed();
-    if compacted.any(|(kind, _)| applied.may_be_compacted(kind)) {
-        let why = "messages are missing from a compacted log, and the history does not show which \
-                   of them were replaced by a later message with the same record key";
-        return Some(why.to_owned());
-    }
-    if let Some(why) = reasons::unknown_retention(facts, evidence) {
+fn why_unknown(facts: &Facts, findings: &Findings, evidence: &Evidence) -> Option<String> {
+    if let Some(why) = messages::not_judged(facts.history, findings, &evidence.accounts) {
         return Some(why);
     }
     let name = |key: KeyId| facts.history.keys().name(key);
@@ -467,26 +467,15 @@ fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
 }
 
 /// A note on why an idempotent producer's message may be duplicated.
-fn renewed(history: &History, findings: &Findings) -> Option<String> {
-    let mut allowed = findings.allowed();
-    let twice = allowed.find(|&(kind, _)| kind == Kind::Duplicate)?.1.total;
-    let renewed = history.ops().iter().any(|op| history.renewed(op));
-    let is_idempotent = history
-        .config
-        .get("idempotence")
-        .is_some_and(|it| *it == true);
-    let bumped = "the producer bumped its epoch after an indeterminate send";
-    let deleted = "retention had deleted the first copy before a new leader got the retry";
-    let why = match (renewed, is_idempotent && history.expires_records()) {
-        (true, true) => format!("{bumped}, or {deleted}"),
-        (true, false) => {
-            format!("{bumped}. Brokers cannot deduplicate a retry from a new producer epoch")
-        }
-        (false, true) => deleted.to_owned(),
-        (false, false) => return None,
-    };
-    let messages = plural(twice, "message is", "messages are");
-    Some(format!("{messages} duplicated because {why}."))
+fn renewed(findings: &Findings) -> Option<String> {
+    let duplicates = findings
+        .excused()
+        .filter(|&(excuse, kind, _)| kind == Kind::Duplicate && excuse != Excuse::NotIdempotent);
+    let sentences = Vec::from_iter(duplicates.map(|(excuse, _, case)| {
+        let messages = plural(case.total, "message is", "messages are");
+        format!("{messages} duplicated: {}.", excuse.definition().because)
+    }));
+    (!sentences.is_empty()).then(|| sentences.join(" "))
 }
 
 /// If nothing was acknowledged, an empty dependency graph is expected and is not the broker's

@@ -19,6 +19,7 @@ use checker_history::select::{self, Selection};
 use rustc_hash::FxHashSet;
 use serde_json::{Map, Value as Json};
 
+use crate::messages::MISSING_LISTED;
 use crate::phrase::{grouped, phrase};
 use crate::{Conclusion, Criterion, Verdict, check};
 
@@ -167,6 +168,10 @@ impl Sum {
             verdict.also_not = stronger.into_iter().map(str::to_owned).collect();
         }
         verdict.sentence = sentence(&verdict, options.model, &caveat);
+        let messages = verdict.messages.filter(|it| it.acknowledged > 0);
+        if let Some(messages) = messages.filter(|_| verdict.verdict != Conclusion::Infrastructure) {
+            verdict.sentence += &format!(" {}.", capitalised(&messages.clause()));
+        }
         verdict.notes.push(format!("{}.", capitalised(&caveat)));
         verdict
     }
@@ -256,6 +261,10 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
     for (name, total) in part.totals {
         *sum.totals.entry(name).or_insert(0) += total;
     }
+    sum.messages = sum.messages.zip(part.messages).map(|(a, b)| a.plus(b));
+    sum.missing.extend(part.missing);
+    sum.missing.truncate(MISSING_LISTED);
+    sum.explained.extend(part.explained);
     // Every part counts all events, but only the messages of its own keys.
     let (counts, more) = (&mut sum.counts, &part.counts);
     counts.acknowledged += more.acknowledged;

@@ -16,6 +16,7 @@ pub mod hints;
 mod in_parts;
 mod incident;
 pub mod lists;
+mod messages;
 mod missing_results;
 pub mod online;
 mod phrase;
@@ -39,8 +40,10 @@ use serde_json::{Map, Value as Json};
 pub use blame::Blame;
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
+pub use checker_analysis::excuses::Description as Reason;
 pub use faults::{Fault, fault_count, fault_label, fault_name, timeline};
 pub use incident::{Incident, Step};
+pub use messages::{Explained, Messages, Missing};
 pub use transactions::Transactions;
 
 /// The overall result of a run. If several apply, the first in this order is reported.
@@ -240,6 +243,9 @@ pub struct Story {
     pub faults: Vec<String>,
     /// The evidence, in chronological order.
     pub evidence: Vec<Evidence>,
+    /// Why it may be missing, or what the history lacks to tell.
+    #[serde(skip)]
+    pub reason: Option<Reason>,
 }
 
 /// The worst staleness that a consumer saw (a lower bound).
@@ -286,6 +292,15 @@ pub struct Verdict {
     pub totals: BTreeMap<String, u64>,
     /// Totals of events, operations and messages.
     pub counts: Counts,
+    /// What became of every acknowledged message; `None` for lists, excerpts and older verdicts.
+    #[serde(skip)]
+    pub messages: Option<Messages>,
+    /// The acknowledged messages that were not read back, in groups, the worst fate first.
+    #[serde(skip)]
+    pub missing: Vec<Missing>,
+    /// Everything that a check saw and that has a reason, or could not be judged.
+    #[serde(skip)]
+    pub explained: Vec<Explained>,
     /// The worst staleness, where there was any poll.
     pub worst_realtime_lag: Option<Lag>,
     /// The first few distinct errors of indeterminate data operations.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, KeyFacts, Message, NONE};
-use checker_analysis::{Evidence, Findings, Kind, retention};
+use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::{clip, duration, in_words, moment};
 use checker_history::observation::{RECOVERED, THROTTLED, THROTTLED_CODE};
 use checker_history::{Function, History, Op, Outcome};
@@ -63,41 +63,6 @@ fn below_log_start(
         below.count() as u64
     };
     facts.keys.iter().map(of_key).sum()
-}
-
-/// Reports that retention kept a valid run's full reads from reading everything again.
-pub(super) fn deleted(facts: &Facts, evidence: &Evidence) -> Option<String> {
-    let passed = below_log_start(facts, evidence, |_, _, message| message.acknowledged());
-    (passed > 0 && !facts.history.drains.is_empty()).then(|| {
-        let deleted = plural(passed, "message", "messages");
-        let by = match facts.history.deletions().next() {
-            Some(_) if facts.history.expires_records() => "retention and DeleteRecords",
-            Some(_) => "DeleteRecords",
-            None => "retention",
-        };
-        format!(
-            "{by} deleted {deleted} during the run, which the final reads therefore did not return"
-        )
-    })
-}
-
-/// Reports that messages were deleted while the cluster's retention settings are unknown.
-pub(super) fn unknown_retention(facts: &Facts, evidence: &Evidence) -> Option<String> {
-    if !retention::is_unknown(facts.history) {
-        return None;
-    }
-    let passed = below_log_start(facts, evidence, |key, _, message| {
-        let offset = key.log.offsets.at(key.last(message));
-        let responses = evidence.watermarks.of(key.key);
-        message.acknowledged() && !responses.was_requested(offset, u32::MAX)
-    });
-    (passed > 0).then(|| {
-        format!(
-            "the log start offset moved past {}, and the cluster does not report its retention; \
-             set retention.ms, retention.bytes and cleanup.policy with --topic-config",
-            plural(passed, "acknowledged message", "acknowledged messages")
-        )
-    })
 }
 
 /// The cause of a stall, quoted from the client or observer that saw it.

@@ -2,16 +2,19 @@
 
 use checker_analysis::definition::Tag;
 use checker_analysis::{Findings, Kind};
+use checker_base::text::capitalised;
 
 use crate::faults::Fault;
 use crate::phrase::{grouped, phrase};
-use crate::{Conclusion, Counts, Criterion};
+use crate::reasons::plural;
+use crate::{Conclusion, Counts, Criterion, Messages};
 
 /// The inputs of the sentence.
 pub(super) struct Summary<'a, 'j> {
     pub verdict: Conclusion,
     pub findings: &'a Findings<'j>,
     pub counts: &'a Counts,
+    pub messages: Messages,
     pub criteria: &'a [Criterion],
     pub faults: &'a [Fault],
     pub testbed_failures: &'a [String],
@@ -33,6 +36,9 @@ pub(super) fn sentence(summary: &Summary) -> String {
             text.trim_end_matches('.'),
             summary.because.join("; ")
         );
+    }
+    if summary.verdict != Conclusion::Valid && summary.messages.acknowledged > 0 {
+        text += &format!(" {}.", capitalised(&summary.messages.clause()));
     }
     if summary.verdict == Conclusion::Valid {
         text.extend(
@@ -168,39 +174,15 @@ fn stalled(summary: &Summary) -> String {
 
 fn valid(summary: &Summary) -> String {
     let counts = summary.counts;
-    let read_back = match counts.passes {
-        // Retention deleted some before the full reads.
-        _ if !summary.because.is_empty() => "read",
-        0 => "read",
-        1 => "read back",
-        2 => "read back, twice",
-        _ => "read back repeatedly",
-    };
-    let were = if counts.acknowledged == 1 {
-        "was"
-    } else {
-        "were"
-    };
-    let mut losses = summary.findings.allowed();
-    let mut text = match losses.any(|(kind, _)| kind.is(Tag::Loss) || kind == Kind::Unseen) {
-        // Not all were read; the end of the sentence gives the number.
-        true => format!(
-            "Valid: {} messages were acknowledged",
-            grouped(counts.acknowledged)
-        ),
-        false => format!(
-            "Valid: {} {were} {read_back}{}",
-            match counts.acknowledged {
-                1 => "the one acknowledged message".to_owned(),
-                many => format!("all {} acknowledged messages", grouped(many)),
-            },
-            match counts.deleted {
-                0 => String::new(),
-                1 => ", except 1 that was deleted first".to_owned(),
-                more => format!(", except {} that were deleted first", grouped(more)),
-            }
-        ),
-    };
+    let messages = summary.messages;
+    let mut text = format!("Valid: {}", messages.clause());
+    if messages.read_back == messages.acknowledged {
+        text += match counts.passes {
+            0 | 1 => "",
+            2 => ", twice",
+            _ => " repeatedly",
+        };
+    }
     let faults = summary
         .faults
         .iter()
@@ -239,9 +221,10 @@ fn allowed(summary: &Summary) -> Vec<String> {
         .allowed()
         .any(|(kind, _)| kind.is(Tag::Loss))
     {
-        parts.push(format!(
-            "{} messages were lost",
-            grouped(summary.counts.lost)
+        parts.push(plural(
+            summary.counts.lost,
+            "message was lost",
+            "messages were lost",
         ));
     }
     for (kind, found) in summary.findings.allowed() {

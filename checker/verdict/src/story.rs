@@ -9,7 +9,7 @@ mod fetches;
 mod whereabouts;
 
 use checker_analysis::definition::Tag;
-use checker_analysis::facts::{Facts, Message, NONE};
+use checker_analysis::facts::{Dialect, Facts, Message, NONE};
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::clip;
 use checker_history::{KeyId, Op, OpId, Outcome, RunKind, Value};
@@ -105,7 +105,10 @@ pub fn trace(
         faults: &faults,
         pieces_max: TRACE_PIECES_MAX,
     };
-    builder.story(&subject, fetches.pieces(facts.history, 0))
+    let mut story = builder.story(&subject, fetches.pieces(facts.history, 0));
+    let ruling = evidence.ruling(facts, key, number);
+    story.reason = ruling.and_then(|it| it.describe(facts.history, key));
+    story
 }
 
 /// For each of these distinct messages, the polls that returned it and those that read past it.
@@ -150,8 +153,11 @@ fn subjects(facts: &Facts, findings: &Findings, evidence: &Evidence, limit: usiz
     if findings.total(Kind::Unseen) > 0 {
         for key in &facts.keys {
             for (number, message) in key.messages.iter().enumerate() {
-                let unseen = message.acknowledged() && !message.read();
-                if unseen && !evidence.claims.holds(key.key, number as u32) {
+                let is_unseen = match facts.dialect {
+                    Dialect::Own => evidence.is_unseen(key.key, number as u32),
+                    Dialect::Jepsen => !evidence.claims.holds(key.key, number as u32),
+                };
+                if message.acknowledged() && !message.read() && is_unseen {
                     add(&mut subjects, Kind::Unseen, key.key, number as u32);
                 }
             }
@@ -194,6 +200,7 @@ impl StoryBuilder<'_, '_> {
             sentence: self.sentence(subject, message, whereabouts, &evidence),
             faults: self.faults_of(message).map(Fault::name).collect(),
             evidence,
+            reason: None,
         }
     }
 

@@ -109,7 +109,7 @@ fn a_producer_with_a_new_epoch_may_have_sent_it_again() {
         renewed
             .notes
             .iter()
-            .any(|note| note.contains("new producer epoch"))
+            .any(|note| note.contains("bumped its epoch"))
     );
 }
 
@@ -137,7 +137,7 @@ fn an_offset_reset_does_not_hide_the_corrupt_batch_that_caused_it() {
     );
     let verdict = check(&history, &Options::default()).expect("a verdict");
     assert!(
-        verdict.sentence.ends_with("_BAD_MSG."),
+        verdict.sentence.contains("; _BAD_MSG."),
         "{}",
         verdict.sentence
     );

@@ -67,7 +67,11 @@ pub(super) fn unfinished(
             format!("{made} of {passes} final reads were completed: {short}")
         }
     };
-    let excuses = history.truncated;
+    // Messages that the harness never tried to read say nothing about the broker.
+    let entered = |name: &str| history.phases.iter().any(|phase| phase.name == name);
+    let gave_up_early = entered("main") && !entered("healed") && !entered("drain");
+    let only_unseen = findings.forbidden().all(|(kind, _)| kind == Kind::Unseen);
+    let excuses = history.truncated || gave_up_early && only_unseen;
     Some(Unfinished { reason, excuses })
 }
 
@@ -152,6 +156,6 @@ mod tests {
         let short = history(drain(1, 1, error));
         assert_eq!(short.verdict, Conclusion::Stalled);
         let why = "partition 0 was read up to offset 1 of 2: a bad message.";
-        assert!(short.sentence.ends_with(why), "{}", short.sentence);
+        assert!(short.sentence.contains(why), "{}", short.sentence);
     }
 }

@@ -25,10 +25,10 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::read_is_proof;
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
-use crate::evidence::watermarks::KeyResponses;
+use crate::excuses::Excuses;
 use crate::facts::Facts;
 use crate::facts::compaction::END;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_of};
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -71,7 +71,7 @@ const IN_LOGS: InLogs = InLogs {
 
 /// Finds committed offsets that are ahead of delivery.
 fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
-    let (facts, watermarks) = (context.facts, context.watermarks);
+    let facts = context.facts;
     if facts.history.group_offsets.is_empty() && offsets.iter().next().is_none() {
         return;
     }
@@ -86,7 +86,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         let mut progress = Progress {
             facts,
             key,
-            responses: watermarks.of(key),
+            excuses: context.excuses,
             has_gaps: facts.in_transactions(key) || facts.compaction().is_judged(),
             polls: polls.iter().peekable(),
             delivered: BTreeMap::new(),
@@ -124,7 +124,8 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             }
             let skipped = ahead.flatten().or(above.map(|(_, first)| first));
             let delivered = progress.delivered_below(skipped.unwrap_or(entry.offset));
-            findings.add(Kind::CommittedOffsetOverrun, key, || {
+            let about = About::from(key).missed(facts.history.op(entry.op).completed.seq);
+            findings.add(Kind::CommittedOffsetOverrun, about, || {
                 let details = Details::new(facts.history)
                     .key(key)
                     .json("group", group)
@@ -146,7 +147,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
 struct Progress<'a, 'h> {
     facts: &'a Facts<'h>,
     key: KeyId,
-    responses: &'a KeyResponses,
+    excuses: &'a Excuses<'h>,
     /// Markers or compaction leave offsets that no poll returns.
     has_gaps: bool,
     /// Polls not yet processed.
@@ -164,6 +165,12 @@ struct Progress<'a, 'h> {
 }
 
 impl Progress<'_, '_> {
+    /// The offset below which records may have been deleted when an entry's operation completed.
+    fn deleted_below(&self, entry: &Entry) -> i64 {
+        let completed = self.facts.history.op(entry.op).completed;
+        self.excuses.removal(self.key, completed).bound()
+    }
+
     /// Returns `None` if the offset is not ahead; otherwise the first skipped message, if known.
     fn check(&mut self, entry: &Entry) -> Option<Option<i64>> {
         let before = |poll: &&Delivery| poll.invoked < entry.completed;
@@ -176,7 +183,7 @@ impl Progress<'_, '_> {
             let reached = self.of_process.entry(poll.process).or_default();
             *reached = poll.next.max(*reached);
         }
-        let deleted = self.responses.deleted_below(entry.completed).unwrap_or(0);
+        let deleted = self.deleted_below(entry);
         if self.latest.is_some_and(|latest| latest < deleted) {
             // The committed offset was deleted from the log, so the group's position resets.
             (self.committed, self.latest) = (None, None);
@@ -344,10 +351,7 @@ fn above_all_commits(
         return None;
     }
     let committed = attempts.highest_before(entry.completed).max(most);
-    let deleted = progress
-        .responses
-        .deleted_below(entry.completed)
-        .unwrap_or(0);
+    let deleted = progress.deleted_below(entry);
     if deleted > committed {
         return None; // The offset was deleted, so `auto.offset.reset` applies.
     }
@@ -380,8 +384,7 @@ fn failed_commit<'h>(
         return None;
     }
     // The committed offset was deleted, and the consumer reset to the log start offset.
-    let deleted = progress.responses.deleted_below(observed.completed);
-    if observed.source == Source::Resumed && deleted.is_some_and(|start| start >= observed.offset) {
+    if observed.source == Source::Resumed && progress.deleted_below(&observed) >= observed.offset {
         return None;
     }
     let same =

@@ -1,9 +1,10 @@
 //! `committed-offset-regression`: a group's committed offset went back, though no client reset it.
 //!
 //! A `fetch-offsets` response, or the offset at which a subscribed consumer resumed, is lower than
-//! an offset known to be committed before the request. No attempt to commit the lower offset can
-//! have come in between: none was in flight or indeterminate after the operation that proves the
-//! higher offset was invoked. (A client that seeks back and commits is such an attempt.)
+//! an offset known to be committed before the request. No attempt to commit the lower offset was
+//! in flight after the operation that proves the higher offset was invoked. (A client that seeks
+//! back and commits is such an attempt.) An earlier one may be
+//! [late](crate::excuses::late_commits).
 //! Auto-commit must be ruled out too: either the run disables it (`auto-commit`), or no poll in
 //! between ended at that offset or was indeterminate.
 
@@ -12,8 +13,9 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
-use crate::evidence::presence::blaming;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::excuses::late_commits::LateCommits;
+use crate::excuses::late_end_txn::blaming;
+use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_of};
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -69,6 +71,7 @@ const REACH: usize = 64;
 fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     let facts = context.facts;
     for (group, key, entries) in offsets.iter() {
+        let mut late = LateCommits::new(key, entries);
         for (at, observed) in entries.iter().enumerate() {
             if matches!(observed.source, Source::Attempt | Source::Failed) {
                 continue;
@@ -77,12 +80,15 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             let higher = proofs.take(REACH).find(|proof| {
                 proof.offset > observed.offset
                     && proof.completed < observed.invoked
-                    && !explained(entries, proof, observed)
+                    && !late.is_concurrent(proof, observed)
                     && !offsets.unknown_between(proof.invoked, observed.completed)
                     && !auto_committed(offsets, (group, key), (proof, observed))
             });
             let Some(higher) = higher else { continue };
-            let about = blaming(facts, About::from(key), &[higher.op]);
+            let about = match late.explain(higher, observed) {
+                Some(ruling) => late.about(higher, observed).dismissed(Some(ruling)),
+                None => blaming(facts, late.about(higher, observed), &[higher.op]),
+            };
             findings.add(Kind::CommittedOffsetRegression, about, || {
                 Details::new(facts.history)
                     .key(key)
@@ -94,19 +100,6 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             });
         }
     }
-}
-
-fn explained(entries: &[Entry], proof: &Entry, observed: &Entry) -> bool {
-    entries.iter().any(|attempt| {
-        // A consumer resumes at the first record at or after the committed offset.
-        let that = match observed.source {
-            Source::Fetched => attempt.offset == observed.offset,
-            Source::Attempt | Source::Failed | Source::Resumed | Source::Continued => {
-                attempt.offset <= observed.offset
-            }
-        };
-        attempt.op != proof.op && that && attempt.may_commit(proof.invoked, observed.completed)
-    })
 }
 
 /// Whether a consumer may have auto-committed the lower offset, after it received older records

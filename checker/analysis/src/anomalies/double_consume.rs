@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::group_offsets::GroupOffsets;
-use crate::evidence::presence::blaming;
+use crate::excuses::late_end_txn::blaming;
 use crate::facts::NONE;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -120,7 +120,8 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         } else {
             &by
         };
-        let about = blaming(facts, About::from(key), ended);
+        let about = About::from(key).between(history.op(by[0]).invoked.seq, last.completed.seq);
+        let about = blaming(facts, about, ended);
         findings.add(Kind::DoubleConsume, about, || {
             Details::new(history)
                 .key(key)

@@ -5,12 +5,11 @@
 //! if the workload sent it twice (`non-unique-write`), or if its producer's epoch was bumped
 //! (`epoch-bumped`): a broker cannot deduplicate a retry under a new epoch.
 
-use checker_history::{KeyId, Op};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::facts::Dialect;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::seen_at;
 use crate::lookup::{Claim, Lookup, claim};
@@ -97,16 +96,8 @@ fn find(context: &Context, findings: &mut Findings) {
                 .map(|&(_, offset)| offset)
                 .collect();
             let message = &key.messages[number as usize];
-            let writer = message.writer().map(|writer| facts.history.op(writer));
-            let about = About {
-                renewed: writer.is_some_and(|writer| {
-                    facts.history.renewed(writer)
-                        || offsets.iter().nth_back(1).is_some_and(|&earlier| {
-                            may_be_forgotten(context, key.key, writer, earlier)
-                        })
-                }),
-                ..About::from(key.key)
-            };
+            let earlier = offsets[offsets.len().saturating_sub(2)];
+            let about = context.excuses.of_duplicate(key.key, message, earlier);
             findings.add(Kind::Duplicate, about, || {
                 Details::new(facts.history)
                     .key(key.key)
@@ -117,31 +108,6 @@ fn find(context: &Context, findings: &mut Findings) {
             });
         }
     }
-}
-
-/// Whether the copy at `offset` was deleted during the send, and another broker then took over. A
-/// replica that begins at the log start offset has no producer state
-/// (`UnifiedLog.truncateFullyAndStartAt`). After DeleteRecords, only a new replica counts.
-fn may_be_forgotten(context: &Context, key: KeyId, send: &Op, offset: i64) -> bool {
-    let (history, end) = (context.facts.history, send.completed.seq);
-    let is_new_after_a_request = || {
-        context.watermarks.of(key).was_requested(offset, end)
-            && history.first_move(Some(key)).is_some_and(|at| at < end)
-    };
-    if !history.expires_records() && !is_new_after_a_request() {
-        return false;
-    }
-    // The responses during the send, and one on either side.
-    let all = &context.watermarks.of(key).answers;
-    let from = all.partition_point(|it| it.completed < send.invoked.seq);
-    let to = all.partition_point(|it| it.completed < send.completed.seq);
-    all[from.saturating_sub(1)..all.len().min(to + 1)]
-        .windows(2)
-        .any(|pair| {
-            let leaders = pair[0].sample.leader.zip(pair[1].sample.leader);
-            leaders.is_some_and(|(old, new)| old != new)
-                && pair.iter().any(|it| it.sample.log_start > Some(offset))
-        })
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {

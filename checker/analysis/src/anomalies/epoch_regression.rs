@@ -1,13 +1,13 @@
 //! `epoch-regression`: one broker's leader epoch for a partition went back.
 //!
-//! Checked per broker, within one incarnation. Responses are not compared across a fault that may
-//! restart that broker (any broker, unless the fault names its brokers). Responses during a
-//! `restart` phase are ignored too, because the phase begins before the first broker stops.
+//! Checked per broker, against its last response with a higher epoch. Consecutive responses with
+//! the same epoch are one finding.
 
+use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
-use crate::evidence::restarts::Restarts;
+use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
@@ -46,46 +46,43 @@ const IN_LOGS: InLogs = InLogs {
 /// Finds epochs that went back.
 fn find(context: &Context, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
-    let restarts = Restarts::of(facts.history);
     for (key, responses) in watermarks.iter() {
-        let (mut seen, mut highest) = (0, None);
+        // By broker, its last response of each epoch that it has not exceeded since.
+        let mut highest: FxHashMap<i64, Vec<&ListOffsetsResponse>> = FxHashMap::default();
+        let (mut seen, mut reported) = (0, FxHashMap::default());
         responses.after_settled(|response, settled| {
-            let arrived = settled[seen..].iter();
-            highest = arrived
-                .map(|earlier| earlier.sample.epoch)
-                .max()
-                .max(highest);
+            for &earlier in &settled[seen..] {
+                if let Some((broker, epoch)) = earlier.sample.asked.zip(earlier.sample.epoch) {
+                    let own = highest.entry(broker).or_default();
+                    own.truncate(own.partition_point(|it| it.sample.epoch > Some(epoch)));
+                    own.push(earlier);
+                }
+            }
             seen = settled.len();
-            if highest.is_none_or(|highest| response.sample.epoch >= highest) {
-                return; // No earlier response had a higher epoch.
+            let Some((broker, epoch)) = response.sample.asked.zip(response.sample.epoch) else {
+                return;
+            };
+            let mut own = highest.get(&broker).into_iter().flatten();
+            let Some(earlier) = own.rfind(|it| it.sample.epoch > Some(epoch)) else {
+                return;
+            };
+            let about = context.excuses.of_older_epoch(earlier, response);
+            let step = (earlier.completed, epoch);
+            if about.dismissal.is_none() && reported.insert(broker, step) == Some(step) {
+                return;
             }
-            let own = settled.iter().rev().take(REACH).filter(|earlier| {
-                earlier.sample.asked.is_some() && earlier.sample.asked == response.sample.asked
+            findings.add(Kind::EpochRegression, about, || {
+                Details::new(facts.history)
+                    .key(key)
+                    .json("asked", response.sample.asked)
+                    .json("from", earlier.sample.epoch)
+                    .json("to", response.sample.epoch)
+                    .ops("ops", &[earlier.sample.op, response.sample.op])
+                    .finish()
             });
-            let earlier = own.take(OWN_REACH).find(|earlier| {
-                earlier.sample.epoch > response.sample.epoch
-                    && response.sample.epoch.is_some()
-                    && !restarts.any_of(response.sample.asked, earlier.invoked, response.completed)
-            });
-            if let Some(earlier) = earlier {
-                findings.add(Kind::EpochRegression, key, || {
-                    Details::new(facts.history)
-                        .key(key)
-                        .json("asked", response.sample.asked)
-                        .json("from", earlier.sample.epoch)
-                        .json("to", response.sample.epoch)
-                        .ops("ops", &[earlier.sample.op, response.sample.op])
-                        .finish()
-                });
-            }
         });
     }
 }
-
-/// How many earlier responses are scanned, and how many from the same broker are compared: a
-/// regression shows between neighbours.
-const REACH: usize = 4096;
-const OWN_REACH: usize = 64;
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     regression_holds(raw, finding, [|sample| sample.epoch; 2])

@@ -51,7 +51,7 @@ fn find(context: &Context, findings: &mut Findings) {
         returned.sort_unstable();
         let mut due = context.retained(fetch, fetch.value.at..fetch.value.offset.unwrap_or(0));
         if let Some((offset, _)) = due.find(|it| returned.binary_search(&it.0).is_err()) {
-            findings.add(Kind::FetchSkip, fetch.key, || {
+            findings.add(Kind::FetchSkip, context.about_read(fetch, offset), || {
                 context.read_details(fetch, offset).finish()
             });
         }

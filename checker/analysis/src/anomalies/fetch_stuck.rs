@@ -90,7 +90,7 @@ fn find(context: &Context, findings: &mut Findings) {
             .invoked
             .time
             .saturating_sub(first.completed.time);
-        if waited < LASTS_NS || last.value.at < context.log_start_at(last) {
+        if waited < LASTS_NS || last.value.at < context.removal_for(last).bound() {
             continue;
         }
         let mut due = context.retained(last, last.value.at..i64::MAX);
@@ -99,7 +99,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 .is_some_and(|it| history.op(it).precedes(first))
         });
         if let Some((offset, _)) = due {
-            findings.add(Kind::FetchStuck, last.key, || {
+            findings.add(Kind::FetchStuck, context.about_read(last, offset), || {
                 let details = context
                     .read_details(last, offset)
                     .ops("ops", &[attempts[0].op]);

@@ -13,7 +13,7 @@ use serde_json::{Map, Value as Json};
 use crate::definition::{
     Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search, Tag,
 };
-use crate::evidence::presence::blaming;
+use crate::excuses::late_end_txn::blaming;
 use crate::facts::{Dialect, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;

@@ -7,13 +7,13 @@
 //! write to as well, timeouts are unknown. There is one finding per key.
 
 use checker_base::text::duration;
-use checker_history::{FaultStage, History};
+use checker_history::{FaultStage, History, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::timeouts;
 use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -73,7 +73,18 @@ fn find(context: &Context, findings: &mut Findings) {
         let Some((first, last)) = stuck(history, responses, healed, limit) else {
             continue;
         };
-        findings.add(Kind::HangingTransaction, key, || {
+        // A transaction that began by a clock that was ahead times out that much later.
+        let writes = |op: &&Op| {
+            op.transactional && history.runs_of(op, RunKind::Send).any(|run| run.key == key)
+        };
+        let transactions = history.ops().iter().filter(writes);
+        let mut open = transactions.filter(|op| op.invoked.seq < first.completed);
+        let excuse = open.find_map(|op| {
+            let ended = op.completed.seq.min(first.completed);
+            context.excuses.wrong_clock(op.invoked.seq, ended)
+        });
+        let about = About::from(key).missed(last.completed).dismissed(excuse);
+        findings.add(Kind::HangingTransaction, about, || {
             Details::new(history)
                 .key(key)
                 .json("lso", last.sample.last_stable)

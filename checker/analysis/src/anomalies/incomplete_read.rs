@@ -6,6 +6,7 @@
 
 use serde_json::Value as Json;
 
+use super::vanished::removal_for;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads};
 use crate::evidence::losses::ProvenLosses;
@@ -65,12 +66,13 @@ fn find(
         let responses = context.watermarks.of(key.key);
         let first_unreached = |full_read: &FullRead| {
             // Only a reported log start offset excuses a consumer that received nothing.
-            let deleted = responses
-                .deleted_below(full_read.completed)
-                .min(responses.log_start);
-            let deleted = deleted.filter(|_| responses.deletes);
-            let deleted = deleted.max(responses.requested_below(full_read.completed));
-            let from = full_read.drain.to.max(deleted.unwrap_or(0));
+            let shown = responses
+                .log_start
+                .max(responses.requested_below(full_read.completed));
+            let deleted = removal_for(context, full_read)
+                .bound()
+                .min(shown.unwrap_or(0));
+            let from = full_read.drain.to.max(deleted);
             let unreached = (0..).zip(&key.messages).filter_map(|(number, message)| {
                 let offset = proven_at(facts, key, (number, message))?;
                 let open = offset >= from
@@ -88,7 +90,9 @@ fn find(
         let Some((drain, offset, message)) = incomplete.find_map(first_unreached) else {
             continue;
         };
-        findings.add(Kind::IncompleteRead, key.key, || {
+        let about = context.excuses.of_message(key.key, message);
+        let about = about.missed(history.op(drain.op).completed.seq);
+        findings.add(Kind::IncompleteRead, about, || {
             Details::new(history)
                 .key(key.key)
                 .value(message.value)

@@ -95,7 +95,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 .unwrap_or(0);
             let stored = stored.map(|writer| writer.completed.seq).min();
             let about = About::message(key.key, delivered > 1).stored(stored.unwrap_or(u32::MAX));
-            let about = About { sent, ..about }.missed(replaced);
+            let about = about.between(sent, replaced).at(key.log.offsets.at(index));
             findings.add(Kind::InconsistentOffsets, about, || {
                 Details::new(facts.history)
                     .key(key.key)

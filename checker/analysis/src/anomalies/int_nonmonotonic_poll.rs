@@ -49,7 +49,8 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_polls.iter().filter(|jump| jump.delta() < 1) {
-        findings.add(Kind::IntNonmonotonicPoll, jump.key, || jump.within(facts));
+        let about = context.excuses.of_jump(jump);
+        findings.add(Kind::IntNonmonotonicPoll, about, || jump.within(facts));
     }
 }
 

@@ -63,7 +63,8 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_sends.iter().filter(|jump| jump.delta() < 1) {
-        findings.add(Kind::IntNonmonotonicSend, jump.key, || jump.within(facts));
+        let about = context.excuses.of_jump(jump);
+        findings.add(Kind::IntNonmonotonicSend, about, || jump.within(facts));
     }
 }
 

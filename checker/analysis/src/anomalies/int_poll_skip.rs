@@ -3,7 +3,7 @@
 //! Within one operation of any type, across all its polls, two consecutive messages of a key are
 //! more than one index apart. Keys that were rebalanced during the operation are not checked.
 
-use super::poll_skip::{describe, recheck};
+use super::poll_skip::{about_skip, describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
@@ -49,7 +49,9 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_polls.iter().filter(|jump| jump.delta() > 1) {
-        findings.add(Kind::IntPollSkip, jump.key, || jump.within(facts));
+        if let Some(about) = about_skip(context, jump, context.excuses.of_jump(jump)) {
+            findings.add(Kind::IntPollSkip, about, || jump.within(facts));
+        }
     }
 }
 

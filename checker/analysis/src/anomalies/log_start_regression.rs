@@ -2,9 +2,8 @@
 //!
 //! Kafka responds once the live replicas have the new log start offset, and checkpoints it only
 //! from time to time and at a graceful shutdown (KIP-107). So a broker may forget it in a crash,
-//! and one that was down may be elected without it. There is no excuse for a broker that has the
-//! only replica, or was the last to report a higher one, and has not crashed since the request.
-//! Consecutive responses with the same log start offset are one finding.
+//! and one that was down may be elected without it. Consecutive responses with the same log start
+//! offset are one finding.
 
 use checker_history::deletion::Deletion;
 use checker_history::{KeyId, Outcome};
@@ -12,9 +11,8 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::restarts::Restarts;
 use crate::evidence::watermarks::ListOffsetsResponse;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -63,7 +61,6 @@ fn find(context: &Context, findings: &mut Findings) {
             of_key.push(deletion);
         }
     }
-    let crashes = Restarts::of(history).unclean();
     for (key, responses) in context.watermarks.iter() {
         let Some(deletions) = deletions.get(&key) else {
             continue;
@@ -85,17 +82,13 @@ fn find(context: &Context, findings: &mut Findings) {
                     && it.completed < response.invoked
                     && it.sample.log_start == Some(deletion.before)
             });
-            let is_alone = history.replication_factor() == Some(1)
-                && history
-                    .first_move(Some(key))
-                    .is_none_or(|at| at > response.completed);
-            let is_inexcusable = (had_it || is_alone)
-                && !crashes.any_of(broker, deletion.op.invoked.seq, response.completed);
-            if reported.is_some_and(|(at, worst)| at == start && worst >= is_inexcusable) {
+            let span = (deletion.op.invoked.seq, response.completed);
+            let leader = (broker, response.term);
+            let about = (context.excuses).of_lower_log_start(key, leader, span, had_it);
+            if reported.is_some_and(|(at, worst)| at == start && worst >= about.inexcusable) {
                 continue;
             }
-            reported = Some((start, is_inexcusable));
-            let about = About::from(key).inexcusable(is_inexcusable);
+            reported = Some((start, about.inexcusable));
             findings.add(Kind::LogStartRegression, about, || {
                 Details::new(history)
                     .key(key)

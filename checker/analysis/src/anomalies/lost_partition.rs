@@ -12,7 +12,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullReads, read_is_proof};
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::observed;
-use crate::evidence::presence::{about, known_since};
+use crate::evidence::presence::known_since;
 use crate::facts::NONE;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -79,8 +79,8 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                 {
                     continue;
                 }
-                losses.add(key, number);
-                findings.add(Kind::LostPartition, about(facts, key, message), || {
+                let about = context.excuses.of_message(key, message).missed(gone_at);
+                let ruling = findings.add(Kind::LostPartition, about, || {
                     let first = log.first(message);
                     Details::new(history)
                         .key(key)
@@ -90,6 +90,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                         .op("op", Some(recovery.id))
                         .finish()
                 });
+                losses.missed(&about, number, ruling);
             }
         }
     }

@@ -21,7 +21,6 @@ use super::lost_write;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::losses::ProvenLosses;
-use crate::evidence::presence::about;
 use crate::evidence::watermarks::{ListOffsetsResponse, Watermarks};
 use crate::facts::NONE;
 use crate::findings::{Details, Finding, Findings};
@@ -74,7 +73,6 @@ fn find(
     findings: &mut Findings,
 ) {
     let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
-    let expires = facts.history.expires_records();
     for key in &facts.keys {
         let final_end = final_end(key.key, full_reads, watermarks);
         let Some(((response, end), full_read)) = final_end.zip(last_full_read(key.key, full_reads))
@@ -99,18 +97,20 @@ fn find(
             let detail = facts.history.detail(facts.history.op(full_read.drain.op));
             let gave_up = detail.is_some_and(|it| it.error.is_some()) && full_read.drain.to < end;
             let was_fetched = full_read.asked_on && !gave_up || !ends.lag(key.key);
-            // Retention may overtake a high watermark that lags. `wrong-log-start` judges that.
-            let lags = ends.lag(key.key) || full_read.drain.to > offset;
-            let has_expired = expires && watermarks.of(key.key).log_start > Some(offset) && lags;
-            if has_expired
-                || !was_fetched
-                || ends.delivered_since(full_read.invoked, key.key, number)
-            {
+            if !was_fetched || ends.delivered_since(full_read.invoked, key.key, number) {
                 continue;
             }
-            losses.add(key.key, number);
-            let about = about(facts, key.key, message);
-            findings.add(Kind::LostTail, about, || {
+            // Only a deletion that this response shows explains why the log no longer has it.
+            let start = response.sample.log_start.unwrap_or(0);
+            let removal = (context.excuses).removal_shown_by(key.key, response.sample.op, start);
+            let deleted = (offset < start).then(|| removal.of_deleted(message, offset));
+            let about = context.excuses.of_message(key.key, message);
+            let about = match deleted.flatten() {
+                Some(ruling) => about.at(offset).dismissed(Some(ruling)),
+                None => context.excuses.of_lost(about),
+            };
+            let about = about.missed(response.completed);
+            let ruling = findings.add(Kind::LostTail, about, || {
                 Details::new(facts.history)
                     .key(key.key)
                     .value(message.value)
@@ -122,6 +122,7 @@ fn find(
                     .op("op", Some(response.sample.op))
                     .finish()
             });
+            losses.missed(&about, number, ruling);
         }
     }
 }
@@ -309,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn retention_may_overtake_a_high_watermark_that_lags() {
+    fn a_message_that_retention_has_deleted_is_no_lost_tail() {
         let is_lost = |start: i64| {
             let config = json!({"process": "sampler", "type": "ok", "f": "config",
                 "value": {"topic-config": {"retention.ms": "1"}}});

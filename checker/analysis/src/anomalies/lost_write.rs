@@ -7,19 +7,23 @@
 //!
 //! Using first and last indices gives a message seen at two offsets the benefit of the doubt. In
 //! the checker's own dialect, a message that any poll returned is not a lost write (a later loss is
-//! `vanished`), nor is one that may have been deleted before the consumer reached it
-//! ([`crate::evidence::watermarks::KeyResponses::deleted_below`]) or compacted
-//! ([`crate::facts::compaction`]). Messages beyond the bound are `lost-tail` or `unseen`.
+//! `vanished`), nor is one below a log start offset that had been reported, where no consumer
+//! looks. It must have been [removed](crate::excuses::removal) by the time when a consumer first
+//! skipped it. Messages beyond the bound are `lost-tail` or `unseen`.
 
+use std::cell::LazyCell;
 use std::cmp::Ordering;
 
-use checker_history::{OpId, Outcome, RunKind};
+use checker_history::{KeyId, Moment, OpId, Outcome, RunKind};
+use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
+use crate::evidence::jumps::Jump;
 use crate::evidence::losses::ProvenLosses;
-use crate::evidence::presence::about;
+use crate::evidence::rebalances::Rebalances;
+use crate::excuses::Ruling;
 use crate::facts::compaction::END;
 use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE, clojure};
 use crate::findings::{Details, Finding, Findings};
@@ -89,7 +93,8 @@ pub(super) const EXCEPTIONS: &[(ProfileId, Rule)] = &[
 
 /// Finds lost writes.
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
-    let (facts, watermarks) = (context.facts, context.watermarks);
+    let (facts, excuses) = (context.facts, context.excuses);
+    let mut skips = None;
     for key in &facts.keys {
         let read_ok = key.messages.iter().filter(|message| message.read_ok());
         let Some(bound) = read_ok
@@ -101,19 +106,27 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         };
         let max_read = reader_at(facts, key, bound);
         let passed = max_read.map_or(END, |reader| facts.history.op(reader).completed);
-        let start = watermarks.of(key.key).deleted_below(passed.seq);
+        let removal = LazyCell::new(|| excuses.removal(key.key, passed));
         let compaction = facts.compaction();
-        let mut lost: Vec<(u32, &Message)> = (0..)
+        let mut unread: Vec<(u32, &Message)> = (0..)
             .zip(&key.messages)
             .filter(|(_, message)| key.last(message) != NONE && key.last(message) <= bound)
-            .filter(|(_, message)| is_lost(facts, key, message, start))
-            .filter(|(number, _)| !compaction.may_have_removed(key.key, *number, passed))
+            .filter(|(_, message)| is_unread(facts, message))
             .collect();
-        lost.sort_by_key(|(_, message)| key.last(message));
-        for (number, message) in lost {
-            losses.add(key.key, number);
-            let about = about(facts, key.key, message).missed(passed.seq);
-            findings.add(Kind::LostWrite, about, || {
+        unread.sort_by_key(|(_, message)| key.last(message));
+        for (number, message) in unread {
+            let offset = key.log.offsets.at(key.last(message));
+            let mut about = excuses.of_missing(key.key, number, Some(offset), &removal);
+            if about.dismissal.is_some() || removal.is_below_reported_start(offset) {
+                let skips = skips.get_or_insert_with(|| first_skips(context, findings));
+                if let Some(&skipped) = skips.get(&(key.key, number)) {
+                    let then = excuses.removal(key.key, skipped);
+                    about = excuses.of_missing(key.key, number, Some(offset), &then);
+                } else if about.dismissal.is_none() {
+                    continue;
+                }
+            }
+            let ruling = findings.add(Kind::LostWrite, about, || {
                 let details = Details::new(facts.history);
                 (compaction.explain(facts, (key.key, number), details))
                     .key(key.key)
@@ -124,23 +137,79 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                     .op("max-read", max_read)
                     .finish()
             });
+            losses.missed(&about, number, ruling);
         }
     }
 }
 
-fn is_lost(facts: &Facts, key: &KeyFacts, message: &Message, start: Option<i64>) -> bool {
+/// Whether a message is known to have been written, and was never read.
+fn is_unread(facts: &Facts, message: &Message) -> bool {
     let Some(writer) = message.writer() else {
         return false;
     };
     match facts.dialect {
         Dialect::Jepsen => !message.read_ok() && facts.must_have_committed(writer),
         Dialect::Own => {
-            let offset = key.log.offsets.at(key.last(message));
-            let written = message.acknowledged()
-                || (facts.history.op(writer).transactional && facts.must_have_committed(writer));
-            !message.read() && written && start.is_none_or(|start| offset >= start)
+            let is_committed =
+                || facts.history.op(writer).transactional && facts.must_have_committed(writer);
+            !message.read() && (message.acknowledged() || is_committed())
         }
     }
+}
+
+/// For each unread message, when a consumer first skipped it although neither a deletion nor a
+/// rebalance had moved that consumer, or polled another message at its offset. Retention that came
+/// later does not excuse its loss.
+fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32), Moment> {
+    let (facts, excuses, jumps) = (context.facts, context.excuses, context.jumps());
+    let rebalances = Rebalances::collect(facts);
+    let was_moved = |jump: &Jump| {
+        let about = excuses.of_jump_between_polls(&rebalances, jump);
+        let ruling = findings.rule(Kind::PollSkip, &about);
+        about
+            .candidate
+            .is_some_and(|it| ruling == Ruling::Excused(it))
+            || ruling == Ruling::Allowed
+    };
+    let across = jumps
+        .across_polls
+        .iter()
+        .filter(|it| it.delta() > 1 && !was_moved(it));
+    let within = jumps.within_polls.iter().filter(|it| it.delta() > 1);
+    let mut skips: FxHashMap<(KeyId, u32), Moment> = replacements(facts).collect();
+    for jump in within.chain(across) {
+        let about = excuses.of_skip(jump, jump.key.into());
+        if about.is_none_or(|it| it.dismissal.is_some()) {
+            continue;
+        }
+        let (key, polled) = (facts.key(jump.key), facts.history.op(jump.to_op).completed);
+        let skipped = &key.log.order[jump.from.1 as usize + 1..jump.to.1 as usize];
+        for &number in skipped
+            .iter()
+            .filter(|&&it| !key.messages[it as usize].read())
+        {
+            let first = skips.entry((jump.key, number)).or_insert(polled);
+            *first = std::cmp::min_by_key(*first, polled, |it| it.seq);
+        }
+    }
+    skips
+}
+
+/// The unread messages at whose offset another one was polled after their acknowledgement, each
+/// with the end of that poll.
+fn replacements<'f>(facts: &'f Facts) -> impl Iterator<Item = ((KeyId, u32), Moment)> + 'f {
+    facts.keys.iter().flat_map(move |key| {
+        let conflicts = key.log.conflicts.iter();
+        let rivals = conflicts
+            .flat_map(|&(index, number)| [(index, number), (index, key.log.order[index as usize])]);
+        rivals.filter_map(move |(index, number)| {
+            let message = &key.messages[number as usize];
+            let stored = facts.history.op(message.writer()?).completed;
+            let poll = facts.history.op(reader_at(facts, key, index)?);
+            let is_replaced = !message.read() && stored.seq < poll.invoked.seq;
+            is_replaced.then_some(((key.key, number), poll.completed))
+        })
+    })
 }
 
 /// The first operation that read the message whose last index is `index`.

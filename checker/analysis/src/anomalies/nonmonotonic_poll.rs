@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
-use crate::findings::{About, Finding, Findings};
+use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
 use crate::lookup::{Claim, Lookup};
@@ -67,10 +67,9 @@ fn find<'h>(
     rebalances: &Rebalances<'h>,
     findings: &mut Findings,
 ) {
-    let (facts, watermarks) = (context.facts, context.watermarks);
+    let facts = context.facts;
     for jump in jumps.across_polls.iter().filter(|jump| jump.delta() < 1) {
-        let about =
-            About::from(jump.key).inexcusable(rebalances.is_inexcusable(facts, watermarks, jump));
+        let about = context.excuses.of_jump_between_polls(rebalances, jump);
         findings.add(Kind::NonmonotonicPoll, about, || jump.across(facts));
     }
 }

@@ -68,7 +68,8 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.across_sends.iter().filter(|jump| jump.delta() < 1) {
-        findings.add(Kind::NonmonotonicSend, jump.key, || jump.across(facts));
+        let about = context.excuses.of_jump(jump);
+        findings.add(Kind::NonmonotonicSend, about, || jump.across(facts));
     }
 }
 

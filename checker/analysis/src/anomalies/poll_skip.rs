@@ -11,7 +11,7 @@ use checker_history::RunKind;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::jumps::Jumps;
+use crate::evidence::jumps::{Jump, Jumps};
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -70,10 +70,12 @@ fn find<'h>(
     rebalances: &Rebalances<'h>,
     findings: &mut Findings,
 ) {
-    let (facts, watermarks) = (context.facts, context.watermarks);
+    let facts = context.facts;
     for jump in jumps.across_polls.iter().filter(|jump| jump.delta() > 1) {
-        let about =
-            About::from(jump.key).inexcusable(rebalances.is_inexcusable(facts, watermarks, jump));
+        let about = context.excuses.of_jump_between_polls(rebalances, jump);
+        let Some(about) = about_skip(context, jump, about) else {
+            continue;
+        };
         findings.add(Kind::PollSkip, about, || {
             Details::new(facts.history)
                 .key(jump.key)
@@ -83,6 +85,12 @@ fn find<'h>(
                 .finish()
         });
     }
+}
+
+/// Completes `about` for a forward jump; `None` if another finding covers it.
+pub(super) fn about_skip(context: &Context, jump: &Jump, about: About) -> Option<About> {
+    let about = context.excuses.of_skip(jump, about)?;
+    (about.dismissal.is_some() || !jump.is_only_a_loss(context.facts)).then_some(about)
 }
 
 pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {

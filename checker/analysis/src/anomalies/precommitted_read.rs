@@ -7,8 +7,7 @@ use checker_history::{KeyId, Op, RunKind, Value};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::late_end_txn::End;
-use crate::evidence::presence::blaming_for;
+use crate::excuses::late_end_txn::{End, blaming_for};
 use crate::facts::{Facts, NONE, clojure};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;

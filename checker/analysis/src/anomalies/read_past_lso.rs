@@ -5,12 +5,12 @@
 //! (KIP-98). A record that the high watermark does not cover either is `visible-above-watermark`,
 //! and the same responses are excused as there.
 
-use checker_history::RunKind;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::reach::Reached;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::evidence::reach::{End, Reached, uncovered, uncovered_reads};
+use crate::evidence::read_witnesses::{has_returned, who_read};
+use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -57,41 +57,29 @@ const IN_LOGS: InLogs = InLogs {
     ..InLogs::found_by(Search::Reach(find), recheck)
 };
 
-/// Reports one finding per poll and key, for the first response that shows it.
+/// Reports one finding per read and key, for the first response that shows it.
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let history = context.facts.history;
-    if history.reads_uncommitted() {
-        return;
-    }
-    for (key, responses) in context.watermarks.iter() {
-        let mut reported = None;
-        for (position, response) in responses.answers.iter().enumerate() {
-            let sample = &response.sample;
-            let delivered = reached.delivered.before(key, response.invoked);
-            let Some((stable, (offset, reader))) = sample.last_stable.zip(delivered) else {
-                continue;
-            };
-            if stable > offset
-                || sample.high_watermark.is_some_and(|end| end <= offset)
-                || reported == Some(reader)
-                || !responses.is_from_leader_by(position, offset, |it| it.last_stable)
-                || context.ends.lag(key)
-            {
-                continue;
-            }
-            reported = Some(reader);
-            findings.add(Kind::ReadPastLso, About::from(key), || {
-                Details::new(history)
-                    .key(key)
-                    .json("offset", offset)
-                    .json("lso", stable)
-                    .json("epoch", sample.epoch)
-                    .json("asked", sample.asked)
-                    .op("reader", Some(reader))
-                    .op("op", Some(sample.op))
-                    .finish()
-            });
+    let end: End = |sample| sample.last_stable;
+    let polled = uncovered(context.watermarks, &reached.delivered, end);
+    let polled = polled.take_while(|_| !history.reads_uncommitted());
+    let reads = context.facts.random_reads().of_records();
+    let fetched = uncovered_reads(context, reads.filter(|it| it.value.read_committed), end);
+    let mut reported = None;
+    for response in polled.chain(fetched) {
+        let (sample, read) = (response.sample, (response.sample.key, response.known_by));
+        let is_above_watermark = sample
+            .high_watermark
+            .is_some_and(|it| it <= response.offset);
+        if is_above_watermark || reported == Some(read) {
+            continue;
         }
+        let about = response.about(context, end);
+        reported = about.dismissal.is_none().then_some(read).or(reported);
+        findings.add(Kind::ReadPastLso, about, || {
+            let details = response.details(history, "reader");
+            details.json("lso", sample.last_stable).finish()
+        });
     }
 }
 
@@ -100,11 +88,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let request = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     claim(reader.precedes(request), "the poll came first")?;
     let (offset, stable) = (integer(finding, "offset"), integer(finding, "lso"));
-    let runs = raw.history.runs_of(reader, RunKind::Poll);
-    let runs = runs.filter(|run| Some(run.key) == finding.key);
-    let mut records = runs.flat_map(|run| raw.history.records(run));
     claim(
-        records.any(|record| record.offset() == offset),
+        has_returned(raw, reader, finding, offset),
         "the poll returned that offset",
     )?;
     let mut returned = samples(raw, request, finding);
@@ -117,8 +102,9 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "a read_committed consumer polled offset {} of {} (operation {}), and afterwards \
-         ListOffsets returned last stable offset {} (operation {}).",
+        "a read_committed {} offset {} of {} (operation {}), and afterwards ListOffsets returned \
+         last stable offset {} (operation {}).",
+        who_read(witness),
         is("offset"),
         is("key"),
         is("reader"),

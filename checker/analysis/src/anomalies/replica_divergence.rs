@@ -16,7 +16,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::facts::{Facts, Message};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
@@ -101,7 +101,8 @@ fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
             _ => false,
         };
         if differ(x, y) && !compacted {
-            findings.add(Kind::ReplicaDivergence, a.key, || {
+            let about = About::from(a.key).missed(facts.history.op(b.op).completed.seq);
+            findings.add(Kind::ReplicaDivergence, about, || {
                 let values = facts.history.values();
                 let held = |record: Option<&AuditRecord>| {
                     record.map(|record| (record.epoch, values.json(record.value)))

@@ -19,7 +19,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::evidence::full_reads::read_is_proof;
 use crate::facts::compaction::CompactedLog;
 use crate::facts::{Facts, KeyFacts, NONE};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
@@ -280,11 +280,11 @@ fn find(context: &Context, findings: &mut Findings) {
                     && (other.latest.get(&record_key)).is_some_and(|it| it.1 < deleted_at)
                     && is_steady(other.began)
             };
-            let is_quick = pass.began.time >= 0 && took < compaction.retention;
-            let deleted = context.watermarks.of(pass.key).deleted_below(passed.seq);
+            let is_quick = pass.began.time >= 0 && took < compaction.retention(passed.seq);
+            let deleted = context.excuses.removal(pass.key, passed).bound();
             if reported.contains(&(pass.key, tombstone))
                 || log.may_be_replaced(tombstone, passed)
-                || deleted.is_some_and(|start| start > offset)
+                || deleted > offset
             {
                 continue;
             }
@@ -297,7 +297,8 @@ fn find(context: &Context, findings: &mut Findings) {
             }
             reported.insert((pass.key, tombstone));
             let (message, tombstone) = (number as usize, &key.messages[tombstone as usize]);
-            findings.add(Kind::ResurrectedKey, pass.key, || {
+            let about = About::from(pass.key).missed(passed.seq);
+            findings.add(Kind::ResurrectedKey, about, || {
                 Details::new(history)
                     .key(pass.key)
                     .value(key.messages[message].value)

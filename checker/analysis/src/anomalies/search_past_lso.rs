@@ -58,7 +58,7 @@ fn find(context: &Context, findings: &mut Findings) {
             };
             let found = history.found_by_time(sample);
             let found = found.filter(|offset| (stable..end).contains(offset));
-            if found.is_none() || reported == Some(stable) || context.ends.lag(key) {
+            if found.is_none() || reported == Some(stable) {
                 continue;
             }
             reported = Some(stable);

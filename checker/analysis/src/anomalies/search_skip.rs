@@ -61,12 +61,13 @@ fn find(context: &Context, findings: &mut Findings) {
         };
         let (records, start) = (
             reads.split(search.key, below).0,
-            context.log_start_at(search),
+            context.removal_for(search).bound(),
         );
         let first = records.partition_point(|it| it.max_timestamp < time || it.offset < start);
         let mut due = records[first..].iter().filter(|it| it.timestamp >= time);
         if let Some(record) = due.find(|it| context.is_retained(search, it)) {
-            findings.add(Kind::SearchSkip, search.key, || {
+            let about = context.about_read(search, record.offset);
+            findings.add(Kind::SearchSkip, about, || {
                 let details = context
                     .read_details(search, record.offset)
                     .ops("ops", &[record.op]);

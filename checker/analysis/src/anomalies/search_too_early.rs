@@ -56,7 +56,8 @@ fn find(context: &Context, findings: &mut Findings) {
         if let Some(record) =
             found.filter(|it| Some(it.timestamp) < least && context.is_retained(search, it))
         {
-            findings.add(Kind::SearchTooEarly, search.key, || {
+            let about = context.about_read(search, record.offset);
+            findings.add(Kind::SearchTooEarly, about, || {
                 let details = context
                     .read_details(search, record.offset)
                     .ops("ops", &[record.op]);

@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::group_offsets::{GroupOffsets, Source};
+use crate::excuses::late_commits::LateCommits;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
@@ -51,6 +52,7 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     let history = context.facts.history;
     for (group, key, entries) in offsets.iter().filter(|_| !offsets.auto_commit_possible()) {
+        let mut late = LateCommits::new(key, entries);
         for (at, fetched) in entries
             .iter()
             .enumerate()
@@ -67,13 +69,14 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             let mut attempts = entries
                 .iter()
                 .filter(|it| it.source == Source::Attempt && it.offset == fetched.offset);
-            let is_stale = attempts
-                .clone()
-                .any(|it| it.proven && it.completed < rewind.invoked)
-                && !attempts.any(|it| it.may_commit(rewind.invoked, fetched.completed))
+            let is_stale = attempts.any(|it| it.proven && it.completed < rewind.invoked)
+                && !late.is_concurrent(rewind, fetched)
                 && !offsets.unknown_between(rewind.invoked, fetched.completed);
             if is_stale {
-                findings.add(Kind::StaleCommittedOffset, key, || {
+                let about = late
+                    .about(rewind, fetched)
+                    .dismissed(late.explain(rewind, fetched));
+                findings.add(Kind::StaleCommittedOffset, about, || {
                     Details::new(history)
                         .key(key)
                         .json("group", group)

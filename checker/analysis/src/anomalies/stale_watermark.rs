@@ -4,13 +4,13 @@
 //! every later leader knows at least that much before it responds. So if `o` was acknowledged
 //! before a `list-offsets` was invoked, and the response is at most `o`, the broker returned a
 //! stale high watermark or acknowledged too early. A response that may come from a deposed leader
-//! is excused (see [`crate::evidence::watermarks`]). No time threshold is involved.
+//! is excused ([`crate::excuses`]). No time threshold is involved.
 
 use checker_history::{Acks, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::reach::{Reached, uncovered};
+use crate::evidence::reach::{End, Reached, uncovered};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
@@ -78,8 +78,9 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     if context.facts.acks != Acks::All {
         return;
     }
-    for response in uncovered(context.watermarks, &reached.acknowledged) {
-        findings.add(Kind::StaleWatermark, response.sample.key, || {
+    let end: End = |sample| sample.high_watermark;
+    for response in uncovered(context.watermarks, &reached.acknowledged, end) {
+        findings.add(Kind::StaleWatermark, response.about(context, end), || {
             response.finding(context.facts.history, "writer")
         });
     }

@@ -12,13 +12,11 @@ use checker_history::{KeyId, Op, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use super::vanished::{covers_whole_log, in_range};
+use super::vanished::{covers_whole_log, removal_for};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
-use crate::evidence::presence::blaming;
-use crate::evidence::reported_watermarks::ReportedWatermarks;
-use crate::evidence::watermarks::Watermarks;
+use crate::excuses::late_end_txn::blaming;
 use crate::facts::{Facts, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -79,7 +77,6 @@ struct Sent {
 /// Finds torn transactions.
 fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, findings: &mut Findings) {
     let facts = context.facts;
-    let evidence = (context.watermarks, context.ends);
     if facts.history.drains.is_empty() || facts.history.reads_uncommitted() {
         return;
     }
@@ -108,7 +105,7 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
         let missing: Vec<(Sent, OpId)> = missing
             .filter_map(|&sent| {
                 let behind = later.behind(facts, op, sent.key, &visible);
-                let missed = missed_by((facts, full_reads), evidence, &sent, committed, behind);
+                let missed = missed_by(context, full_reads, &sent, committed, behind);
                 Some((sent, missed?))
             })
             .collect();
@@ -194,18 +191,18 @@ impl Later {
 
 /// The first full read that covered the message's position and did not return it.
 fn missed_by(
-    (facts, full_reads): (&Facts, &FullReads),
-    (watermarks, ends): (&Watermarks, &ReportedWatermarks),
+    context: &Context,
+    full_reads: &FullReads,
     sent: &Sent,
     committed: u32,
     behind: Option<i64>,
 ) -> Option<OpId> {
-    let responses = watermarks.of(sent.key);
+    let (responses, ends) = (context.watermarks.of(sent.key), context.ends);
     let missed = full_reads.of(sent.key).iter().find(|full_read| {
         !full_read.returned(sent.number)
-            && !full_read.may_lack(facts, sent.number)
+            && (removal_for(context, full_read).of_message(sent.number, sent.offset)).is_none()
             && match sent.offset {
-                Some(offset) => in_range(full_read, offset, responses),
+                Some(offset) => (full_read.drain.from..full_read.drain.to).contains(&offset),
                 // Without any ListOffsets response, a later record must prove that the last stable
                 // offset did not stop the full read.
                 None if responses.answers.is_empty() => {
@@ -229,7 +226,9 @@ fn report(
     missing: &[(Sent, OpId)],
 ) {
     let (first, full_read) = missing[0];
-    let about = blaming(facts, About::from(first.key), &[id]);
+    let (sent, missed) = (facts.history.op(id), facts.history.op(full_read));
+    let about = About::from(first.key).between(sent.invoked.seq, missed.completed.seq);
+    let about = blaming(facts, about, &[id]);
     findings.add(Kind::TornTransaction, about, || {
         let history = facts.history;
         let shown = |sent: &Sent| {

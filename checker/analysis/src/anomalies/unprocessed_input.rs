@@ -14,7 +14,8 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
-use crate::evidence::presence::blaming;
+use crate::excuses::Excuse;
+use crate::excuses::late_end_txn::blaming;
 use crate::facts::NONE;
 use crate::facts::compaction::END;
 use crate::findings::{About, Details, Finding, Findings};
@@ -92,10 +93,13 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 let is_certain = history.op(it.op).outcome == Outcome::Fail;
                 it.completed == u32::MAX && is_certain && ops.contains(&it.op)
             };
-            let about = if entries.iter().any(is_late) {
-                About::from(key).transactional(true)
-            } else {
-                blaming(facts, About::from(key), ops)
+            let about = About::from(key).missed(history.op(highest.op).completed.seq);
+            let about = match entries.iter().find(|it| is_late(it)) {
+                Some(late) => {
+                    let reason = Excuse::LateCommit.because([Some(late.op.into())]);
+                    about.transactional(true).because(reason)
+                }
+                None => blaming(facts, about, ops),
             };
             findings.add(Kind::UnprocessedInput, about, || {
                 Details::new(history)
@@ -132,8 +136,14 @@ fn consumed_range<'e>(
     let highest = proofs.rev().max_by_key(|it| it.offset)?;
     let others = entries.iter();
     let others = others.filter(|it| it.source == Source::Attempt && !has_consumed(it));
-    let deleted = context.watermarks.of(key).deleted_below(highest.completed);
-    let from = others.map(|it| it.offset).max().max(lowest).max(deleted)?;
+    let deleted = context
+        .excuses
+        .removal(key, history.op(highest.op).completed);
+    let from = others
+        .map(|it| it.offset)
+        .max()
+        .max(lowest)?
+        .max(deleted.bound());
     Some((from, highest))
 }
 
@@ -186,9 +196,8 @@ fn is_aborted(context: &Context, id: OpId) -> bool {
             let mut reads = history.drains.iter().filter(|it| it.key == run.key);
             is_passed |= facts.compaction().would_stay(run.key, number)
                 && reads.any(|read| {
-                    let completed = history.op(read.op).completed.seq;
-                    let deleted = context.watermarks.of(run.key).deleted_below(completed);
-                    (read.from.max(deleted.unwrap_or(0))..read.to).contains(&record.offset)
+                    let removal = (context.excuses).removal(run.key, history.op(read.op).completed);
+                    (read.from.max(removal.bound())..read.to).contains(&record.offset)
                 });
         }
     }

@@ -13,7 +13,6 @@
 //! is the very last ok operation, and to which no ok operation sent. The Jepsen dialect keeps this
 //! quirk.)
 
-use std::cell::{Cell, LazyCell};
 use std::collections::BTreeMap;
 
 use checker_base::text::in_words;
@@ -23,9 +22,8 @@ use serde_json::{Map, Value as Json};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
-use crate::evidence::watermarks::KeyResponses;
-use crate::facts::compaction::END;
-use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
+use crate::excuses::{Lack, Ruling};
+use crate::facts::{Dialect, Facts, KeyFacts, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, unseen_messages};
@@ -100,9 +98,14 @@ const NEED_POLL_RESULTS: [Kind; 10] = [
     Kind::Unseen,
 ];
 
-/// Finds unseen messages, and reports them all in one finding.
-fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
-    let (facts, watermarks) = (context.facts, context.watermarks);
+/// Finds unseen messages. Those that the profile forbids are one finding, and so are the others.
+fn find(
+    context: &Context,
+    full_reads: &FullReads,
+    losses: &mut ProvenLosses,
+    findings: &mut Findings,
+) {
+    let facts = context.facts;
     let limit = context.options.limit;
     if facts.history.untold > 0 {
         findings.forget(&NEED_POLL_RESULTS);
@@ -112,105 +115,102 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         .data_ops()
         .filter(|(_, op)| op.outcome == Outcome::Ok)
         .last();
-    let deletes = facts.history.deletes_records();
-    let last_deletions = last_deletions(facts);
-    let mut unseen: BTreeMap<KeyId, Vec<Value>> = BTreeMap::new();
+    let time = last.map_or(-1, |(_, op)| op.completed.time);
+    let report = |unseen: Unseen, about: Option<About>, findings: &mut Findings| {
+        let total = unseen.values().map(|values| values.len() as u64).sum();
+        if total == 0 {
+            return;
+        }
+        findings.add_several(Kind::Unseen, total, about, || {
+            let (counts, messages) = detail(facts, unseen, limit);
+            Details::new(facts.history)
+                .json("time", time)
+                .json("unseen", counts)
+                .json("messages", messages)
+                .finish()
+        });
+    };
+    if facts.dialect == Dialect::Jepsen {
+        let mut unseen = by_jepsen(facts);
+        if let Some((id, _)) = last {
+            quirk(facts, id, &mut unseen);
+        }
+        return report(unseen, None, findings);
+    }
+    let [mut forbidden, mut allowed] = [(); 2].map(|()| (Unseen::new(), None));
     for key in &facts.keys {
-        let responses = watermarks.of(key.key);
-        let requested = responses.requested_below(u32::MAX);
-        let log_start = responses.log_start.filter(|_| deletes).max(requested);
-        let expired = LazyCell::new(|| last_expiry(facts, key, responses));
-        let expired_so_far = Cell::new(0);
-        let deleted = |message: &Message| match key.last(message) {
-            // Without an offset, it may have been deleted unless it was sent too late for that.
-            NONE => {
-                let sent = message
-                    .writer()
-                    .map_or(0, |id| facts.history.op(id).invoked.seq);
-                last_deletions.get(&key.key).is_some_and(|&end| sent < end)
-                    || expired.is_some_and(|(end, vacant)| {
-                        sent < end && expired_so_far.replace(expired_so_far.get() + 1) < vacant
-                    })
+        for (number, about) in unremoved(context, full_reads, key, losses, findings) {
+            let ruling = findings.rule(Kind::Unseen, &about.dismissed(None));
+            let (messages, most_severe) = match ruling {
+                Ruling::Forbidden => &mut forbidden,
+                _ => &mut allowed,
+            };
+            let value = key.messages[number as usize].value;
+            messages.entry(key.key).or_default().push(value);
+            if most_severe.is_none() || matches!(ruling, Ruling::NotJudged(_)) {
+                *most_severe = Some(about.dismissed(None));
             }
-            last => log_start.is_some_and(|start| key.log.offsets.at(last) < start),
-        };
-        let start = key
+            let unread = about.dismissal.unwrap_or(Ruling::NotJudged(Lack::Read));
+            let is_forbidden = ruling == Ruling::Forbidden;
+            losses.unproven(key.key, number, if is_forbidden { unread } else { ruling });
+        }
+    }
+    report(forbidden.0, forbidden.1, findings);
+    report(allowed.0, allowed.1, findings);
+}
+
+/// The unseen messages by key.
+type Unseen = BTreeMap<KeyId, Vec<Value>>;
+
+fn by_jepsen(facts: &Facts) -> Unseen {
+    let of_key = |key: &KeyFacts| {
+        let unread = key
             .messages
             .iter()
-            .enumerate()
-            .filter(|&(number, message)| match facts.dialect {
-                Dialect::Jepsen => message.sent_ok() && !message.read_ok(),
-                Dialect::Own => {
-                    message.acknowledged()
-                        && !message.read()
-                        && !deleted(message)
-                        && !(facts.compaction()).may_have_removed(key.key, number as u32, END)
-                        && !losses.holds(key.key, number as u32)
+            .filter(|it| it.sent_ok() && !it.read_ok());
+        (key.key, Vec::from_iter(unread.map(|message| message.value)))
+    };
+    let all = facts.keys.iter().map(of_key);
+    all.filter(|(_, values)| !values.is_empty()).collect()
+}
+
+/// The messages of a key that were never polled, and on which nothing else has ruled.
+fn unremoved(
+    context: &Context,
+    full_reads: &FullReads,
+    key: &KeyFacts,
+    losses: &mut ProvenLosses,
+    findings: &mut Findings,
+) -> Vec<(u32, About)> {
+    let mut removal = context.excuses.final_removal(key.key, full_reads);
+    let (mut vacancies, mut unseen) = (None, Vec::new());
+    for (number, message) in (0..).zip(&key.messages) {
+        if !message.acknowledged() || message.read() || losses.ruling(key.key, number).is_some() {
+            continue;
+        }
+        let mut removed = removal.of(number);
+        if removed.is_none() && key.last(message) == NONE {
+            let vacancies = vacancies.get_or_insert_with(|| removal.vacancies());
+            removed = vacancies.take(message);
+        }
+        let about = removed.unwrap_or_else(|| context.excuses.of_message(key.key, message));
+        match about.dismissal {
+            None | Some(Ruling::NotJudged(Lack::ReadBelowLogStart)) => {
+                unseen.push((number, about.missed(u32::MAX)));
+            }
+            Some(ruling) => {
+                findings.count_ruling(Kind::Unseen, 1, about, ruling);
+                // The accounts find the removal of a message with an offset again.
+                if key.last(message) == NONE {
+                    losses.unproven(key.key, number, ruling);
                 }
-            });
-        let values: Vec<Value> = start.map(|(_, message)| message.value).collect();
-        if !values.is_empty() {
-            unseen.insert(key.key, values);
+            }
         }
     }
-    if let Some((id, _)) = last.filter(|_| facts.dialect == Dialect::Jepsen) {
-        quirk(facts, id, &mut unseen);
-    }
-    if unseen.is_empty() {
-        return;
-    }
-    let time = last.map_or(-1, |(_, op)| op.completed.time);
-    let total = unseen.values().map(|values| values.len() as u64).sum();
-    let mut keys = unseen.iter().map(|(&key, values)| {
-        let of_key = facts.key(key);
-        let mut numbers = values.iter().filter_map(|it| of_key.find(*it));
-        let was_committed = |it| facts.was_committed_later(key, &of_key.messages[it as usize]);
-        About::from(key).inexcusable(numbers.any(was_committed))
-    });
-    let most_severe = keys.find(|&about| !findings.allows(Kind::Unseen, about));
-    let (counts, messages) = detail(facts, unseen, limit);
-    findings.add_several(Kind::Unseen, total, most_severe, || {
-        Details::new(facts.history)
-            .json("time", time)
-            .json("unseen", counts)
-            .json("messages", messages)
-            .finish()
-    });
+    unseen
 }
 
-/// By key, the end of the last request that may have deleted records. An indeterminate request may
-/// take effect later, but only below the offset that it named, which later sends are not.
-fn last_deletions(facts: &Facts) -> BTreeMap<KeyId, u32> {
-    let mut ends: BTreeMap<KeyId, u32> = BTreeMap::new();
-    for deletion in facts.history.deletions() {
-        if deletion.op.outcome != Outcome::Fail && deletion.before > 0 {
-            let end = ends.entry(deletion.key).or_default();
-            *end = deletion.op.completed.seq.max(*end);
-        }
-    }
-    ends
-}
-
-/// The event from which on no message can have got an offset that retention has deleted, and at
-/// which no other message is known; and the number of such offsets.
-fn last_expiry(facts: &Facts, key: &KeyFacts, responses: &KeyResponses) -> Option<(u32, i64)> {
-    let start = responses
-        .log_start
-        .filter(|_| facts.history.expires_records())?;
-    let vacant = (0..start).rfind(|it| key.log.index_of(*it).is_none())?;
-    let passed = responses
-        .answers
-        .iter()
-        .find(|it| it.sample.high_watermark.max(it.sample.log_start) > Some(vacant));
-    let known = key.log.offsets.iter().take_while(|it| *it < start).count();
-    passed.map(|it| (it.completed, start - known as i64))
-}
-
-fn detail(
-    facts: &Facts,
-    unseen: BTreeMap<KeyId, Vec<Value>>,
-    limit: usize,
-) -> (Map<String, Json>, Map<String, Json>) {
+fn detail(facts: &Facts, unseen: Unseen, limit: usize) -> (Map<String, Json>, Map<String, Json>) {
     let table = facts.history.values();
     let mut counts = Map::new();
     let mut messages = Map::new();
@@ -229,7 +229,7 @@ fn detail(
 }
 
 /// Adds the keys that the last ok operation polled, and that no ok operation sent or polled before.
-fn quirk(facts: &Facts, last: OpId, unseen: &mut BTreeMap<KeyId, Vec<Value>>) {
+fn quirk(facts: &Facts, last: OpId, unseen: &mut Unseen) {
     let mut touched = vec![false; facts.keys.len()];
     for (id, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
         for run in facts.history.runs(op) {

@@ -1,9 +1,8 @@
 //! `vanished`: a message that was in the log is missing from a later full read.
 //!
 //! The message was acknowledged, or returned by an ok poll, before the full read was invoked. Its
-//! offset is in the range of the full read and, if records may be deleted, at or above the log
-//! start offset at that time. No client had requested its deletion, and compaction cannot have
-//! removed it ([`crate::facts::compaction`]). The full read did not return it.
+//! offset is in the range of the full read, which did not return it, and it cannot have been
+//! [removed](crate::excuses::removal) by then.
 //! `lost-write` and `unseen` ignore every message that was ever read, so a loss after
 //! everything was read once (a restart, a truncation) shows only here. There is one finding per
 //! message, for the first full read that missed it.
@@ -25,9 +24,9 @@ use super::lost_write;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::losses::ProvenLosses;
-use crate::evidence::presence::about;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::KeyResponses;
+use crate::excuses::removal::Removal;
 use crate::facts::{Facts, Message, NONE};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -80,44 +79,45 @@ fn find(
             continue;
         }
         let responses = watermarks.of(key.key);
-        for (number, message) in key.messages.iter().enumerate() {
-            let number = number as u32;
+        let removals = Vec::from_iter(of_key.iter().map(|it| removal_for(context, it)));
+        for (number, message) in (0..).zip(&key.messages) {
             let proven = full_reads.proven_at(key.key, number);
             if proven == UNPROVEN {
                 continue;
             }
             let first = key.first(message);
             let offset = (first != NONE).then(|| key.log.offsets.at(first));
-            let missed = of_key.iter().position(|full_read| {
-                proven < full_read.invoked
+            for (at, full_read) in of_key.iter().enumerate() {
+                let is_missed = proven < full_read.invoked
                     && !full_read.returned(number)
-                    && !full_read.may_lack(facts, number)
                     && match offset {
-                        Some(offset) => in_range(full_read, offset, responses),
+                        Some(offset) => {
+                            (full_read.drain.from..full_read.drain.to).contains(&offset)
+                        }
                         None => covers_whole_log(full_read, proven, responses, ends),
-                    }
-            });
-            let Some(missed) = missed else { continue };
-            losses.add(key.key, number);
-            let again = of_key[missed + 1..]
-                .iter()
-                .any(|full_read| full_read.returned(number));
-            let about = about(facts, key.key, message).missed(of_key[missed].completed);
-            findings.add(Kind::Vanished, about, || {
-                detail(facts, &of_key[missed], (number, message), offset, again)
-            });
+                    };
+                if !is_missed {
+                    continue;
+                }
+                let about = (context.excuses).of_missing(key.key, number, offset, &removals[at]);
+                let ruling = findings.add(Kind::Vanished, about, || {
+                    let again = of_key[at + 1..].iter().any(|it| it.returned(number));
+                    detail(facts, full_read, (number, message), offset, again)
+                });
+                losses.missed(&about, number, ruling);
+                if about.dismissal.is_none() {
+                    break;
+                }
+            }
         }
     }
-    on_no_replica::find(facts, watermarks, losses, findings);
+    on_no_replica::find(context, losses, findings);
 }
 
-pub(super) fn in_range(full_read: &FullRead, offset: i64, responses: &KeyResponses) -> bool {
-    let deleted = || {
-        let start = responses.deleted_below(full_read.completed);
-        responses.deletes && start.is_some_and(|start| offset < start)
-            || responses.was_requested(offset, full_read.completed)
-    };
-    (full_read.drain.from..full_read.drain.to).contains(&offset) && !deleted()
+/// What may have been removed while a full read was under way.
+pub(super) fn removal_for<'h>(context: &Context<'h>, full_read: &FullRead) -> Removal<'h> {
+    let ended = context.facts.history.op(full_read.drain.op).completed;
+    (context.excuses).removal_during(full_read.drain.key, full_read.invoked, ended)
 }
 
 pub(super) fn covers_whole_log(

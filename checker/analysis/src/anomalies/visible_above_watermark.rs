@@ -10,7 +10,8 @@ use checker_history::RunKind;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::reach::{Reached, uncovered};
+use crate::evidence::reach::{End, Reached, uncovered, uncovered_reads};
+use crate::evidence::read_witnesses::who_read;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
@@ -52,13 +53,28 @@ const IN_LOGS: InLogs = InLogs {
     ..InLogs::found_by(Search::Reach(find), recheck)
 };
 
-/// Finds records delivered above the high watermark.
+/// Finds records that polls, fetches or searches returned above the high watermark.
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
-    let responses = uncovered(context.watermarks, &reached.delivered);
-    for response in responses.filter(|response| !context.ends.lag(response.sample.key)) {
-        findings.add(Kind::VisibleAboveWatermark, response.sample.key, || {
-            response.finding(context.facts.history, "reader")
-        });
+    let end: End = |sample| sample.high_watermark;
+    let polled = uncovered(context.watermarks, &reached.delivered, end);
+    let fetched = uncovered_reads(context, context.facts.random_reads().of_records(), end);
+    let mut reported = None;
+    for response in polled.chain(fetched) {
+        let about = response.about(context, end);
+        if findings.dismisses(Kind::VisibleAboveWatermark, about) || context.ends.lag(about.key) {
+            continue;
+        }
+        let is_poll = context
+            .facts
+            .history
+            .op(response.known_by)
+            .function
+            .is_data();
+        if is_poll || reported.replace(response.known_by) != Some(response.known_by) {
+            findings.add(Kind::VisibleAboveWatermark, about, || {
+                response.finding(context.facts.history, "reader")
+            });
+        }
     }
 }
 
@@ -69,7 +85,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     format!(
-        "a consumer polled offset {} (operation {}), and afterwards {}.",
+        "a {} offset {} (operation {}), and afterwards {}.",
+        who_read(witness),
         is("offset"),
         is("reader"),
         low_watermark_response(witness)

@@ -13,8 +13,9 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
+use crate::excuses::{Excuse, Ruling};
 use crate::facts::Facts;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
 use crate::lookup::{Claim, Lookup, text};
@@ -72,27 +73,34 @@ const FIELDS: [Field; 2] = [
 /// Finds watermarks that went back.
 fn find(context: &Context, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
-    let expires = facts.history.expires_records();
     for (key, responses) in watermarks.iter() {
         for field in FIELDS {
             let mut highest = Highest::default();
             responses.after_settled(|response, settled| {
                 highest.take_in(settled, field);
-                let earlier = highest.above(response, field).and_then(|it| match field.0 {
-                    "lso" if expires => unless_log_start(responses, (it, response), settled),
-                    _ => Some(it),
-                });
-                if let Some(earlier) = earlier.filter(|_| !response.is_of_follower()) {
-                    findings.add(Kind::WatermarkRegression, key, || {
-                        detail(facts, key, field, earlier, response)
-                    });
-                }
+                let earlier = highest.above(response, field);
+                let Some(earlier) = earlier.filter(|_| !response.is_of_follower()) else {
+                    return;
+                };
+                let stable = match field.0 {
+                    "lso" => unless_log_start(responses, (earlier, response), settled),
+                    _ => Some(earlier),
+                };
+                let excuse = Excuse::StableLogStart.because([Some(earlier.sample.op.into())]);
+                let dismissal = stable.is_none().then_some(Ruling::Excused(excuse));
+                let earlier = stable.unwrap_or(earlier);
+                let about = About::from(key).between(earlier.invoked, response.completed);
+                findings.add(
+                    Kind::WatermarkRegression,
+                    about.dismissed(dismissal),
+                    || detail(facts, key, field, earlier, response),
+                );
             });
         }
     }
 }
 
-/// When retention deletes the start of an open transaction, Kafka reports the log start offset as
+/// When the start of an open transaction is deleted, Kafka reports the log start offset as
 /// the last stable one (`UnifiedLog.maybeIncrementFirstUnstableOffset`), and the next leader's log
 /// may start lower. The last response with a stable record in its log counts instead.
 fn unless_log_start<'a>(

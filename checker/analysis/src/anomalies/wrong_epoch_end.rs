@@ -66,7 +66,8 @@ fn find(context: &Context, findings: &mut Findings) {
                 && context.is_retained(read, it)
         };
         if let Some(record) = older.chain(newer).find(is_witness) {
-            findings.add(Kind::WrongEpochEnd, read.key, || {
+            let about = context.about_read(read, record.offset);
+            findings.add(Kind::WrongEpochEnd, about, || {
                 let details = context
                     .read_details(read, record.offset)
                     .ops("ops", &[record.op]);

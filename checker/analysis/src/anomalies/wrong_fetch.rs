@@ -1,14 +1,26 @@
 //! `wrong-fetch`: a fetch returned a record that is not the one at its offset.
 //!
-//! The record differs from what was sent, or consumers polled another message there, or an earlier
-//! fetch returned it with another timestamp, or the fetch was read_committed and its send failed.
+//! Each record is held to what a poll of it would be. It is wrong if
+//! * it differs from what was sent, or had not been sent to that partition;
+//! * it does not follow the record before it in the response;
+//! * its send failed, or it was aborted and the fetch was read_committed;
+//! * another message was polled, acknowledged with acks=all, or fetched at its offset;
+//! * it is known at another offset, and its producer was idempotent;
+//! * an earlier fetch returned it with another timestamp;
+//! * or a later final read passed its offset, and no consumer ever polled it.
+//!
 //! What a poll returned too is left to the anomalies of polls.
 
+use checker_history::{Acks, OpId};
 use serde_json::Value as Json;
 
+use super::vanished::removal_for;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::random_reads::Read;
 use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request};
+use crate::facts::{Message, NONE, idempotent};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -39,65 +51,222 @@ const IN_LOGS: InLogs = InLogs {
         "fetch returned a wrong record",
         "fetches returned a wrong record",
     ),
-    ..InLogs::found_by(Search::Alone(find), recheck)
+    ..InLogs::found_by(Search::Messages(find), recheck)
 };
 
-fn find(context: &Context, findings: &mut Findings) {
-    for fetch in context
-        .facts
-        .random_reads()
-        .fetches
-        .iter()
-        .filter(|it| it.is_ok)
-    {
-        let mut records = fetch.value.records.iter();
-        if let Some(finding) = records.find_map(|it| compare(context, fetch, it)) {
-            findings.add(Kind::WrongFetch, fetch.key, || finding);
+/// How a fetched record is wrong.
+struct Flaw {
+    /// What the fetch returned, as the object of a sentence.
+    difference: String,
+    /// The field and the operation that show it.
+    shown_by: Option<(&'static str, OpId)>,
+}
+
+impl Flaw {
+    fn new(difference: String) -> Self {
+        Self {
+            difference,
+            shown_by: None,
         }
+    }
+
+    fn shown_by(self, field: &'static str, op: Option<OpId>) -> Self {
+        let shown_by = op.map(|op| (field, op));
+        Self { shown_by, ..self }
     }
 }
 
-fn compare(
-    context: &Context,
-    fetch: &Read,
-    &(offset, ref json, timestamp, _): &(i64, Json, i64, i64),
-) -> Option<Finding> {
-    let (facts, key) = (context.facts, context.facts.key(fetch.key));
-    let details = |difference: String| {
-        let details = context.read_details(fetch, offset);
-        details
-            .json("fetched", json.clone())
-            .json("difference", difference)
-    };
-    if let Some(why) = json["corrupt"].as_str() {
-        return Some(
-            details(format!("a changed record: {why}"))
-                .json("corrupt", why)
-                .finish(),
+/// One record of a fetch.
+struct Fetched<'a, 'h> {
+    context: &'a Context<'h>,
+    fetch: &'a Read,
+    offset: i64,
+    json: &'a Json,
+    timestamp: i64,
+    /// The offset of the record before it in the response.
+    previous: Option<i64>,
+}
+
+fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, findings: &mut Findings) {
+    let fetches = context.facts.random_reads().fetches.iter();
+    for fetch in fetches.filter(|it| it.is_ok) {
+        let mut previous = None;
+        let flawed = fetch
+            .value
+            .records
+            .iter()
+            .find_map(|(offset, json, timestamp, _)| {
+                let record = Fetched {
+                    context,
+                    fetch,
+                    offset: *offset,
+                    json,
+                    timestamp: *timestamp,
+                    previous: previous.replace(*offset),
+                };
+                record.flaw(full_reads).map(|flaw| (record, flaw))
+            });
+        let Some((record, flaw)) = flawed else {
+            continue;
+        };
+        findings.add(
+            Kind::WrongFetch,
+            context.about_read(fetch, record.offset),
+            || {
+                let mut details = context.read_details(fetch, record.offset);
+                if let Some(why) = record.json["corrupt"].as_str() {
+                    details = details.json("corrupt", why);
+                }
+                details = match flaw.shown_by {
+                    Some(("ops", op)) => details.ops("ops", &[op]),
+                    Some((field, op)) => details.op(field, Some(op)),
+                    None => details,
+                };
+                let details = details.json("fetched", record.json.clone());
+                details.json("difference", flaw.difference).finish()
+            },
         );
     }
-    let value = facts.history.values().find(json)?;
-    let Some((_, polled)) = context.committed_at(fetch.key, offset) else {
-        let message = &key.messages[key.find(value)? as usize];
-        let writer = message.writer()?;
-        let is_aborted = message.failed() && message.sends == 1 && !facts.is_excused(writer);
-        return (fetch.value.read_committed && is_aborted && !message.read()).then(|| {
-            let details = details(format!("message {json}, which was aborted or refused"));
-            details.op("writer", Some(writer)).finish()
-        });
-    };
-    if polled.value != value {
-        let polled = facts.history.values().json(polled.value);
-        return Some(details(format!("message {json}, where consumers polled {polled}")).finish());
+}
+
+impl Fetched<'_, '_> {
+    fn flaw(&self, full_reads: &FullReads) -> Option<Flaw> {
+        let (facts, json) = (self.context.facts, self.json);
+        let key = facts.key(self.fetch.key);
+        if let Some(why) = json["corrupt"].as_str() {
+            return Some(Flaw::new(format!("a changed record: {why}")));
+        }
+        if let Some(previous) = self.previous.filter(|it| *it >= self.offset) {
+            return Some(Flaw::new(format!(
+                "message {json}, after offset {previous}"
+            )));
+        }
+        if json.is_null() {
+            return None;
+        }
+        let value = facts.history.values().find(json);
+        let Some(number) = value.and_then(|value| key.find(value)) else {
+            return self.unsent();
+        };
+        let message = &key.messages[number as usize];
+        if message.read()
+            && key
+                .log
+                .index_of(self.offset)
+                .is_some_and(|it| it == message.index)
+        {
+            return self.other_timestamp(message);
+        }
+        self.not_written(message)
+            .or_else(|| self.other_message(message))
+            .or_else(|| self.other_offset(message))
+            .or_else(|| self.never_polled(full_reads, number, message))
     }
-    let first = facts.random_reads().at(fetch.key, offset)?;
-    (first.value == value && first.timestamp != timestamp).then(|| {
+
+    fn unsent(&self) -> Option<Flaw> {
+        let history = self.context.facts.history;
+        // Others write to an existing topic too, and some clients report a send only afterwards.
+        let may_be_unreported = history.has_late_invocations() && history.cut_off();
+        let is_complete = !history.config.contains_key("topic") && !may_be_unreported;
         let difference = format!(
-            "the timestamp {timestamp}, which had been {}",
-            first.timestamp
+            "message {}, which was not sent to that partition",
+            self.json
         );
-        details(difference).ops("ops", &[first.op]).finish()
-    })
+        is_complete.then(|| Flaw::new(difference))
+    }
+
+    fn not_written(&self, message: &Message) -> Option<Flaw> {
+        let (facts, json) = (self.context.facts, self.json);
+        let id = message
+            .writer()
+            .filter(|_| message.sends == 1 && !message.read())?;
+        let (writer, fetch) = (facts.history.op(id), facts.history.op(self.fetch.op));
+        let is_hidden = self.fetch.value.read_committed || !writer.transactional;
+        let difference = if message.failed() && is_hidden && !facts.is_excused(id) {
+            format!("message {json}, which was aborted or refused")
+        } else if fetch.precedes(writer) && !facts.history.has_late_invocations() {
+            format!("message {json}, which was sent only later")
+        } else {
+            return None;
+        };
+        Some(Flaw::new(difference).shown_by("writer", Some(id)))
+    }
+
+    fn other_message(&self, message: &Message) -> Option<Flaw> {
+        let (facts, json) = (self.context.facts, self.json);
+        let (key, values) = (facts.key(self.fetch.key), facts.history.values());
+        let index = key.log.index_of(self.offset);
+        let known = index
+            .filter(|it| !key.log.has_conflict(*it))
+            .map(|it| key.at_index(it));
+        if let Some(other) = known.filter(|it| it.value != message.value) {
+            let is_committed = other.acknowledged() && facts.acks == Acks::All;
+            let value = values.json(other.value);
+            if self.context.committed_at(key.key, self.offset).is_some() {
+                return Some(Flaw::new(format!(
+                    "message {json}, where consumers polled {value}"
+                )));
+            } else if is_committed && key.first(other) == key.last(other) {
+                let flaw = Flaw::new(format!("message {json}, where {value} was acknowledged"));
+                return Some(flaw.shown_by("writer", other.writer()));
+            }
+        }
+        let first = facts.random_reads().at(key.key, self.offset)?;
+        (first.value != message.value).then(|| {
+            let value = values.json(first.value);
+            let flaw = Flaw::new(format!(
+                "message {json}, where a fetch had returned {value}"
+            ));
+            flaw.shown_by("ops", Some(first.op))
+        })
+    }
+
+    fn other_offset(&self, message: &Message) -> Option<Flaw> {
+        let (context, facts) = (self.context, self.context.facts);
+        let key = facts.key(self.fetch.key);
+        let index =
+            Some(key.first(message)).filter(|it| *it != NONE && *it == key.last(message))?;
+        let known = key.log.offsets.at(index);
+        if known == self.offset || message.sends != 1 || !idempotent(facts.history, facts.acks) {
+            return None;
+        }
+        let duplicate = (context.excuses).of_duplicate(key.key, message, known.min(self.offset));
+        let difference = format!("message {}, which is at offset {known}", self.json);
+        (duplicate.candidate.is_none())
+            .then(|| Flaw::new(difference).shown_by("writer", message.writer()))
+    }
+
+    /// The loss of an acknowledged message is reported as such.
+    fn never_polled(&self, full_reads: &FullReads, number: u32, message: &Message) -> Option<Flaw> {
+        let history = self.context.facts.history;
+        let writer = history.op(message.writer()?);
+        let may_be_aborted = writer.transactional && !self.fetch.value.read_committed;
+        if message.read() || message.acknowledged() || message.failed() || may_be_aborted {
+            return None;
+        }
+        let fetched = history.op(self.fetch.op).completed.seq;
+        let missed = full_reads.of(self.fetch.key).iter().find(|it| {
+            let removal = || removal_for(self.context, it).of_message(number, Some(self.offset));
+            fetched < it.invoked
+                && (it.drain.from..it.drain.to).contains(&self.offset)
+                && removal().is_none()
+        })?;
+        let difference = format!(
+            "message {}, which a later final read did not find",
+            self.json
+        );
+        Some(Flaw::new(difference).shown_by("ops", Some(missed.drain.op)))
+    }
+
+    fn other_timestamp(&self, message: &Message) -> Option<Flaw> {
+        self.context.committed_at(self.fetch.key, self.offset)?;
+        let first = (self.context.facts.random_reads()).at(self.fetch.key, self.offset)?;
+        (first.value == message.value && first.timestamp != self.timestamp).then(|| {
+            let (now, before) = (self.timestamp, first.timestamp);
+            let flaw = Flaw::new(format!("the timestamp {now}, which had been {before}"));
+            flaw.shown_by("ops", Some(first.op))
+        })
+    }
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {

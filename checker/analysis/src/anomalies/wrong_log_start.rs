@@ -4,11 +4,8 @@
 //! The message was acknowledged, or returned by an ok poll, before the log start offset was
 //! requested. Consumers that start there skip it. The response does not show whether the message
 //! can still be fetched. It is lost only if consumers request it and do not receive it, which
-//! [`super::vanished`] and related anomalies cover. Retention excuses a message that was old
-//! enough, or that enough bytes may have followed ([`crate::evidence::retention`]). Without
-//! `topic-config` retention is unknown, and a higher log start offset proves nothing. A request to
-//! delete records excuses those below its offset, from its invocation on. There is one finding per
-//! key, for the first message without an excuse.
+//! [`super::vanished`] and related anomalies cover. There is one finding per key, for the first
+//! message that cannot have been [removed](crate::excuses::removal) by then.
 
 use checker_base::text::duration;
 use checker_history::{OpId, Outcome, Sample};
@@ -18,8 +15,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{known_since, proven_at};
-use crate::evidence::retention::{LogEnds, Retention};
+use crate::evidence::retention::Retention;
 use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::excuses::Ruling;
+use crate::excuses::removal::Removal;
 use crate::facts::Message;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -66,46 +65,47 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     let history = facts.history;
-    let retention = match history.deletes_records().then(|| Retention::of(history)) {
-        None => None,
-        Some(None) => return,
-        Some(limits) => limits,
-    };
     for key in &facts.keys {
         let responses = watermarks.of(key.key);
         let Some(highest) = responses.log_start.filter(|&start| start > 0) else {
             continue;
         };
-        let ends = retention.map(|limits| (limits, LogEnds::of(facts, key)));
-        let times = |message: &Message, response: &ListOffsetsResponse| {
-            // Without an invocation, the record's age is unknown.
-            let writer = message.writer().map(|writer| history.op(writer));
-            let writer = writer.filter(|op| op.invoked.seq > 0);
-            let now = history.op(response.sample.op).completed.time;
-            (writer.map_or(-1, |op| op.invoked.time), now)
-        };
-        let skipped = (0..).zip(&key.messages).filter_map(|(number, message)| {
+        let mut removal: Option<Removal> = None;
+        let mut first: Option<(i64, &Message, &ListOffsetsResponse)> = None;
+        for (number, message) in (0..).zip(&key.messages) {
             let offset = proven_at(facts, key, (number, message));
-            let offset = offset.filter(|&offset| offset < highest)?;
-            let response = responses.begins_above(offset, known_since(facts, message))?;
-            let (sent, now) = times(message, response);
-            let expired = ends.as_ref().is_some_and(|(limits, ends)| {
-                limits.may_have_expired(sent, now)
-                    || limits.may_fill(ends.records_after(offset, response))
+            let offset = offset.filter(|&it| it < highest && !losses.holds(key.key, number));
+            let since = known_since(facts, message);
+            let response = offset.and_then(|it| responses.begins_above(it, since));
+            let Some((offset, response)) = offset.zip(response) else {
+                continue;
+            };
+            removal.take_if(|it| it.at.seq != response.completed);
+            let removal = removal.get_or_insert_with(|| {
+                (context.excuses).removal_shown_by(key.key, response.sample.op, highest)
             });
-            let responded = history.op(response.sample.op).completed;
-            let compacted = (facts.compaction()).may_have_removed(key.key, number, responded);
-            let excused =
-                expired || compacted || responses.was_requested(offset, response.completed);
-            (!excused && !losses.holds(key.key, number)).then_some((offset, message, response))
-        });
-        let Some((offset, message, response)) = skipped.min_by_key(|&(offset, ..)| offset) else {
+            let about = context.excuses.of_message(key.key, message);
+            let ruling = removal.of_message(number, Some(offset));
+            let about = about.missed(response.completed).dismissed(ruling);
+            if let Some(ruling @ Ruling::NotJudged(_)) = ruling {
+                losses.unproven(key.key, number, ruling);
+            }
+            let is_lowest = first.is_none_or(|(lowest, ..)| offset < lowest);
+            if !findings.dismisses(Kind::WrongLogStart, about) && is_lowest {
+                first = Some((offset, message, response));
+            }
+        }
+        let Some((offset, message, response)) = first else {
             continue;
         };
         findings.add(Kind::WrongLogStart, key.key, || {
+            let retention = Retention::of(history);
             let mut details = Details::new(history);
             if let Some(limit) = retention.and_then(|limits| limits.time) {
-                let (sent, now) = times(message, response);
+                let sent = message
+                    .writer()
+                    .map_or(-1, |it| history.op(it).invoked.time);
+                let now = history.op(response.sample.op).completed.time;
                 details = details.json("age", now - sent).json("retention", limit);
             }
             if let Some(bytes) = retention.and_then(|limits| limits.bytes) {
@@ -288,7 +288,8 @@ mod tests {
     fn a_request_does_not_excuse_an_earlier_log_start_offset() {
         let request = deletion(&["invoke", "ok"], "x", 1);
         let late = format!("sample x start=1 hw=3 epoch=1 asked=1\n{request}");
-        assert_eq!(names(&after_deletion(&late, 1, 0)), ["wrong-log-start"]);
+        let found = names(&after_deletion(&late, 1, 0));
+        assert_eq!(found, ["wrong-log-start", "unseen"]);
     }
 
     #[test]

@@ -19,8 +19,8 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::late_requests::InTransit;
 use crate::evidence::timeouts;
+use crate::excuses::fencing::Fencing;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer, text};
@@ -72,35 +72,29 @@ fn error_code<'h>(history: &'h History, op: &Op) -> Option<&'h str> {
     history.detail(op)?.error.as_ref()?.get("code")?.as_str()
 }
 
-fn may_initialise(history: &History, op: &Op) -> bool {
-    let detail = history.detail(op);
-    detail.is_none_or(|it| it.producer.is_none() || it.producer_told_late)
-}
-
 fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     let Some(timeout) = timeouts::transaction_timeout(history) else {
         return;
     };
-    let mut by_id: FxHashMap<&str, Vec<&Op>> = FxHashMap::default();
+    let mut by_id: FxHashMap<&str, Vec<OpId>> = FxHashMap::default();
     let mut fenced: Vec<(OpId, &str, &str)> = Vec::new();
     for (id, op) in history.iter().filter(|(_, op)| op.transactional) {
         let detail = history.detail(op);
         let Some(name) = detail.and_then(|it| it.transactional_id.as_deref()) else {
             continue;
         };
-        by_id.entry(name).or_default().push(op);
+        by_id.entry(name).or_default().push(id);
         let code = error_code(history, op).filter(|code| FENCED.contains(code));
         let is_checked = op.outcome != Outcome::Ok && history.unanswered(op).is_some();
         fenced.extend(code.filter(|_| is_checked).map(|code| (id, name, code)));
     }
-    let reasons = Reasons::of(history);
+    let fencing = Fencing::of(history, timeout);
     for (id, name, code) in fenced {
-        let age = reasons.age_if_alone(history.op(id), &by_id[name]);
-        let Some(age) = age.filter(|age| (0..timeout / 2).contains(age)) else {
+        let Some((about, age)) = fencing.about(context.excuses, id, &by_id[name]) else {
             continue;
         };
-        findings.add_whole(Kind::WronglyFenced, 1, || {
+        findings.add(Kind::WronglyFenced, about, || {
             Details::new(history)
                 .json("transactional-id", name)
                 .json("error", code)
@@ -109,57 +103,6 @@ fn find(context: &Context, findings: &mut Findings) {
                 .op("op", Some(id))
                 .finish()
         });
-    }
-}
-
-/// What can fence a producer for a good reason.
-struct Reasons<'h> {
-    history: &'h History,
-    inits: InTransit,
-    /// The requests that can open a transaction late.
-    openers: Vec<InTransit>,
-}
-
-impl<'h> Reasons<'h> {
-    fn of(history: &'h History) -> Self {
-        let version = history.config.get("transaction-version");
-        let openers = [
-            ("AddPartitionsToTxn", "add-partitions-to-txn"),
-            ("AddOffsetsToTxn", "add-offsets-to-txn"),
-        ];
-        let openers = openers.into_iter();
-        let openers = openers.filter(|_| version.and_then(Json::as_u64) != Some(2));
-        Self {
-            history,
-            inits: InTransit::of(history, "InitProducerId", "init-producer-id"),
-            openers: Vec::from_iter(openers.map(|it| InTransit::of(history, it.0, it.1))),
-        }
-    }
-
-    /// For how long the coordinator may have known the transaction `fenced`; `None` if its producer
-    /// may have had a successor. `all` are the operations with its transactional id.
-    fn age_if_alone(&self, fenced: &Op, all: &[&Op]) -> Option<i64> {
-        let history = self.history;
-        let earlier = all.iter().copied();
-        let earlier = earlier.filter(|op| op.invoked.seq <= fenced.completed.seq);
-        let own = earlier.clone().filter(|op| op.process == fenced.process);
-        let init = own.clone().rfind(|op| may_initialise(history, op))?;
-        let may_fence = |op: &Op| {
-            let is_rival = op.process != fenced.process && !op.precedes(init);
-            is_rival && may_initialise(history, op) || self.inits.may_be_repeated(history, op)
-        };
-        if earlier.clone().any(may_fence) {
-            return None;
-        }
-        let may_open = |op: &&Op| {
-            self.openers
-                .iter()
-                .any(|it| it.may_be_repeated(history, op))
-        };
-        let opener = own.filter(|op| !op.precedes(init)).find(may_open);
-        let began = opener.unwrap_or(fenced).invoked;
-        let is_dated = began.time >= 0 && began.seq < fenced.completed.seq;
-        is_dated.then(|| fenced.completed.time - began.time)
     }
 }
 

@@ -19,6 +19,7 @@ use checker_history::{
 use rustc_hash::FxHashMap;
 
 use super::late_requests::{InTransit, LateRequests};
+use crate::excuses::late_end_txn::has_successor;
 use crate::facts::Facts;
 
 /// One commit attempt, fetched offset or resume position.
@@ -39,6 +40,8 @@ pub(crate) struct Entry {
     pub proven: bool,
     /// For a consumer that resumed: the offset after the last record it had received before.
     pub reached: Option<i64>,
+    /// How many of an attempt's requests may arrive after its completion.
+    pub requests_in_transit: u64,
 }
 
 /// Where an [`Entry`] comes from.
@@ -58,8 +61,9 @@ pub(crate) enum Source {
 }
 
 impl Entry {
-    /// The same commit as a request that may arrive at any later time.
-    fn late_copy(mut self) -> Entry {
+    /// The same commit as requests that may arrive at any later time.
+    fn late_copy(mut self, requests: u64) -> Entry {
+        self.requests_in_transit = requests;
         (self.source, self.completed, self.proven) = (Source::Attempt, u32::MAX, false);
         self
     }
@@ -205,11 +209,18 @@ impl<'h> GroupOffsets<'h> {
         }
         // A request that was retried may still be in the socket that its client has abandoned.
         let was_retried = history.unanswered(op).is_some_and(|it| !it.is_empty());
+        let is_resent = self.late_commits.may_affect(op);
+        let counted = history.unanswered_count(op, "OffsetCommit");
+        let requests = counted.filter(|_| !is_resent).unwrap_or(u64::MAX);
         for &(key, offset) in &recorded.offsets {
-            let entry = entry(id, op, offset.unwrap_or(-1), source);
+            let mut entry = entry(id, op, offset.unwrap_or(-1), source);
+            let is_open = entry.requests_in_transit > 0;
+            if is_open {
+                entry.requests_in_transit = requests.max(1);
+            }
             self.add((&recorded.group, key), entry);
-            if source != Source::Fetched && (was_retried || self.late_commits.may_affect(op)) {
-                self.add((&recorded.group, key), entry.late_copy());
+            if source != Source::Fetched && !is_open && (was_retried || is_resent) {
+                self.add((&recorded.group, key), entry.late_copy(requests.max(1)));
             }
         }
     }
@@ -225,7 +236,7 @@ impl<'h> GroupOffsets<'h> {
         };
         let may_be_late = facts.excuses_aborts
             && late_offsets.left_by(history, op) > 0
-            && super::late_end_txn::has_successor(history, op);
+            && has_successor(history, op);
         let Some(detail) = history.detail(op) else {
             return;
         };
@@ -238,7 +249,10 @@ impl<'h> GroupOffsets<'h> {
             entry.proven &= !history.reads_uncommitted();
             self.add((group, key), entry);
             if may_be_late {
-                self.add((group, key), entry.late_copy());
+                self.add(
+                    (group, key),
+                    entry.late_copy(late_offsets.left_by(history, op)),
+                );
             }
         }
     }
@@ -491,6 +505,11 @@ fn entry(id: OpId, op: &Op, offset: i64, source: Source) -> Entry {
         source,
         proven: op.outcome == Outcome::Ok,
         reached: None,
+        requests_in_transit: if completed(op) == u32::MAX {
+            u64::MAX
+        } else {
+            0
+        },
     }
 }
 

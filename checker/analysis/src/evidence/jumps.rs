@@ -15,11 +15,6 @@
 //! * `seek-to-beginning?`, a crash and the start of a full read also reset positions.
 //! * The process must be known.
 //! * Messages that were sent twice are ambiguous, and yield no step.
-//! * A poll does not skip records that were deleted before it, or that compaction may have removed.
-//! * Without `acks=all`, it does not skip a message that was lost with its leader and replaced by a
-//!   control record or a gap; with `acks=0`, any message that was never delivered.
-//! * It does not skip a message that the protocol itself may have aborted, if the profile allows
-//!   that.
 //! * An acknowledged send is remembered across an assign, a subscribe or a full read.
 
 use checker_base::marks::Marks;
@@ -28,7 +23,6 @@ use checker_history::{
 };
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::watermarks::Watermarks;
 use crate::facts::{Dialect, Facts, NONE};
 use crate::findings::{Details, Finding};
 
@@ -57,11 +51,20 @@ impl Jump {
         i64::from(self.to.1) - i64::from(self.from.1)
     }
 
-    /// Whether none of the skipped messages was ever delivered. They are then lost, if anything,
-    /// rather than skipped.
-    fn skips_only_undelivered(&self, facts: &Facts) -> bool {
+    /// Whether a forward jump only passes messages that were never delivered, and that may have
+    /// been replaced by control records or gaps. `lost-write` then reports and rules on each.
+    pub fn is_only_a_loss(&self, facts: &Facts) -> bool {
         let key = facts.key(self.key);
-        self.between(facts).all(|index| !key.at_index(index).read())
+        let may_lose = facts.acks != Acks::All || facts.excuses_aborts;
+        let may_be_replaced = || {
+            facts.acks == Acks::Nobody
+                || facts.in_transactions(self.key)
+                || facts.has_gaps(self.key)
+        };
+        facts.dialect == Dialect::Own
+            && may_lose
+            && may_be_replaced()
+            && self.between(facts).all(|index| !key.at_index(index).read())
     }
 
     /// The indices between the two records, except those that compaction may have removed.
@@ -208,7 +211,7 @@ struct Walk<'f, 'h> {
 impl Jumps {
     /// Scans the history.
     #[must_use]
-    pub fn walk(facts: &Facts, watermarks: &Watermarks) -> Jumps {
+    pub fn walk(facts: &Facts) -> Jumps {
         let own = facts.dialect == Dialect::Own;
         let follows = facts.keys.iter().map(|key| follows(facts, key.key));
         let mut walk = Walk {
@@ -245,12 +248,12 @@ impl Jumps {
             }
         }
         if own {
-            walk.steps.drop_what_is_explained(facts, watermarks);
+            walk.steps.drop_ambiguous(facts);
         }
         walk.steps
     }
 
-    fn drop_what_is_explained(&mut self, facts: &Facts, watermarks: &Watermarks) {
+    fn drop_ambiguous(&mut self, facts: &Facts) {
         let all = [
             &mut self.within_polls,
             &mut self.across_polls,
@@ -271,25 +274,6 @@ impl Jumps {
                 !ends
                     .iter()
                     .any(|&value| repeated.contains(&(step.key, value)))
-            });
-        }
-        let weak = facts.acks != Acks::All || facts.excuses_aborts;
-        for steps in [&mut self.within_polls, &mut self.across_polls] {
-            steps.retain(|step| step.delta() <= 1 || step.between(facts).next().is_some());
-            steps.retain(|step| {
-                let polled = facts.history.op(step.to_op).completed.seq;
-                let deleted = watermarks.of(step.key).deleted_below(polled);
-                let skipped = (step.delta() > 1).then(|| step.to.1 - 1);
-                let skipped = skipped.map(|last| facts.key(step.key).log.offsets.at(last));
-                // A consumer whose position was deleted follows `auto.offset.reset`.
-                let position = Some(step.from.0.offset + 1);
-                let retained = |start| skipped >= Some(start) && position >= Some(start);
-                let there = skipped.is_none() || deleted.is_none_or(retained);
-                let may_be_lost = facts.acks == Acks::Nobody
-                    || facts.in_transactions(step.key)
-                    || facts.has_gaps(step.key);
-                let weak = weak && step.delta() > 1 && may_be_lost;
-                there && !(weak && step.skips_only_undelivered(facts))
             });
         }
     }

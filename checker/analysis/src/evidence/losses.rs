@@ -1,33 +1,95 @@
-//! The messages already proven lost, which must not also be reported as `unseen`.
+//! The messages that an analysis has found missing, each with its ruling. Later analyses do not
+//! report them again, and [`crate::accounts`] counts them.
 
 use checker_history::KeyId;
-use rustc_hash::FxHashSet;
+use rustc_hash::FxHashMap;
 
-/// The messages that an analysis has proven lost, as (key, message number).
+use crate::excuses::Ruling;
+use crate::findings::About;
+
+/// The messages that an analysis has found missing, by key and message number.
 #[derive(Debug, Default)]
-pub struct ProvenLosses(FxHashSet<(KeyId, u32)>);
+pub struct ProvenLosses {
+    /// Each with its position in `rulings`.
+    proven: FxHashMap<(KeyId, u32), u32>,
+    /// The same for those that are not proven lost.
+    unproven: FxHashMap<(KeyId, u32), u32>,
+    /// Consecutive messages mostly share theirs.
+    rulings: Vec<Ruling>,
+}
+
+/// Of two rulings on one message, the one with the greater weight counts.
+fn weight(ruling: Ruling) -> u8 {
+    match ruling {
+        Ruling::Forbidden => 2,
+        Ruling::NotJudged(_) => 1,
+        Ruling::Allowed | Ruling::Excused(_) => 0,
+    }
+}
 
 impl ProvenLosses {
     /// Records that a message is proven lost.
     pub fn add(&mut self, key: KeyId, number: u32) {
-        self.0.insert((key, number));
+        self.insert(true, (key, number), Ruling::Forbidden);
+    }
+
+    /// Records the ruling on a message that a read has missed. One that was removed is no loss.
+    pub(crate) fn missed(&mut self, about: &About, number: u32, ruling: Ruling) {
+        match ruling {
+            Ruling::NotJudged(_) => self.insert(false, (about.key, number), ruling),
+            _ if about.dismissal.is_some() => {}
+            _ => self.insert(true, (about.key, number), ruling),
+        }
+    }
+
+    /// Records the ruling on a message that is missing without proof of a loss.
+    pub(crate) fn unproven(&mut self, key: KeyId, number: u32, ruling: Ruling) {
+        self.insert(false, (key, number), ruling);
+    }
+
+    fn insert(&mut self, is_proven: bool, message: (KeyId, u32), ruling: Ruling) {
+        if self.rulings.last() != Some(&ruling) {
+            self.rulings.push(ruling);
+        }
+        let position = self.rulings.len() as u32 - 1;
+        let messages = match is_proven {
+            true => &mut self.proven,
+            false => &mut self.unproven,
+        };
+        let known = messages.entry(message).or_insert(position);
+        if weight(ruling) > weight(self.rulings[*known as usize]) {
+            *known = position;
+        }
+    }
+
+    /// The ruling on a message, if it has one.
+    pub(crate) fn ruling(&self, key: KeyId, number: u32) -> Option<Ruling> {
+        let both = [&self.proven, &self.unproven].into_iter();
+        let positions = both.filter_map(|messages| messages.get(&(key, number)));
+        let rulings = positions.map(|&position| self.rulings[position as usize]);
+        rulings.max_by_key(|&ruling| weight(ruling))
+    }
+
+    /// Whether any message has a ruling.
+    pub(crate) fn has_rulings(&self) -> bool {
+        !self.rulings.is_empty()
     }
 
     /// Whether a message is proven lost.
     #[must_use]
     pub fn holds(&self, key: KeyId, number: u32) -> bool {
-        self.0.contains(&(key, number))
+        self.proven.contains_key(&(key, number))
     }
 
     /// The number of messages proven lost.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.proven.len()
     }
 
     /// Whether no message is proven lost.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.proven.is_empty()
     }
 }

@@ -14,6 +14,16 @@ pub(crate) struct Read {
     pub value: RandomRead,
 }
 
+impl Read {
+    /// The highest offset at which it returned a record. A search without a timestamp found none.
+    pub fn highest_record(&self) -> Option<i64> {
+        let fetched = self.value.records.iter().map(|it| it.0).max();
+        let has_found = self.value.timestamp.is_some_and(|it| it >= 0);
+        let found = self.value.offset.filter(|_| has_found);
+        fetched.or(found).filter(|_| self.is_ok)
+    }
+}
+
 /// A record as the first fetch of its offset returned it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fetched {
@@ -86,6 +96,11 @@ impl RandomReads {
             }
         }
         all
+    }
+
+    /// The requests that can return records.
+    pub fn of_records(&self) -> impl Iterator<Item = &Read> {
+        self.fetches.iter().chain(&self.searches)
     }
 
     /// The fetched records of a key below an offset, and those from it on.

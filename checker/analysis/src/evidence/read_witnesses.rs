@@ -5,14 +5,16 @@
 
 use std::ops::Range;
 
-use checker_history::random_reads::RandomRead;
-use checker_history::{KeyId, Op};
+use checker_history::random_reads::{FETCH_AT, RandomRead};
+use checker_history::{KeyId, Op, OpId};
 use serde_json::Value as Json;
 
 use super::random_reads::{Fetched, Read};
+use super::watermarks::ListOffsetsResponse;
 use crate::definition::Context;
+use crate::excuses::removal::Removal;
 use crate::facts::Message;
-use crate::findings::{Details, Finding};
+use crate::findings::{About, Details, Finding};
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::promise::{Allowed, ProfileId, Rule, rule, source};
 use crate::wording::{field, has};
@@ -35,37 +37,80 @@ impl<'h> Context<'h> {
         (is_settled && is_committed).then(|| (key.log.order[index as usize], message))
     }
 
-    /// The offset below which records may have been deleted when a read completed.
-    pub(crate) fn log_start_at(&self, read: &Read) -> i64 {
-        let completed = self.facts.history.op(read.op).completed;
-        (self.watermarks.of(read.key).deleted_below(completed.seq)).unwrap_or(0)
+    /// The term in which a read's broker led the partition: by the leader epoch that fenced the
+    /// request, or else by that broker's responses on either side of it.
+    pub(crate) fn serving_term(&self, read: &Read) -> Option<i64> {
+        let (op, broker) = (self.facts.history.op(read.op), read.value.asked);
+        let all = &self.watermarks.of(read.key).answers;
+        let (earlier, later) =
+            all.split_at(all.partition_point(|it| it.completed < op.invoked.seq));
+        let is_own = |it: &&ListOffsetsResponse| {
+            (broker.is_none() || it.sample.asked == broker) && !it.is_of_follower()
+        };
+        let before = earlier.iter().rfind(is_own);
+        let after = later
+            .iter()
+            .filter(is_own)
+            .find(|it| it.invoked > op.completed.seq);
+        match read.value.epoch.filter(|it| *it >= 0) {
+            Some(epoch) => {
+                let mut near = before.into_iter().chain(after);
+                near.any(|it| it.sample.epoch == Some(epoch))
+                    .then_some(epoch)
+            }
+            None => before?
+                .term
+                .filter(|_| before.map(|it| it.term) == after.map(|it| it.term)),
+        }
     }
 
-    /// The witness at an offset, unless it may have been removed when the read completed.
-    fn retained_at(&self, read: &Read, offset: i64) -> Option<&'h Message> {
-        let (number, message) = self.committed_at(read.key, offset)?;
-        let completed = self.facts.history.op(read.op).completed;
-        let is_compacted = (self.facts.compaction()).may_have_removed(read.key, number, completed);
-        (!is_compacted && offset >= self.log_start_at(read)).then_some(message)
+    /// What may have been removed when a read was served.
+    pub(crate) fn removal_for(&self, read: &Read) -> Removal<'h> {
+        let op = self.facts.history.op(read.op);
+        (self.excuses).removal_during(read.key, op.invoked.seq, op.completed)
     }
 
-    /// Such witnesses within some offsets.
+    /// The witness at an offset, unless it may have been removed.
+    fn retained_at(&self, key: KeyId, removal: &Removal, offset: i64) -> Option<&'h Message> {
+        let (number, message) = self.committed_at(key, offset)?;
+        (offset >= removal.bound() && removal.of_compacted(number).is_none()).then_some(message)
+    }
+
+    /// The witnesses within some offsets that a read must find.
     pub(crate) fn retained(
         &self,
         read: &Read,
         within: Range<i64>,
     ) -> impl Iterator<Item = (i64, &'h Message)> {
-        let offsets = &self.facts.key(read.key).log.offsets;
-        let first = offsets.after(within.start.max(self.log_start_at(read)).saturating_sub(1));
+        let (key, removal) = (read.key, self.removal_for(read));
+        let offsets = &self.facts.key(key).log.offsets;
+        let first = offsets.after(within.start.max(removal.bound()).saturating_sub(1));
         std::iter::successors(first, |it| offsets.after(*it))
             .take_while(move |it| *it < within.end)
-            .filter_map(|it| Some((it, self.retained_at(read, it)?)))
+            .filter_map(move |it| Some((it, self.retained_at(key, &removal, it)?)))
     }
 
     /// Whether a fetched record is such a witness.
     pub(crate) fn is_retained(&self, read: &Read, record: &Fetched) -> bool {
-        self.retained_at(read, record.offset)
+        self.retained_at(read.key, &self.removal_for(read), record.offset)
             .is_some_and(|it| it.value == record.value)
+    }
+
+    /// About a read that is wrong at `offset`: the time from that record's send until the response.
+    /// Another record may have replaced it later, so a crash after the read counts too.
+    pub(crate) fn about_read(&self, read: &Read, offset: i64) -> About {
+        let history = self.facts.history;
+        let witness = self.committed_at(read.key, offset).map(|(_, it)| it);
+        let time = |op: Option<OpId>| op.map(|it| history.op(it));
+        let sent = time(witness.and_then(Message::writer)).map_or(0, |it| it.invoked.seq);
+        let polled = time(witness.and_then(Message::first_reader)).map_or(0, |it| it.completed.seq);
+        let read_at = history.op(read.op);
+        let from = if sent < read_at.completed.seq {
+            sent
+        } else {
+            0
+        };
+        About::from(read.key).between(from, polled.max(read_at.completed.seq))
     }
 
     /// The details of a read, and of the witness at `offset`, if there is one.
@@ -117,6 +162,26 @@ pub fn was_polled(raw: &Lookup, finding: &Finding) -> Claim {
         polls.any(|it| it.1 == integer(finding, "offset")),
         "it was polled there",
     )
+}
+
+/// Who got a record, without an article.
+pub fn who_read(witness: &Json) -> &'static str {
+    match witness["request"].as_str() {
+        Some(FETCH_AT) => "fetch returned",
+        Some(_) => "search by time returned",
+        None => "consumer polled",
+    }
+}
+
+/// Whether a poll, a fetch or a search returned a record at that offset of the finding's key.
+pub fn has_returned(raw: &Lookup, op: &Op, finding: &Finding, offset: Option<i64>) -> bool {
+    if let Ok(read) = raw_read(raw, Some(op)) {
+        return read.offset == offset || read.records.iter().any(|it| Some(it.0) == offset);
+    }
+    let runs = raw.history.runs(op).iter();
+    let runs = runs.filter(|run| Some(run.key) == finding.key);
+    let mut records = runs.flat_map(|run| raw.history.records(run));
+    records.any(|record| record.offset() == offset)
 }
 
 /// `Fetch v12 to broker 2, read_committed, byte limit 100, operation 7`

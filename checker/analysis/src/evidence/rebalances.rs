@@ -11,12 +11,11 @@
 
 use std::cell::OnceCell;
 
-use checker_history::{Function, KeyId, Op, Outcome, ProcessId};
+use checker_history::{Function, KeyId, Op, OpId, Outcome, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::group_offsets::GroupOffsets;
 use super::jumps::Jump;
-use super::watermarks::Watermarks;
 use crate::facts::Facts;
 
 /// The events that moved positions, by process and in order of completion.
@@ -74,19 +73,33 @@ impl<'h> Rebalances<'h> {
     }
 
     /// Whether a step is known to have no excuse: there was no rebalance, or none that can have led
-    /// to where the consumer resumed.
-    pub fn is_inexcusable(&self, facts: &Facts<'h>, watermarks: &Watermarks, step: &Jump) -> bool {
+    /// to where the consumer resumed. A committed offset below `log_start` may have been deleted,
+    /// and consumers then follow `auto.offset.reset`.
+    pub fn is_inexcusable(&self, facts: &Facts<'h>, log_start: i64, step: &Jump) -> bool {
         let to = facts.history.op(step.to_op);
         // A group in the same run does not excuse consumers outside it.
         let outside = |attached: &Vec<(u32, bool)>| attached.iter().all(|&(_, manual)| manual);
         if facts.history.has_members() && self.attached.get(&to.process).is_some_and(outside) {
             return true;
         }
-        let polled = to.completed.seq;
-        // The committed offset may have been deleted; consumers then follow `auto.offset.reset`.
-        let start = watermarks.of(step.key).deleted_below(polled).unwrap_or(0);
         self.contiguous(facts, step)
-            || !facts.history.compacts() && self.led_elsewhere(facts, step, start)
+            || !facts.history.compacts() && self.led_elsewhere(facts, step, log_start)
+    }
+
+    /// The last operation before a step's later poll ended that may have moved its consumer.
+    pub fn cause(&self, facts: &Facts, step: &Jump) -> Option<OpId> {
+        let to = facts.history.op(step.to_op);
+        let logged = self.logged.get(&(to.process, step.key));
+        let lists = logged.into_iter().chain(self.disturbed.get(&to.process));
+        let last_of = |events: &Vec<u32>| {
+            let earlier = events.partition_point(|&event| event <= to.completed.seq);
+            events[..earlier].last().copied()
+        };
+        let event = lists.filter_map(last_of).max()?;
+        let ops = facts.history.ops();
+        Some(OpId(
+            ops.partition_point(|op| op.completed.seq < event) as u32
+        ))
     }
 
     /// Whether a rebalance occurred between two polls or during the later one, the group had

@@ -1,11 +1,11 @@
-//! The deletions that retention can explain. Kafka deletes a record only when it is older than
-//! `retention.ms`, or when the rest of its log has at least `retention.bytes`. Neither limit
-//! applies to a topic that is only compacted.
+//! A run's retention settings. Kafka deletes a record only when it is older than `retention.ms`,
+//! or when the rest of its log has at least `retention.bytes`. Neither limit applies to a topic
+//! that is only compacted.
 
 use checker_history::History;
 use serde_json::Value as Json;
 
-use super::watermarks::ListOffsetsResponse;
+use super::settings::{clock_rates, number};
 use crate::facts::{Facts, KeyFacts, NONE, idempotent};
 
 /// The value of a topic setting that the cluster did not report.
@@ -29,6 +29,8 @@ pub(crate) struct Retention {
     payload: i64,
     /// The rate of the fastest broker clock.
     clock_rate: f64,
+    /// The time at which the run began.
+    began: i64,
 }
 
 /// Whether the run queried the cluster's retention settings and did not get them.
@@ -40,13 +42,11 @@ pub fn is_unknown(history: &History) -> bool {
 }
 
 impl Retention {
-    /// Returns `None` if any record may have been deleted at any time.
+    /// Returns `None` if the history does not have the settings.
     pub fn of(history: &History) -> Option<Self> {
         let topic = history.config.get("topic-config")?;
         let broker = history.config.get("broker-config").unwrap_or(&Json::Null);
-        let excused = history.compacts() && !history.has_record_keys()
-            || history.unknown_functions.contains_key("delete-records");
-        if excused {
+        if is_unknown(history) {
             return None;
         }
         // Some(None) is unlimited, and None a value that is not understood.
@@ -61,28 +61,28 @@ impl Retention {
             let Some((value, unit)) = set.find(|(value, _)| !value.is_null()) else {
                 return Some(None);
             };
-            let text = || value.as_str()?.trim().parse().ok();
-            let number: i64 = value.as_i64().or_else(text)?;
+            let number = number(value)?;
             Some((number >= 0).then(|| number.saturating_mul(unit)))
         };
-        let rates = history.config.get("clock-rates").and_then(Json::as_array);
-        let rates = rates.into_iter().flatten().filter_map(Json::as_f64);
+        let retention = |units: &[(&str, i64)]| match history.only_compacts() {
+            true => Some(None),
+            false => limit(units),
+        };
         let sent = history.config.get("size").and_then(|size| size[1].as_i64());
         // Other applications' records in an existing topic may be of any size.
         let sent = history.config.get("topic").map_or(sent, |_| Some(i64::MAX));
         let accepted = limit(&[("max.message.bytes", 1), ("message.max.bytes", 1)]).flatten();
-        let limits = Self {
-            time: limit(&[
+        Some(Self {
+            time: retention(&[
                 ("retention.ms", 1_000_000),
                 ("retention.minutes", 60_000_000_000),
                 ("retention.hours", 3_600_000_000_000),
             ])?,
-            bytes: limit(&[("retention.bytes", 1)])?,
-            payload: sent.or(accepted).unwrap_or(MAX_MESSAGE_BYTES),
-            clock_rate: rates.fold(1.0, f64::max),
-        };
-        // A broker measures age by its time of day, but no size.
-        (limits.time.is_none() || super::timeouts::has_steady_clocks(history)).then_some(limits)
+            bytes: retention(&[("retention.bytes", 1)])?,
+            payload: sent.or(accepted).unwrap_or(MAX_MESSAGE_BYTES).max(0),
+            clock_rate: clock_rates(history).1,
+            began: history.time_span().map_or(0, |(first, _)| first),
+        })
     }
 
     /// Whether `retention.bytes` may delete any record at any time, because the history does not
@@ -92,22 +92,24 @@ impl Retention {
             .is_some_and(|bytes| bytes == 0 || self.payload == i64::MAX)
     }
 
-    /// Whether this many records may take up `retention.bytes`.
-    pub fn may_fill(&self, records: i64) -> bool {
-        let size = records.saturating_mul(self.payload.saturating_add(RECORD_OVERHEAD));
-        self.is_size_unbounded() || self.bytes.is_some_and(|bytes| size >= bytes)
+    /// The fewest records that may take up `retention.bytes`.
+    pub fn records_to_fill(&self) -> Option<i64> {
+        let size = self.payload.saturating_add(RECORD_OVERHEAD).unsigned_abs();
+        Some(self.bytes?.unsigned_abs().div_ceil(size).cast_signed())
     }
 
-    /// Whether a record whose send began at `sent` may have expired by `now`. Both are in ns, and
-    /// negative if the history has no times.
-    pub fn may_have_expired(&self, sent: i64, now: i64) -> bool {
-        self.time.is_some_and(|limit| {
-            // A fast clock gains on the producer's from the start of the run.
-            let age = now as f64 * self.clock_rate - sent as f64;
-            sent < 0
-                || now < 0
-                || age >= (limit - (limit / 4).clamp(CLOCK_SKEW.0, CLOCK_SKEW.1)) as f64
-        })
+    /// The age in ns from which a record may be deleted, which allows for clock skew.
+    pub fn least_age(&self) -> Option<i64> {
+        let limit = self.time?;
+        Some(limit - (limit / 4).clamp(CLOCK_SKEW.0, CLOCK_SKEW.1))
+    }
+
+    /// The latest time at which a record can have been sent that may have expired by `now`.
+    pub fn expired_if_sent_by(&self, now: i64) -> Option<i64> {
+        // A fast clock gains on the producer's from the start of the run.
+        let gain = now.saturating_sub(self.began) as f64 * (self.clock_rate - 1.0);
+        let by_broker = now.saturating_add(gain as i64);
+        Some(by_broker.saturating_sub(self.least_age()?))
     }
 }
 
@@ -163,15 +165,15 @@ impl LogEnds {
         Self(all)
     }
 
-    /// The most records that may have followed `offset` when this response was made.
-    pub fn records_after(&self, offset: i64, response: &ListOffsetsResponse) -> i64 {
-        let earlier = &self.0[..self.0.partition_point(|it| it.by < response.completed)];
+    /// The most that the log end offset can have been between two events, if no marker or unknown
+    /// record reaches beyond `high_watermark`.
+    pub fn highest(&self, (from, to): (u32, u32), high_watermark: i64) -> i64 {
+        let earlier = &self.0[..self.0.partition_point(|it| it.by < to)];
         let mut sent = earlier.last().copied().unwrap_or_default();
-        if sent.retried_until > response.invoked {
+        if sent.retried_until > from {
             // The copies are not counted anywhere, so allow for as much as was ever sent.
             sent.unplaced += self.0.len() as i64;
         }
-        let end = sent.end.max(response.sample.high_watermark.unwrap_or(0));
-        (end.saturating_sub(offset) - 1).saturating_add(sent.unplaced)
+        sent.end.max(high_watermark).saturating_add(sent.unplaced)
     }
 }

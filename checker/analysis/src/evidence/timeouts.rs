@@ -20,14 +20,9 @@ pub(crate) fn recovery_limit(history: &History, options: &Options) -> i64 {
     nanos(limit.unwrap_or(DEFAULT_RECOVERY_LIMIT))
 }
 
-/// Whether no fault changed a broker's time of day.
-pub(crate) fn has_steady_clocks(history: &History) -> bool {
-    history.nemesis.iter().all(|step| step.fault != "clock")
-}
-
-/// The transaction timeout, if it is known and can be relied on: a coordinator measures it by its
-/// time of day.
+/// The producers' `transaction.timeout.ms`, if it is known and the history's times can be compared
+/// with it.
 pub(crate) fn transaction_timeout(history: &History) -> Option<i64> {
     let timeout = history.transaction_timeout().map(nanos);
-    timeout.filter(|_| has_steady_clocks(history))
+    timeout.filter(|_| history.has_nanosecond_times())
 }

@@ -1,4 +1,4 @@
-//! ListOffsets responses by key, in real-time order, and the rules for excusing one.
+//! ListOffsets responses by key, in real-time order, and which of them come from the leader.
 //!
 //! Only order decides what a response proves, never a time threshold: something *completed* before
 //! the request was *invoked*. A response may also come from a deposed leader that has not yet
@@ -45,9 +45,9 @@ pub struct KeyResponses {
     pub deletes: bool,
     /// Records are known to be deleted, by the run's settings or by a client.
     expires: bool,
-    /// For each request to delete records that did not fail, in order: its invocation, and the
-    /// highest offset requested so far.
-    deletions: Vec<(u32, i64)>,
+    /// For each request to delete records that did not fail, in order: its invocation, the highest
+    /// offset requested so far, and the request that named it.
+    deletions: Vec<(u32, i64, OpId)>,
     /// The last restart of all brokers.
     pub restarted: Option<u32>,
     /// The run was cut off, so a new leader may have had no time to respond.
@@ -65,6 +65,8 @@ pub struct KeyResponses {
     next_higher: Vec<u32>,
     /// The highest log start offset up to each response.
     start_until: Vec<Option<i64>>,
+    /// The lowest log start offset from each response on.
+    start_from: Vec<i64>,
     /// For each response with the highest epoch: the latest invocation among those so far, and its
     /// position.
     last_leader: Vec<(u32, u32)>,
@@ -98,7 +100,7 @@ impl Watermarks {
         }
         for deletion in history.deletions() {
             if deletion.op.outcome != Outcome::Fail {
-                let request = (deletion.op.invoked.seq, deletion.before);
+                let request = (deletion.op.invoked.seq, deletion.before, deletion.id);
                 keys[deletion.key.at()].deletions.push(request);
             }
         }
@@ -145,35 +147,59 @@ impl Watermarks {
 }
 
 impl KeyResponses {
-    /// The offset below which records may have been deleted by the event `moment`: the highest log
-    /// start offset in any earlier response. If retention may delete records, a deletion may be
-    /// more recent, so the bound is the last leader's next response. Without one, in a run known to
-    /// delete records, anything may be gone. If the run's settings delete nothing, a later rise of
-    /// the log start offset excuses nothing: it may be the loss itself. What clients requested to
-    /// delete may be gone in any case.
-    #[must_use]
-    pub fn deleted_below(&self, moment: u32) -> Option<i64> {
-        let after = self.last_leader.partition_point(|&(at, _)| at <= moment);
-        let next_response = self.last_leader.get(after);
-        if self.expires && next_response.is_none() {
-            return Some(i64::MAX);
-        }
-        let responded_before = |response: &ListOffsetsResponse| response.completed < moment;
-        let until = if self.deletes {
-            next_response.map_or(self.answers.len(), |&(_, position)| position as usize + 1)
-        } else {
-            self.answers.partition_point(responded_before)
-        };
-        let reported = self.start_until[..until].last().copied().flatten();
-        reported.max(self.requested_below(moment))
-    }
-
     /// The highest offset below which a client had requested deletion by the event `moment`. A
     /// request takes effect at any time after its invocation, unless it failed.
     #[must_use]
     pub fn requested_below(&self, moment: u32) -> Option<i64> {
-        let invoked = self.deletions.partition_point(|&(at, _)| at < moment);
-        self.deletions[..invoked].last().map(|&(_, before)| before)
+        self.last_request(moment).map(|(before, _)| before)
+    }
+
+    /// The same offset, with the request that named it.
+    pub(crate) fn last_request(&self, moment: u32) -> Option<(i64, OpId)> {
+        let invoked = self.deletions.partition_point(|&(at, ..)| at < moment);
+        let &(_, before, request) = self.deletions[..invoked].last()?;
+        Some((before, request))
+    }
+
+    /// The highest log start offset in the responses that had arrived by the event `moment`.
+    pub(crate) fn log_start_before(&self, moment: u32) -> Option<i64> {
+        let arrived = self.answers.partition_point(|it| it.completed < moment);
+        *self.start_until[..arrived].last()?
+    }
+
+    /// The same up to the last leader's first response to a later request, if there is one.
+    pub(crate) fn log_start_of_last_leader(&self, moment: u32) -> Option<i64> {
+        let after = self.last_leader.partition_point(|&(at, _)| at <= moment);
+        let &(_, position) = self.last_leader.get(after)?;
+        self.start_until[position as usize]
+    }
+
+    /// The first response with a log start offset above `offset`.
+    pub(crate) fn first_above(&self, offset: i64) -> Option<&ListOffsetsResponse> {
+        let is_below = |start: &Option<i64>| *start <= Some(offset);
+        self.answers.get(self.start_until.partition_point(is_below))
+    }
+
+    /// The first response from which on every log start offset is above `offset`.
+    pub(crate) fn first_above_for_good(&self, offset: i64) -> Option<&ListOffsetsResponse> {
+        let later = &self.answers[self.start_from.partition_point(|&start| start <= offset)..];
+        later.iter().find(|it| it.sample.log_start.is_some())
+    }
+
+    /// A leader's first response to a request after the event `moment`.
+    pub(crate) fn next_of_term(&self, term: i64, moment: u32) -> Option<&ListOffsetsResponse> {
+        let later = &self.answers[self.answers.partition_point(|it| it.completed <= moment)..];
+        let mut of_leader = later
+            .iter()
+            .filter(|it| it.term == Some(term) && !it.is_of_follower());
+        of_leader.find(|it| it.invoked > moment)
+    }
+
+    /// Whether the response at `position` claims to be the leader's, and none with a higher term
+    /// arrived before it.
+    pub(crate) fn claims_latest_term(&self, position: usize) -> bool {
+        let response = &self.answers[position];
+        response.term.is_some() && !self.outdated[position] && !response.is_of_follower()
     }
 
     /// Whether a client had requested the deletion of `offset` by the event `moment`.
@@ -184,10 +210,12 @@ impl KeyResponses {
 
     fn order_deletions(&mut self) {
         self.deletions.sort_unstable();
-        let mut highest = 0;
-        for (_, before) in &mut self.deletions {
-            highest = highest.max(*before);
-            *before = highest;
+        for at in 1..self.deletions.len() {
+            let ((_, highest, request), (invoked, before, _)) =
+                (self.deletions[at - 1], self.deletions[at]);
+            if before <= highest {
+                self.deletions[at] = (invoked, highest, request);
+            }
         }
     }
 
@@ -195,10 +223,7 @@ impl KeyResponses {
     /// one above it, or else the last response.
     #[must_use]
     pub fn begins_above(&self, offset: i64, moment: u32) -> Option<&ListOffsetsResponse> {
-        let first = self
-            .start_until
-            .partition_point(|&start| start <= Some(offset));
-        let two = [self.answers.get(first), self.answers.last()];
+        let two = [self.first_above(offset), self.answers.last()];
         let mut two = two.into_iter().flatten();
         two.find(|response| response.sample.log_start > Some(offset) && response.invoked > moment)
     }
@@ -240,10 +265,7 @@ impl KeyResponses {
         end: fn(&Sample) -> Option<i64>,
     ) -> bool {
         let response = &self.answers[position];
-        let Some(epoch) = response.term else {
-            return false;
-        };
-        if self.outdated[position] || response.is_of_follower() {
+        if !self.claims_latest_term(position) {
             return false;
         }
         let successor = self.next_higher[position] as usize;
@@ -251,7 +273,7 @@ impl KeyResponses {
             return true;
         }
         self.answers[position + 1..successor].iter().any(|later| {
-            later.term == Some(epoch)
+            later.term == response.term
                 && end(&later.sample).is_some_and(|end| end > offset)
                 && later.invoked > response.completed
         })
@@ -273,8 +295,7 @@ impl KeyResponses {
         }
     }
 
-    /// Precomputes the tables for [`KeyResponses::deleted_below`], which may be called as often as
-    /// there are responses.
+    /// Precomputes the tables of log start offsets, which are consulted for every read.
     fn note_starts(&mut self) {
         let (mut start, mut asked) = (None, 0);
         for (position, response) in (0..).zip(&self.answers) {
@@ -285,6 +306,12 @@ impl KeyResponses {
                 self.last_leader.push((asked, position));
             }
         }
+        let mut lowest = i64::MAX;
+        for response in self.answers.iter().rev() {
+            lowest = lowest.min(response.sample.log_start.unwrap_or(i64::MAX));
+            self.start_from.push(lowest);
+        }
+        self.start_from.reverse();
     }
 
     /// Precomputes `outdated` and `next_higher`, to avoid comparing each response with all others.
@@ -387,6 +414,21 @@ impl Frontiers {
 }
 
 impl KeyResponses {
+    /// The offset below which the responses and requests leave a deletion possible by the event
+    /// `moment`. The checker no longer uses it, because it ignores whether a record was due.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn deleted_below(&self, moment: u32) -> Option<i64> {
+        let has_next = self.last_leader.last().is_some_and(|&(at, _)| at > moment);
+        let reported = match (self.deletes, has_next) {
+            (_, false) if self.expires => Some(i64::MAX),
+            (true, true) => self.log_start_of_last_leader(moment),
+            (true, false) => self.log_start,
+            (false, _) => self.log_start_before(moment),
+        };
+        reported.max(self.requested_below(moment))
+    }
+
     #[doc(hidden)]
     #[deprecated = "renamed to `is_from_leader`"]
     #[must_use]

@@ -5,12 +5,16 @@
 //! replaces nothing by itself: had it been the latest record of its key, it would have been polled.
 //! That does not hold for a tombstone that may have expired by then. A tombstone may be gone
 //! `delete.retention.ms` after it was sent, and a transaction's message at any time unless the
-//! transaction is known to have committed. So may a message whose record key is not recorded.
+//! transaction is known to have committed. A message whose record key is not recorded may be gone
+//! too, but cannot be judged.
 
 use checker_history::{Acks, History, KeyId, Moment, Op, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
+use crate::evidence::faults::{Fault, Faults};
+use crate::evidence::settings::{clock_rates, number, setting};
+use crate::excuses::{Event, Excuse, Lack, Ruling};
 use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
 use crate::findings::Details;
 
@@ -29,8 +33,7 @@ pub(crate) const END: Moment = Moment {
 #[derive(Debug, Default)]
 pub struct Compaction {
     logs: Vec<CompactedLog>,
-    /// The time for which a tombstone certainly stays, in ns.
-    pub(crate) retention: i64,
+    clocks: Clocks,
 }
 
 /// The record keys of one log.
@@ -48,6 +51,8 @@ pub(crate) struct CompactedLog {
     replaced: Vec<u32>,
     /// By message, the time from which it may have expired.
     expires: Vec<i64>,
+    /// By message, the time until which `min.compaction.lag.ms` keeps it; empty without that.
+    kept_until: Vec<i64>,
 }
 
 /// One send of a record key that may be in the log.
@@ -80,9 +85,48 @@ impl Compaction {
             };
             log.expires = (key.messages.iter().zip(&log.is_tombstone).map(expires)).collect();
             log.replaced = replacements(facts, key, log, &offsets);
+            if let Some(lag) = clocks.lag {
+                let kept_until = |message: &Message| match message.writer() {
+                    Some(writer) => clocks.after(history.op(writer).invoked, lag),
+                    None => i64::MIN,
+                };
+                log.kept_until = key.messages.iter().map(kept_until).collect();
+            }
         }
-        let retention = (clocks.retention / clocks.fastest) as i64;
-        Self { logs, retention }
+        Self { logs, clocks }
+    }
+
+    /// The time in ns for which a tombstone certainly stayed, until the event `until`.
+    pub(crate) fn retention(&self, until: u32) -> i64 {
+        let is_steady = self.clocks.faults.iter().all(|it| it.began.seq > until);
+        let retention = self.clocks.retention.ok().filter(|_| is_steady);
+        (retention.unwrap_or(0.0) / self.clocks.fastest) as i64
+    }
+
+    /// Rules on a message that is missing by then; `None` if compaction cannot have removed it.
+    pub(crate) fn ruling(
+        &self,
+        facts: &Facts,
+        key: KeyId,
+        number: u32,
+        at: Moment,
+    ) -> Option<Ruling> {
+        let log = self
+            .log(key)
+            .filter(|_| self.may_have_removed(key, number, at))?;
+        if log.record_key[number as usize] == NONE {
+            return Some(Ruling::NotJudged(Lack::RecordKeys));
+        }
+        if log.may_be_replaced(number, at) {
+            let successor = Some(log.replaced[number as usize]).filter(|it| *it > 0);
+            let reason = Excuse::Compaction.because([successor.map(Event::Invocation)]);
+            return Some(Ruling::Excused(reason));
+        }
+        let writer = facts.key(key).messages[number as usize].writer();
+        Some(match self.clocks.retention {
+            Ok(_) => Ruling::Excused(Excuse::TombstoneExpiry.because([writer.map(Event::Op)])),
+            Err(lack) => Ruling::NotJudged(lack),
+        })
     }
 
     /// Whether the history has a compacted topic and its record keys.
@@ -145,36 +189,81 @@ impl Compaction {
 
 impl CompactedLog {
     pub fn may_be_replaced(&self, number: u32, at: Moment) -> bool {
-        self.replaced[number as usize] < at.seq
+        let kept_until = self.kept_until.get(number as usize);
+        let is_kept = kept_until.is_some_and(|&until| (0..until).contains(&{ at.time }));
+        self.replaced[number as usize] < at.seq && !is_kept
     }
 }
 
-/// How early a tombstone may expire, given the brokers' clocks.
+/// How early a record may be compacted, or a tombstone expire, given the brokers' clocks.
+#[derive(Debug)]
 struct Clocks {
-    retention: f64,
+    /// The reliable part of `delete.retention.ms`, in ns.
+    retention: Result<f64, Lack>,
+    /// The same of `min.compaction.lag.ms`, if there is one.
+    lag: Option<f64>,
+    /// The time at which the run began.
+    began: i64,
     slowest: f64,
     fastest: f64,
+    faults: Vec<Fault>,
+}
+
+impl Default for Clocks {
+    fn default() -> Self {
+        Self {
+            retention: Err(Lack::TombstoneRetention),
+            lag: None,
+            began: 0,
+            slowest: 1.0,
+            fastest: 1.0,
+            faults: Vec::new(),
+        }
+    }
 }
 
 impl Clocks {
     fn of(history: &History) -> Self {
-        let rates = history.config.get("clock-rates").and_then(Json::as_array);
-        let rates = rates.into_iter().flatten().filter_map(Json::as_f64);
-        let is_steady = crate::evidence::timeouts::has_steady_clocks(history);
-        let retention = history.delete_retention().filter(|_| is_steady);
+        let has_times = history.has_nanosecond_times();
+        let retention = match history.delete_retention() {
+            None => Err(Lack::TombstoneRetention),
+            Some(time) if !has_times && !time.is_zero() => Err(Lack::Times),
+            Some(time) => Ok(time.as_nanos() as f64 * RELIABLE),
+        };
+        let lag = setting(
+            history,
+            "min.compaction.lag.ms",
+            "log.cleaner.min.compaction.lag.ms",
+        );
+        let lag = lag.and_then(number).filter(|ms| *ms > 0 && has_times);
+        let (slowest, fastest) = clock_rates(history);
         Self {
-            retention: retention.map_or(0.0, |it| it.as_nanos() as f64 * RELIABLE),
-            slowest: rates.clone().fold(1.0, f64::min),
-            fastest: rates.fold(1.0, f64::max),
+            retention,
+            lag: lag.map(|ms| ms as f64 * 1e6 * RELIABLE),
+            began: history.time_span().map_or(0, |(first, _)| first),
+            slowest,
+            fastest,
+            faults: Faults::of(history).of_clocks(0, NEVER).cloned().collect(),
         }
     }
 
-    /// The slowest broker may set the delete horizon, and the fastest one act on it.
+    /// The time from which a tombstone may have expired.
     fn expiry(&self, sent: Moment) -> i64 {
-        match sent.time < 0 || sent.seq == 0 || self.retention == 0.0 {
-            true => i64::MIN,
-            false => ((sent.time as f64 * self.slowest + self.retention) / self.fastest) as i64,
+        self.retention.map_or(i64::MIN, |it| self.after(sent, it))
+    }
+
+    /// The earliest time at which a broker may find that `wait` ns have passed since `sent`. The
+    /// slowest broker may note the beginning, and the fastest one the end.
+    fn after(&self, sent: Moment, wait: f64) -> i64 {
+        if sent.time < 0 || sent.seq == 0 || wait == 0.0 {
+            return i64::MIN;
         }
+        let noted = sent.time.saturating_sub(self.began) as f64 * self.slowest;
+        let steady = self
+            .began
+            .saturating_add(((noted + wait) / self.fastest) as i64);
+        let faults = self.faults.iter().filter(|it| it.overlaps(sent.seq, NEVER));
+        faults.map(|it| it.began.time).fold(steady, i64::min)
     }
 }
 

@@ -29,9 +29,8 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
-use crate::evidence::committed::Committed;
-use crate::evidence::late_end_txn::{End, LateEndTxn};
 use crate::evidence::random_reads::RandomReads;
+use crate::excuses::late_end_txn::{End, LateEndTxn};
 use log::LogBuilder;
 use numbering::Span;
 
@@ -205,7 +204,6 @@ pub struct Facts<'h> {
     /// By key, see [`Facts::in_transactions`].
     transactional: OnceLock<Vec<bool>>,
     late_end_txn: OnceLock<LateEndTxn>,
-    replicated: OnceLock<Committed>,
     /// By key, see [`Facts::last_read`].
     last_read: OnceLock<Vec<Option<u32>>>,
     compaction: OnceLock<Compaction>,
@@ -243,7 +241,6 @@ impl<'h> Facts<'h> {
             committed: Vec::new(),
             transactional: OnceLock::new(),
             late_end_txn: OnceLock::new(),
-            replicated: OnceLock::new(),
             last_read: OnceLock::new(),
             compaction: OnceLock::new(),
             random_reads: OnceLock::new(),
@@ -282,28 +279,10 @@ impl<'h> Facts<'h> {
         (self.excuses_aborts).then(|| self.late_end_txn.get_or_init(derive))
     }
 
-    /// Whether a message was acknowledged with acks=1, and is known to have been committed since.
-    pub(crate) fn was_committed_later(&self, key: KeyId, message: &Message) -> bool {
-        let (facts, history) = (self.key(key), self.history);
-        let writer = message
-            .writer()
-            .filter(|_| self.acks == Acks::Leader && message.sends == 1);
-        let Some(writer) = writer.filter(|_| facts.last(message) != NONE) else {
-            return false;
-        };
-        let sent = if history.has_late_invocations() {
-            0
-        } else {
-            history.op(writer).invoked.seq
-        };
-        let committed = self.replicated.get_or_init(|| Committed::of(history));
-        committed.holds(key, sent, facts.log.offsets.at(facts.last(message)))
-    }
-
     /// Whether a late EndTxn may have ended this transaction against its client's decision.
     pub(crate) fn is_excused(&self, op: OpId) -> bool {
         let end = End::against(self.history.op(op));
-        self.late_end_txn().is_some_and(|it| it.may_end(op, end))
+        (self.late_end_txn()).is_some_and(|it| it.sender(op, end).is_some())
     }
 
     /// The last index of a key at which a message was read; `None` if none was. Duplicated messages
@@ -336,9 +315,14 @@ impl<'h> Facts<'h> {
 
     /// Whether an offset of a key's log, up to the last that was read, may hold no known message.
     pub(crate) fn has_gaps(&self, key: KeyId) -> bool {
+        self.has_unknown_offsets(key) || self.compaction().is_judged()
+    }
+
+    /// Whether a consumer read past an offset at which no message is known.
+    pub(crate) fn has_unknown_offsets(&self, key: KeyId) -> bool {
         let offsets = &self.key(key).log.offsets;
         let is_sparse = |last| offsets.at(last).abs_diff(offsets.at(0)) != u64::from(last);
-        self.last_read(key).is_some_and(is_sparse) || self.compaction().is_judged()
+        self.last_read(key).is_some_and(is_sparse)
     }
 
     /// Facts of a key.

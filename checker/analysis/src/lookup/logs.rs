@@ -4,6 +4,7 @@ use checker_history::{Op, OpId, Outcome, RunKind, Sample, TopicState};
 use serde_json::Value as Json;
 
 use super::{Claim, Lookup, Seen, claim, integer, text};
+use crate::evidence::read_witnesses::has_returned;
 use crate::evidence::topics::SETTLED;
 use crate::findings::Finding;
 
@@ -93,8 +94,9 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
         .iter()
         .filter(|r| r.kind == run && Some(r.key) == finding.key);
     let mut records = runs.flat_map(|run| raw.history.records(run));
+    let was_read = !known.function.is_data() && has_returned(raw, known, finding, offset);
     claim(
-        records.any(|record| record.offset() == offset),
+        was_read || records.any(|record| record.offset() == offset),
         "the operation has that offset",
     )?;
     let reports = samples(raw, queried, finding).any(|sample| sample.high_watermark == watermark);

@@ -1,8 +1,8 @@
 //! The guarantees section: every anomaly that is checked, the result, and the amount of evidence.
 //! Rows without a finding matter too: they show what was verified.
 
-use checker_analysis::anomalies;
 use checker_analysis::promise::Guarantee;
+use checker_analysis::{REASON, anomalies};
 use checker_base::text::{clip, count, plural};
 use checker_history::{Function, History};
 
@@ -202,7 +202,9 @@ fn allowed(facts: &Facts<'_>) -> Vec<(String, String, String)> {
         all.map(|(name, details)| {
             let total = count(witness::total(verdict, name, details));
             let first = witness::list(details).first().copied();
-            let first = first.map_or_else(String::new, |one| witness::sentence(name, one));
+            let reason = first.and_then(|one| one[REASON]["says"].as_str());
+            let mut first = first.map_or_else(String::new, |one| witness::sentence(name, one));
+            first.extend(reason.map(|says| format!(" {}", clip(says, 1_000))));
             (name.clone(), total, first)
         })
     });

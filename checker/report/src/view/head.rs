@@ -124,6 +124,11 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
             count(since)
         ),
     };
+    // A stored verdict may be older than the account of its messages.
+    let read_back = match facts.verdict.and_then(|verdict| verdict.messages) {
+        Some(messages) => messages.read_back,
+        None => (acknowledged - never).saturating_sub(gone_since),
+    };
     let [_, indeterminate, failed, _] = facts.rates.totals();
     let (worst, worst_is, long) = worst_gap(facts);
     let effective = facts.effective_faults();
@@ -141,7 +146,7 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
             alarm: false,
         },
         Tile {
-            value: count((acknowledged - never).saturating_sub(gone_since)),
+            value: count(read_back),
             label: "read back",
             detail: passes(facts),
             alarm: false,

@@ -3,6 +3,7 @@
 //! `checker/report/templates/report.html` has the markup and no logic. Pictures are SVG that
 //! [`checker_draw::svg`] has escaped.
 
+mod accounts;
 mod attention;
 mod brokers;
 mod cause;
@@ -58,6 +59,7 @@ struct Page {
     cause: cause::Section,
     charts: charts::Charts,
     availability: tables::AvailabilityTable,
+    accounts: accounts::Accounts,
     stories: stories::Stories,
     guarantees: guarantees::Guarantees,
     confidence: confidence::Confidence,
@@ -121,6 +123,7 @@ pub(super) fn page_within(
         cause: cause::section(cause),
         charts: charts::charts(facts.end, &facts.faults, pictures),
         availability: tables::availability(facts),
+        accounts: accounts::accounts(facts),
         guarantees: guarantees::guarantees(facts),
         confidence: confidence::confidence(facts),
         errors: tables::errors(facts),

@@ -4,7 +4,7 @@
 //! (`audit`), and no replica holds it at its offset. Every replica must have been read. If the
 //! replication factor is unknown, that means every broker that the history names, or several of
 //! which one considers the offset committed; a later delivery of the message then proves that
-//! another replica has it. Messages that may have been deleted are not reported.
+//! another replica has it.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -12,21 +12,16 @@ use std::collections::BTreeSet;
 use checker_history::{Audit, History, KeyId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
 
+use crate::definition::Context;
 use crate::evidence::losses::ProvenLosses;
-use crate::evidence::presence::{about, known_since, proven_at};
-use crate::evidence::watermarks::{KeyResponses, Watermarks};
-use crate::facts::compaction::END;
+use crate::evidence::presence::{known_since, proven_at};
 use crate::facts::{Facts, Message};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 
 /// Finds messages that are on no replica, and that no other analysis has reported as lost.
-pub(super) fn find(
-    facts: &Facts,
-    watermarks: &Watermarks,
-    losses: &mut ProvenLosses,
-    findings: &mut Findings,
-) {
+pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut Findings) {
+    let (facts, excuses) = (context.facts, context.excuses);
     if facts.history.audits.is_empty() {
         return;
     }
@@ -34,11 +29,17 @@ pub(super) fn find(
     for key in &facts.keys {
         let audits = facts.history.audits.iter();
         let audits: Vec<&Audit> = audits.filter(|audit| audit.key == key.key).collect();
-        let responses = watermarks.of(key.key);
+        let Some(last) = audits.last() else {
+            continue;
+        };
+        // An empty log may begin anywhere.
+        let begins = audits.iter().filter_map(|audit| audit.records.first());
+        let begins = begins.map(|first| first.offset).min().unwrap_or(i64::MAX);
+        let reported = context.watermarks.of(key.key).log_start.unwrap_or(0);
+        let removal = excuses.removal_shown_by(key.key, last.op, begins.max(reported));
         let delivered_later = LazyCell::new(|| delivered_after(facts, key.key, &audits));
         for (number, message) in (0..).zip(&key.messages) {
-            let is_compacted = facts.compaction().may_have_removed(key.key, number, END);
-            if audits.is_empty() || losses.holds(key.key, number) || is_compacted {
+            if losses.holds(key.key, number) {
                 continue;
             }
             let Some(offset) = proven_at(facts, key, (number, message)) else {
@@ -55,13 +56,13 @@ pub(super) fn find(
                 let mut further = audits.iter().filter(is_further);
                 further.any(|it| holds(facts.history, it, (offset, message)))
             };
-            if !is_missing(&run, responses, &later, (offset, message))
+            if !is_missing(&run, &later, (offset, message))
                 || run.replicas.is_none() && (delivered_later.contains(&number) || is_elsewhere())
             {
                 continue;
             }
-            losses.add(key.key, number);
-            findings.add(Kind::Vanished, about(facts, key.key, message), || {
+            let about = excuses.of_missing(key.key, number, Some(offset), &removal);
+            let ruling = findings.add(Kind::Vanished, about, || {
                 let brokers: BTreeSet<i64> = later.iter().map(|audit| audit.broker).collect();
                 let details = Details::new(facts.history);
                 (facts
@@ -76,6 +77,7 @@ pub(super) fn find(
                 .op("op", later.last().map(|audit| audit.op))
                 .finish()
             });
+            losses.missed(&about, number, ruling);
         }
     }
 }
@@ -83,8 +85,6 @@ pub(super) fn find(
 /// Properties of the whole run.
 struct Run<'h> {
     history: &'h History,
-    /// Records may have been deleted.
-    deletes: bool,
     /// The replication factor, if recorded.
     replicas: Option<u64>,
     /// The brokers named in ListOffsets responses.
@@ -96,7 +96,6 @@ impl Run<'_> {
         let samples = history.samples.iter();
         Run {
             history,
-            deletes: history.deletes_records(),
             replicas: history.replication_factor(),
             brokers: samples
                 .flat_map(|one| [one.leader, one.asked])
@@ -129,22 +128,12 @@ fn holds(history: &History, audit: &Audit, (offset, message): (i64, &Message)) -
     there.any(|record| history.may_be(record, message.value))
 }
 
-fn is_missing(
-    run: &Run,
-    responses: &KeyResponses,
-    audits: &[&Audit],
-    (offset, message): (i64, &Message),
-) -> bool {
-    let begins = audits.iter().filter_map(|audit| audit.records.first());
-    let begins = begins.map(|first| first.offset).min();
-    let deleted = begins.is_none_or(|begins| offset < begins)
-        || responses.log_start.is_some_and(|start| offset < start);
-    let deleted = run.deletes && deleted || responses.was_requested(offset, u32::MAX);
+fn is_missing(run: &Run, audits: &[&Audit], (offset, message): (i64, &Message)) -> bool {
     let may_hold = |it: &&Audit| {
         holds(run.history, it, (offset, message))
             || it.is_incomplete() && it.log_end <= Some(offset)
     };
-    if audits.is_empty() || deleted || audits.iter().any(may_hold) {
+    if audits.is_empty() || audits.iter().any(may_hold) {
         return false;
     }
     let committed = |audit: &&Audit| audit.high_watermark.is_some_and(|hw| offset < hw);

@@ -1,0 +1,168 @@
+//! `read-below-log-start`: a fetch or a search by time returned a record that had been deleted.
+//!
+//! Before the request, the same broker had reported a higher log start offset, or a DeleteRecords
+//! request for the record had been acknowledged. A search for the highest timestamp is not checked,
+//! because KIP-734 does not say that it leaves deleted records out. There is one finding for each
+//! key and log start offset.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
+use checker_history::random_reads::FETCH_AT;
+use checker_history::{OpId, Outcome};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::random_reads::Read;
+use crate::evidence::read_witnesses::{has_returned, request, who_read};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::samples;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, rule};
+use crate::wording::field;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "read-below-log-start",
+    title: "Deleted records were read",
+    meaning: "A fetch or a search by time returned an offset below the log start offset.",
+    cause: "The first segment still holds deleted records, and reads do not leave them out.",
+    sketch: "log start offset 4  ·  search finds 0",
+    rank: 107,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::CrashedOrReplaced,
+        "deleted records are not served, unless the broker crashes or another one takes over",
+        "KIP-107 (DeleteRecords)",
+    ),
+    tags: &[Tag::Grave],
+    counted: Counted::Each(
+        "read returned a deleted record",
+        "reads returned a deleted record",
+    ),
+    ..InLogs::found_by(Search::Alone(find), recheck)
+};
+
+/// A log start offset that held before a read.
+struct Start {
+    offset: i64,
+    shown_by: OpId,
+    /// The event from which a crash may have undone it.
+    since: u32,
+    /// The broker that served the read has reported it, as the same leader.
+    is_own: bool,
+}
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    let mut reported = BTreeSet::new();
+    let reads = context.facts.random_reads().of_records();
+    let deletions = LazyCell::new(|| Vec::from_iter(history.deletions()));
+    for read in reads.filter(|it| it.value.at >= 0 && it.highest_record().is_some()) {
+        let op = history.op(read.op);
+        let first = read
+            .value
+            .records
+            .iter()
+            .map(|it| it.0)
+            .filter(|it| *it >= read.value.at);
+        let Some(offset) = first.min().or(read
+            .highest_record()
+            .filter(|_| read.value.records.is_empty()))
+        else {
+            continue;
+        };
+        let term = context.serving_term(read);
+        let requested = || {
+            let earlier = deletions
+                .iter()
+                .filter(|it| it.key == read.key && it.op.precedes(op));
+            let mut acknowledged = earlier.filter(|it| it.op.outcome == Outcome::Ok);
+            acknowledged.rfind(|it| it.before > offset).map(|it| Start {
+                offset: it.before,
+                shown_by: it.id,
+                since: it.op.invoked.seq,
+                is_own: false,
+            })
+        };
+        let was_requested = context
+            .watermarks
+            .of(read.key)
+            .was_requested(offset, op.invoked.seq);
+        let start = own_start(context, read, term).filter(|it| offset < it.offset);
+        let Some(start) = start.or_else(|| was_requested.then(requested).flatten()) else {
+            continue;
+        };
+        let (leader, span) = ((read.value.asked, term), (start.since, op.completed.seq));
+        let about = (context.excuses).of_lower_log_start(read.key, leader, span, start.is_own);
+        if !reported.insert((read.key, start.offset, about.inexcusable)) {
+            continue;
+        }
+        findings.add(Kind::ReadBelowLogStart, about, || {
+            Details::new(history)
+                .key(read.key)
+                .json("offset", offset)
+                .json("log-start", start.offset)
+                .json("request", history.function_name(op))
+                .json("asked", read.value.asked)
+                .json("version", read.value.version)
+                .ops("ops", &[start.shown_by])
+                .op("op", Some(read.op))
+                .finish()
+        });
+    }
+}
+
+/// The log start offset in the last response of the read's broker before the read.
+fn own_start(context: &Context, read: &Read, term: Option<i64>) -> Option<Start> {
+    let (all, broker) = (&context.watermarks.of(read.key).answers, read.value.asked?);
+    let invoked = context.facts.history.op(read.op).invoked.seq;
+    let earlier = &all[..all.partition_point(|it| it.completed < invoked)];
+    let response = earlier.iter().rfind(|it| it.sample.asked == Some(broker))?;
+    Some(Start {
+        offset: response.sample.log_start?,
+        shown_by: response.sample.op,
+        since: response.invoked,
+        is_own: term.is_some() && response.term == term,
+    })
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let read = raw.op(finding, "op").ok_or("it names a read")?;
+    let earlier = raw
+        .ops(finding, "ops")
+        .pop()
+        .ok_or("it names the deletion")?;
+    let (offset, start) = (integer(finding, "offset"), integer(finding, "log-start"));
+    claim(
+        has_returned(raw, read, finding, offset),
+        "it returned that offset",
+    )?;
+    let is_reported = samples(raw, earlier, finding).any(|it| it.log_start == start);
+    let mut deletions = raw.history.deletions();
+    let is_requested = deletions.any(|it| it.op.index == earlier.index && Some(it.before) == start);
+    claim(
+        earlier.precedes(read) && offset < start && (is_reported || is_requested),
+        "the log had started above it",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let api = match witness["request"] == FETCH_AT {
+        true => "Fetch",
+        false => "ListOffsets",
+    };
+    format!(
+        "a {} offset {} of {}, although the log start offset had been {} ({}).",
+        who_read(witness),
+        is("offset"),
+        is("key"),
+        is("log-start"),
+        request(api, witness)
+    )
+}

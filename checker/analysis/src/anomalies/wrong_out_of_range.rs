@@ -1,0 +1,128 @@
+//! `wrong-out-of-range`: a leader responded with OFFSET_OUT_OF_RANGE for an offset within its log.
+//!
+//! The offset is at most a high watermark that this leader, or an earlier one, had reported before
+//! the request, and cannot have been [removed](crate::excuses::removal). The broker is known to
+//! have been the leader by the request's leader epoch, or by its responses on either side. There is
+//! one finding for each key and leader.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::evidence::random_reads::Read;
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request};
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::samples;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, rule};
+use crate::wording::field;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "wrong-out-of-range",
+    title: "Retained offset out of range",
+    meaning: "A leader responded with OFFSET_OUT_OF_RANGE for an offset between its log start \
+              offset and its high watermark. Consumers then skip or repeat records.",
+    cause: "A new leader serves fetches before it knows its older or remote segments.",
+    sketch: "log from 0 to 9  ·  fetch 4: out of range",
+    rank: 293,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "only an offset outside the log is out of range",
+        "Kafka protocol guide, error OFFSET_OUT_OF_RANGE; KIP-392",
+    ),
+    exceptions: EXCEPTIONS,
+    counted: Counted::Each(
+        "leader called a retained offset out of range",
+        "leaders called a retained offset out of range",
+    ),
+    ..InLogs::found_by(Search::Alone(find), recheck)
+};
+
+const ERROR: &str = "OFFSET_OUT_OF_RANGE";
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    let is_refused = |fetch: &&Read| {
+        let error = history
+            .detail(history.op(fetch.op))
+            .and_then(|it| it.error.as_ref());
+        error.is_some_and(|it| it["code"] == ERROR)
+    };
+    let mut reported = BTreeSet::new();
+    for fetch in context
+        .facts
+        .random_reads()
+        .fetches
+        .iter()
+        .filter(is_refused)
+    {
+        let (op, offset) = (history.op(fetch.op), fetch.value.at);
+        let Some(term) = context.serving_term(fetch) else {
+            continue;
+        };
+        let responses = context.watermarks.of(fetch.key);
+        let mut earlier = responses
+            .answers
+            .iter()
+            .take_while(|it| it.completed < op.invoked.seq);
+        let Some(committed) = earlier.find(|it| {
+            it.term.is_some_and(|it| it <= term) && it.sample.high_watermark >= Some(offset)
+        }) else {
+            continue;
+        };
+        // A log start offset that is too high is a finding of its own.
+        let next = responses.next_of_term(term, op.completed.seq);
+        let reported_start = next.and_then(|it| it.sample.log_start).unwrap_or(0);
+        let start = context.removal_for(fetch).bound().max(reported_start);
+        if offset < start || !reported.insert((fetch.key, term)) {
+            continue;
+        }
+        let about = About::from(fetch.key).between(committed.invoked, op.completed.seq);
+        findings.add(Kind::WrongOutOfRange, about, || {
+            Details::new(history)
+                .key(fetch.key)
+                .json("offset", offset)
+                .json("high-watermark", committed.sample.high_watermark)
+                .json("asked", fetch.value.asked)
+                .json("version", fetch.value.version)
+                .ops("ops", &[committed.sample.op])
+                .op("op", Some(fetch.op))
+                .finish()
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let op = raw.op(finding, "op").ok_or("it names a fetch")?;
+    let error = raw.history.detail(op).and_then(|it| it.error.as_ref());
+    claim(
+        error.is_some_and(|it| it["code"] == ERROR),
+        "it was out of range",
+    )?;
+    let response = raw.ops(finding, "ops").pop().ok_or("it names a response")?;
+    let offset = raw_read(raw, Some(op))?.at;
+    let mut reported = samples(raw, response, finding);
+    claim(
+        response.precedes(op) && reported.any(|it| it.high_watermark >= Some(offset)),
+        "a high watermark had reached that offset",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "a fetch from offset {} of {} got OFFSET_OUT_OF_RANGE, although the high watermark had \
+         reached {} and nothing there was due for deletion ({}).",
+        is("offset"),
+        is("key"),
+        is("high-watermark"),
+        request("Fetch", witness)
+    )
+}

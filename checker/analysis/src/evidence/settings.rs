@@ -1,0 +1,57 @@
+//! The settings of a run's topics and brokers on which excuses depend.
+
+use checker_history::History;
+use serde_json::Value as Json;
+
+/// A setting by its names for topics and for brokers. The topic's value overrides the brokers'.
+pub(crate) fn setting<'h>(history: &'h History, topic: &str, broker: &str) -> Option<&'h Json> {
+    let of = |field: &str, name: &str| history.config.get(field)?.get(name);
+    let value = of("topic-config", topic).filter(|it| !it.is_null());
+    value.or_else(|| of("broker-config", broker))
+}
+
+/// A setting's value as a number. Kafka's protocol has them as text.
+pub(crate) fn number(value: &Json) -> Option<i64> {
+    let parsed = || value.as_str()?.trim().parse().ok();
+    value.as_i64().or_else(parsed)
+}
+
+/// Whether the settings let a replica outside the ISR become the leader.
+#[must_use]
+pub fn elects_uncleanly(history: &History) -> bool {
+    let name = "unclean.leader.election.enable";
+    setting(history, name, name).is_some_and(|it| *it == true || it == "true")
+}
+
+/// Whether brokers sync each write to any topic before they acknowledge it.
+pub(crate) fn syncs_all_topics(history: &History) -> bool {
+    let durability = history.config.get("durability");
+    let of_brokers = history.config.get("broker-config");
+    let interval = of_brokers.and_then(|it| it.get("log.flush.interval.messages"));
+    durability.is_some_and(|it| it == "fsync") || interval.and_then(number) == Some(1)
+}
+
+/// The same for the run's own topics.
+pub(crate) fn syncs_records(history: &History) -> bool {
+    match setting(history, "flush.messages", "log.flush.interval.messages").and_then(number) {
+        Some(interval) => interval == 1,
+        None => syncs_all_topics(history),
+    }
+}
+
+/// Whether records get their timestamps from the leader's clock.
+pub(crate) fn uses_append_time(history: &History) -> bool {
+    let kind = setting(
+        history,
+        "message.timestamp.type",
+        "log.message.timestamp.type",
+    );
+    kind.is_some_and(|it| it == "LogAppendTime")
+}
+
+/// The rates of the slowest and the fastest clock, of which the history's own has 1.
+pub(crate) fn clock_rates(history: &History) -> (f64, f64) {
+    let rates = history.config.get("clock-rates").and_then(Json::as_array);
+    let rates = rates.into_iter().flatten().filter_map(Json::as_f64);
+    (rates.clone().fold(1.0, f64::min), rates.fold(1.0, f64::max))
+}

@@ -1,0 +1,380 @@
+//! Confirms a reason against the raw history, as [`crate::recheck`] confirms a finding.
+//!
+//! It uses no facts, elections or deletion bounds. It looks up the events that the reason names,
+//! and verifies that they are of the right kind, on the right partition, and in the right order.
+
+use checker_history::deletion::DELETE_RECORDS;
+use checker_history::{Acks, Function, History, NemesisStep, Op, OpId, Outcome, RunKind, Sample};
+
+use super::{Event, Reason};
+use crate::evidence::retention::Retention;
+use crate::evidence::settings::elects_uncleanly;
+use crate::findings::About;
+use crate::lookup::{Claim, claim};
+
+/// One reason, and what it is to excuse.
+pub(super) struct Case<'h> {
+    history: &'h History,
+    about: &'h About,
+    reason: &'h Reason,
+}
+
+/// Returns the claim of the reason that does not hold.
+pub(crate) fn confirm(history: &History, about: &About, reason: &Reason) -> Claim {
+    let case = Case {
+        history,
+        about,
+        reason,
+    };
+    (reason.excuse.definition().confirm)(&case)
+}
+
+impl<'h> Case<'h> {
+    fn op_id(&self, position: usize) -> Option<OpId> {
+        self.reason.events[position]?.op(self.history)
+    }
+
+    fn op(&self, position: usize) -> Option<&'h Op> {
+        self.op_id(position).map(|id| self.history.op(id))
+    }
+
+    /// What the ListOffsets operation at that position returned for the partition.
+    fn sample(&self, position: usize) -> Option<&'h Sample> {
+        let op = self.op_id(position)?;
+        let first = self.history.samples.partition_point(|it| it.op < op);
+        let samples = self.history.samples[first..].iter();
+        let mut of_op = samples.take_while(|it| it.op == op);
+        of_op.find(|it| it.key == self.about.key)
+    }
+
+    fn step(&self, position: usize) -> Option<&'h NemesisStep> {
+        match self.reason.events[position]? {
+            Event::Fault(step) => self.history.nemesis.get(step as usize),
+            _ => None,
+        }
+    }
+
+    /// The time of the event by which the finding showed, or a later one.
+    fn time_missed(&self) -> Option<i64> {
+        let ops = self.history.ops();
+        let next = ops.partition_point(|op| op.completed.seq < self.about.missed);
+        let time = ops.get(next).map(|op| op.completed.time);
+        time.filter(|it| *it >= 0)
+            .or(self.history.time_span().map(|(_, last)| last))
+    }
+
+    /// Confirms that the operation at that position, if there is one, wrote to the partition.
+    fn is_send(&self, position: usize) -> Claim {
+        let sends = |op: &Op| {
+            let mut runs = self.history.runs_of(op, RunKind::Send);
+            runs.any(|run| run.key == self.about.key)
+        };
+        claim(
+            self.op(position).is_none_or(sends),
+            "it sent to that partition",
+        )
+    }
+
+    /// Confirms that the response or audit at that position, if there is one, starts above the
+    /// record.
+    fn shows_deletion(&self, position: usize) -> Claim {
+        let Some(op) = self.op(position) else {
+            return Ok(());
+        };
+        let starts_above = |sample: &Sample| sample.log_start > self.about.offset;
+        let is_shown =
+            op.function == Function::Audit || self.sample(position).is_some_and(starts_above);
+        claim(is_shown, "the log started above the record")
+    }
+
+    fn retention(&self) -> Result<Retention, &'static str> {
+        self.is_send(0)?;
+        self.shows_deletion(1)?;
+        Retention::of(self.history).ok_or("the retention is known")
+    }
+
+    /// Confirms that the fault at that position began before the finding showed.
+    fn began_in_time(&self, position: usize) -> Claim {
+        let began = match self.reason.events[position].ok_or("it names a fault")? {
+            Event::Fault(step) => self.history.nemesis[step as usize].at.seq,
+            Event::Phase(phase) => self.history.phases[phase as usize].at.seq,
+            // A broker's exit is noticed only later.
+            Event::Op(_) | Event::Invocation(_) => 0,
+        };
+        claim(began <= self.about.missed, "the fault began before that")
+    }
+}
+
+pub(super) fn retention_by_age(case: &Case) -> Claim {
+    let retention = case.retention()?;
+    let least_age = retention.least_age().ok_or("retention.ms is limited")?;
+    let sent = case.op(0).filter(|op| op.invoked.seq > 0 && least_age > 0);
+    let Some((sent, missed)) = sent.zip(case.time_missed()) else {
+        return Ok(());
+    };
+    let is_old = retention.expired_if_sent_by(missed) >= Some(sent.invoked.time);
+    claim(is_old, "the record was old enough")
+}
+
+pub(super) fn retention_by_clock(case: &Case) -> Claim {
+    claim(case.retention()?.time.is_some(), "retention.ms is limited")?;
+    case.began_in_time(2)
+}
+
+pub(super) fn retention_by_size(case: &Case) -> Claim {
+    claim(
+        case.retention()?.bytes.is_some(),
+        "retention.bytes is limited",
+    )
+}
+
+pub(super) fn request(case: &Case) -> Claim {
+    case.shows_deletion(1)?;
+    let Some(op) = case.op(0) else {
+        let is_vague = case.history.unknown_functions.contains_key(DELETE_RECORDS);
+        return claim(is_vague, "a client deleted records");
+    };
+    let mut deletions = case.history.deletions();
+    let deletion = deletions.find(|it| std::ptr::eq(it.op, op));
+    let deletion = deletion.ok_or("it is a DeleteRecords request")?;
+    claim(deletion.key == case.about.key, "it is for that partition")?;
+    claim(
+        Some(deletion.before) > case.about.offset,
+        "it covers the record",
+    )?;
+    claim(op.outcome != Outcome::Fail, "it did not fail")?;
+    claim(
+        op.invoked.seq < case.about.missed,
+        "it was sent before that",
+    )
+}
+
+pub(super) fn compaction(case: &Case) -> Claim {
+    let history = case.history;
+    claim(history.compacts(), "the topic is compacted")?;
+    let Some(later) = case.op(0) else {
+        return Ok(());
+    };
+    claim(
+        later.invoked.seq < case.about.missed,
+        "it was sent before that",
+    )?;
+    let Some((value, writer)) = case.about.value.zip(case.about.writer) else {
+        return case.is_send(0);
+    };
+    let keyed = |op| {
+        history
+            .keyed(op)
+            .into_iter()
+            .filter(|it| it.key == case.about.key)
+    };
+    let missing = keyed(history.op(writer)).find(|it| it.value == value);
+    // If it was sent twice, another send may have its record key.
+    let Some(missing) = missing else {
+        return Ok(());
+    };
+    let mut others = keyed(later).filter(|it| it.value != value);
+    let has_key = others.any(|it| it.record_key == missing.record_key);
+    claim(has_key, "it sent another record with that key")
+}
+
+pub(super) fn tombstone(case: &Case) -> Claim {
+    let writer = case.op(0).ok_or("it names the send")?;
+    let mut keyed = case.history.keyed(writer).into_iter();
+    let is_tombstone = keyed.any(|it| it.key == case.about.key && it.is_tombstone);
+    claim(is_tombstone, "it sent a tombstone")
+}
+
+pub(super) fn rebalance(case: &Case) -> Claim {
+    let is_in_time = |op: &Op| op.completed.seq <= case.about.missed;
+    claim(case.op(0).is_none_or(is_in_time), "it came before the poll")
+}
+
+pub(super) fn late_commit(case: &Case) -> Claim {
+    let (history, op) = (case.history, case.op(0).ok_or("it names a commit")?);
+    let is_commit = matches!(op.function, Function::CommitOffsets | Function::Txn);
+    claim(is_commit, "it committed offsets")?;
+    claim(
+        op.invoked.seq < case.about.missed,
+        "it was sent before that",
+    )?;
+    let is_open = matches!(op.outcome, Outcome::Info | Outcome::Open);
+    claim(
+        is_open || may_be_in_transit(history, op),
+        "a request was in transit",
+    )
+}
+
+fn may_be_in_transit(history: &History, op: &Op) -> bool {
+    let is_unanswered = history.unanswered(op).is_some_and(|it| !it.is_empty());
+    let has_counts =
+        (history.detail(op)).is_some_and(|it| it.other.contains_key("unanswered-counts"));
+    let resends = |step: &NemesisStep| {
+        step.value["wire"]["request"].is_string() && step.at.seq < op.completed.seq
+    };
+    is_unanswered || has_counts || history.nemesis.iter().any(resends)
+}
+
+pub(super) fn late_end_txn(case: &Case) -> Claim {
+    let (history, sender) = (case.history, case.op(0).ok_or("it names a transaction")?);
+    claim(sender.transactional, "it is a transaction")?;
+    claim(
+        may_be_in_transit(history, sender),
+        "a request was in transit",
+    )?;
+    let Some(victim) = case.op(1) else {
+        return Ok(());
+    };
+    let is_earlier = sender.completed.seq <= victim.completed.seq;
+    claim(is_earlier, "it came before the transaction that it ended")?;
+    let epoch = |op: &Op| history.detail(op)?.producer;
+    claim(
+        epoch(sender) == epoch(victim),
+        "both have one producer epoch",
+    )
+}
+
+pub(super) fn deposed_leader(case: &Case) -> Claim {
+    let response = case.sample(0).ok_or("it names a response")?;
+    let Some(later) = case.sample(1) else {
+        return Ok(());
+    };
+    let is_later = later.epoch > response.epoch || response.epoch.is_none();
+    claim(is_later, "the other leader has a higher epoch")
+}
+
+pub(super) fn stable_log_start(case: &Case) -> Claim {
+    let response = case.sample(0).ok_or("it names a response")?;
+    let mut samples = case.history.samples.iter();
+    let is_start = samples.any(|it| it.key == response.key && it.log_start == response.last_stable);
+    claim(is_start, "the log started at that last stable offset")
+}
+
+pub(super) fn transaction_in_span(case: &Case) -> Claim {
+    let op = case.op(0).ok_or("it names a transaction")?;
+    claim(op.transactional, "it is a transaction")?;
+    claim(op.invoked.seq <= case.about.missed, "it began before that")
+}
+
+pub(super) fn fault_in_span(case: &Case) -> Claim {
+    case.began_in_time(0)?;
+    let Some(first) = case.step(0) else {
+        return Ok(());
+    };
+    let steps = case.history.nemesis.iter();
+    let mut steps = steps.filter(|it| it.id == first.id && it.fault == first.fault);
+    let was_over = |it: &NemesisStep| {
+        it.step == checker_history::FaultStage::Verified
+            && it.value["measured"]["finished"] != false
+            && (first.at.seq..case.about.sent).contains(&{ it.at.seq })
+    };
+    claim(!steps.any(was_over), "the fault was not over before it")
+}
+
+pub(super) fn election(case: &Case) -> Claim {
+    let new = case.sample(1).ok_or("it names the new leader")?;
+    let old_epoch = case.sample(0).map_or(Some(0), |it| it.epoch);
+    let is_later = new.epoch > old_epoch || new.epoch.is_none();
+    claim(is_later, "the new leader has a higher epoch")
+}
+
+pub(super) fn unreplicated(case: &Case) -> Claim {
+    claim(!case.about.was_read, "no consumer polled it")?;
+    let covered = case.sample(0).and_then(|it| it.high_watermark);
+    let is_above = case.about.offset.is_none_or(|it| Some(it) >= covered);
+    claim(is_above, "the old leader's high watermark did not cover it")?;
+    election(case)
+}
+
+pub(super) fn unclean_election(case: &Case) -> Claim {
+    claim(
+        elects_uncleanly(case.history),
+        "unclean elections are enabled",
+    )?;
+    case.sample(1).map_or(Ok(()), |_| election(case))
+}
+
+pub(super) fn no_acknowledgement(case: &Case) -> Claim {
+    claim(!case.about.was_read, "no consumer polled it")
+}
+
+pub(super) fn read_uncommitted(case: &Case) -> Claim {
+    claim(
+        case.history.reads_uncommitted(),
+        "consumers used read_uncommitted",
+    )
+}
+
+pub(super) fn not_idempotent(case: &Case) -> Claim {
+    let is_on = case
+        .history
+        .config
+        .get("idempotence")
+        .is_some_and(|it| *it == true);
+    let needs_all = case.history.acks() == Some(Acks::All);
+    claim(!(is_on && needs_all), "the producers were not idempotent")
+}
+
+pub(super) fn epoch_bump(case: &Case) -> Claim {
+    case.is_send(0)?;
+    let is_bumped = case.op(0).is_some_and(|op| case.history.renewed(op));
+    claim(is_bumped, "its producer bumped its epoch")
+}
+
+pub(super) fn forgotten_producer(case: &Case) -> Claim {
+    case.shows_deletion(0)?;
+    let new = case.sample(1).ok_or("it names the new leader")?;
+    let samples = case.history.samples.iter();
+    let mut earlier = samples.filter(|it| it.key == new.key && it.op < new.op);
+    let is_other = earlier.any(|it| it.leader != new.leader);
+    claim(is_other, "another broker had led before")?;
+    case.step(2).map_or(Ok(()), |_| case.began_in_time(2))
+}
+
+#[cfg(test)]
+mod tests {
+    use checker_history::script::script;
+
+    use super::*;
+    use crate::excuses::Excuse;
+
+    #[test]
+    fn a_request_explains_only_its_own_partition_offsets_and_time() {
+        let history = script(
+            r#"0 ok send x=1@0 x=2@1 y=3@0
+            {"process":7,"type":"invoke","f":"delete-records","value":{"key":"x","before":1}}
+            {"process":7,"type":"ok","f":"delete-records","value":{"key":"x","before":1}}"#,
+        );
+        let on = |key: &str| About::from(history.keys().find(key).expect("a key"));
+        let confirmed = |about: About, op| {
+            let reason = Excuse::Request.because([Some(OpId(op).into())]);
+            confirm(&history, &about, &reason)
+        };
+        assert_eq!(confirmed(on("x").at(0), 1), Ok(()));
+        assert_eq!(
+            confirmed(on("x").at(0), 0),
+            Err("it is a DeleteRecords request")
+        );
+        assert_eq!(confirmed(on("y").at(0), 1), Err("it is for that partition"));
+        assert_eq!(confirmed(on("x").at(1), 1), Err("it covers the record"));
+        assert_eq!(
+            confirmed(on("x").at(0).missed(0), 1),
+            Err("it was sent before that")
+        );
+    }
+
+    #[test]
+    fn a_reason_without_its_events_or_settings_is_refused() {
+        let config = r#"{"process":"sampler","type":"ok","f":"config","value":{"acks":"all",
+            "idempotence":true,"isolation":"read_committed","topic-config":{}}}"#;
+        let history = script(&format!("{}\n0 ok send x=1@0", config.replace('\n', "")));
+        let polled = About::message(history.keys().find("x").expect("a key"), true);
+        // Many histories do not record what a rebalance needs, so that reason may name nothing.
+        for excuse in Excuse::ALL.iter().filter(|it| **it != Excuse::Rebalance) {
+            assert!(
+                confirm(&history, &polled, &excuse.because([])).is_err(),
+                "{excuse:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,461 @@
+//! Every excuse, with its rule in Kafka. `docs/excuses.md` is generated from this list.
+
+use super::confirm::{self, Case};
+use crate::lookup::Claim;
+
+/// The definition of an excuse.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Definition {
+    /// The name in `verdict.json`.
+    pub name: &'static str,
+    /// What it excuses harms users, and is counted as `excused`. The rest is ordinary behaviour.
+    pub is_harmful: bool,
+    /// What it excuses, as a sentence.
+    pub what: &'static str,
+    /// The brokers, partitions and span of time that its reason must concern.
+    pub only_if: &'static str,
+    /// The rule of Kafka.
+    pub source: &'static str,
+    /// The reason as a clause.
+    pub because: &'static str,
+    /// A clause for each event of a reason, in which `{}` stands for the event.
+    pub(super) events: &'static [&'static str],
+    /// A history in `checker/tests/` that it excuses, without the extension.
+    pub inside: &'static str,
+    /// A similar history that it does not excuse.
+    pub outside: &'static str,
+    /// Confirms a reason against the raw history.
+    pub(super) confirm: fn(&Case) -> Claim,
+}
+
+macro_rules! excuses {
+    ($($variant:ident = $definition:expr;)*) => {
+        /// A rule of Kafka that allows what would otherwise be an anomaly.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum Excuse {
+            $(#[doc = "See its [definition](Excuse::definition)."] $variant,)*
+        }
+
+        impl Excuse {
+            /// Every excuse, in the order of the manual.
+            pub const ALL: &[Excuse] = &[$(Excuse::$variant,)*];
+
+            /// Its definition.
+            #[must_use]
+            pub fn definition(self) -> &'static Definition {
+                static DEFINITIONS: &[Definition] = &[$($definition,)*];
+                &DEFINITIONS[self as usize]
+            }
+        }
+    };
+}
+
+excuses! {
+    RetentionByAge = Definition {
+        name: "retention-by-age",
+        is_harmful: false,
+        what: "A record is deleted by age.",
+        only_if: "`cleanup.policy` has `delete`, and the record and all before it were as old as \
+                  `retention.ms` when it was missed. A quarter of that time, from 1 to 60 s, \
+                  allows for clock skew. No leader that can have served the read reported a lower \
+                  log start offset afterwards.",
+        source: "Topic config `retention.ms`",
+        because: "retention deleted it by age",
+        events: &["{} sent the record", "{} showed the deletion"],
+        inside: "hard-cases/retention-by-age",
+        outside: "hard-cases/retention-too-young",
+        confirm: confirm::retention_by_age,
+    };
+
+    RetentionByClock = Definition {
+        name: "retention-by-a-wrong-clock",
+        is_harmful: false,
+        what: "A record is deleted early, by a wrong clock.",
+        only_if: "`retention.ms` is limited, and a fault changed the clock of a broker that may \
+                  have led the partition. The record was sent before that fault ended, and missed \
+                  after it began. If the fault records its `skew`, that made the record old \
+                  enough.",
+        source: "Topic config `retention.ms`, which a broker measures by its time of day",
+        because: "retention deleted it by a wrong clock",
+        events: &["{} sent the record", "{} showed the deletion", "{} changed the clock"],
+        inside: "hard-cases/clock-jump-expires-records",
+        outside: "hard-cases/deleted-before-the-clock-fault",
+        confirm: confirm::retention_by_clock,
+    };
+
+    RetentionBySize = Definition {
+        name: "retention-by-size",
+        is_harmful: false,
+        what: "A record is deleted by size.",
+        only_if: "`cleanup.policy` has `delete`, and the records that had been sent after it, \
+                  uncommitted ones too, may fill `retention.bytes`. Each counts with the \
+                  workload's largest `size`, or else `max.message.bytes`.",
+        source: "Topic config `retention.bytes`",
+        because: "retention deleted it by size",
+        events: &["{} sent the record", "{} showed the deletion"],
+        inside: "hard-cases/retention-by-size",
+        outside: "hard-cases/retention-leaves-too-little",
+        confirm: confirm::retention_by_size,
+    };
+
+    Request = Definition {
+        name: "delete-records",
+        is_harmful: false,
+        what: "A record is deleted on request.",
+        only_if: "It is below the offset of a DeleteRecords request for its partition that had \
+                  been sent when it was missed, and did not fail. A request that does not record \
+                  its offset covers all that is below the log start offset.",
+        source: "KIP-107",
+        because: "a client requested its deletion",
+        events: &["{} was the request", "{} showed the deletion"],
+        inside: "hard-cases/deleted-as-requested",
+        outside: "hard-cases/deleted-beyond-the-request",
+        confirm: confirm::request,
+    };
+
+    Compaction = Definition {
+        name: "compaction",
+        is_harmful: false,
+        what: "A record is compacted.",
+        only_if: "[A later record of its key](workloads.md#compacted-topics) had been sent, and \
+                  three quarters of `min.compaction.lag.ms` had passed.",
+        source: "Kafka documentation, design 4.8",
+        because: "compaction removed it",
+        events: &["{} sent a later record with its key"],
+        inside: "hard-cases/compacted-by-its-key",
+        outside: "hard-cases/compacted-by-another-key",
+        confirm: confirm::compaction,
+    };
+
+    TombstoneExpiry = Definition {
+        name: "tombstone-expiry",
+        is_harmful: false,
+        what: "A tombstone is removed.",
+        only_if: "Three quarters of `delete.retention.ms` had passed since it was sent, or a \
+                  fault had changed a clock since.",
+        source: "Topic config `delete.retention.ms`",
+        because: "it was a tombstone, and had expired",
+        events: &["{} sent the record"],
+        inside: "hard-cases/tombstone-expired",
+        outside: "hard-cases/tombstone-gone-before-the-clock-fault",
+        confirm: confirm::tombstone,
+    };
+
+    Rebalance = Definition {
+        name: "rebalance",
+        is_harmful: false,
+        what: "A member of a group skips or repeats records.",
+        only_if: "It subscribed, and a rebalance may have moved it between the two polls. If its \
+                  rebalances and its group's commits are recorded, it resumed at an offset that \
+                  may have been committed, or that offset may be deleted or compacted.",
+        source: "Kafka documentation, design 4.5; consumer config `auto.offset.reset`",
+        because: "a rebalance may have moved the consumer",
+        events: &["{} shows the rebalance or the subscription"],
+        inside: "hard-cases/resumed-at-the-committed-offset",
+        outside: "hard-cases/resumed-below-the-committed-offset",
+        confirm: confirm::rebalance,
+    };
+
+    LateOffsetCommit = Definition {
+        name: "late-offset-commit",
+        is_harmful: false,
+        what: "A group's offset goes back to that of an earlier commit.",
+        only_if: "That commit was [in transit](#requests-in-transit), and had not been fenced. A \
+                  commit of a later generation fences it; in the consumer protocol, that must be \
+                  another member's. Without recorded generations, it is fenced when another \
+                  member has taken the partition over and committed. Each request explains one \
+                  step back.",
+        source: "ILLEGAL_GENERATION; KIP-848",
+        because: "an earlier commit may have arrived late",
+        events: &["{} left the request in transit"],
+        inside: "trials/excuses/late-offset-commit",
+        outside: "hard-cases/one-late-commit-lands-three-times",
+        confirm: confirm::late_commit,
+    };
+
+    DeposedLeader = Definition {
+        name: "deposed-leader",
+        is_harmful: false,
+        what: "A high watermark or last stable offset is too low.",
+        only_if: "The response came from a follower, or its leader may have been deposed by then: \
+                  [an election](#elections) may have begun before the request, and the same \
+                  leader did not cover the offset later.",
+        source: "KIP-320",
+        because: "the broker may no longer have been the leader",
+        events: &["{} was its response", "{} showed a later leader"],
+        inside: "hard-cases/stale-from-a-deposed-leader",
+        outside: "hard-cases/stale-watermark-of-the-only-broker",
+        confirm: confirm::deposed_leader,
+    };
+
+    MetadataReplay = Definition {
+        name: "metadata-replay",
+        is_harmful: false,
+        what: "A broker reports an older leader epoch.",
+        only_if: "That broker has restarted since its earlier response, and the cluster has not \
+                  yet been without faults for the recovery limit.",
+        source: "KIP-320",
+        because: "the broker may still have been replaying the metadata",
+        events: &["{} restarted it"],
+        inside: "hard-cases/epoch-stop",
+        outside: "hard-cases/epoch-forgotten-for-good",
+        confirm: confirm::fault_in_span,
+    };
+
+    StableLogStart = Definition {
+        name: "last-stable-offset-at-log-start",
+        is_harmful: false,
+        what: "The last stable offset decreases.",
+        only_if: "A deletion had raised it to the log start offset, and a later leader reports no \
+                  less than was stable before.",
+        source: "`UnifiedLog.maybeIncrementFirstUnstableOffset`",
+        because: "the earlier last stable offset was only the log start offset",
+        events: &["{} reported it"],
+        inside: "hard-cases/lso-falls-with-the-log-start",
+        outside: "hard-cases/lso-falls-below-a-stable-record",
+        confirm: confirm::stable_log_start,
+    };
+
+    Fencing = Definition {
+        name: "fencing",
+        is_harmful: false,
+        what: "A producer is fenced.",
+        only_if: "Another process may have initialised its transactional id since it did, or such \
+                  a request was in transit, or its transaction took half its timeout. The other \
+                  half leaves room for clocks that drift.",
+        source: "KIP-98, KIP-360",
+        because: "the producer may have had a successor, or its transaction may have timed out",
+        events: &["{} may have caused that"],
+        inside: "hard-cases/fenced-near-the-timeout",
+        outside: "hard-cases/fenced-long-before-the-timeout",
+        confirm: confirm::transaction_in_span,
+    };
+
+    TimeoutByClock = Definition {
+        name: "timeout-by-a-wrong-clock",
+        is_harmful: false,
+        what: "A transaction times out early or late.",
+        only_if: "A fault changed a broker's clock while that producer, or a transaction on that \
+                  partition, was active. The history does not say which broker is the \
+                  coordinator.",
+        source: "Producer config `transaction.timeout.ms`, which a coordinator measures by its \
+                 time of day",
+        because: "the coordinator's clock may have been wrong",
+        events: &["{} changed a clock"],
+        inside: "hard-cases/fenced-during-a-clock-fault",
+        outside: "hard-cases/fenced-before-a-clock-fault",
+        confirm: confirm::fault_in_span,
+    };
+
+    Unreplicated = Definition {
+        name: "unreplicated",
+        is_harmful: true,
+        what: "A message with acks=1 is lost, and its offset is reused.",
+        only_if: "[An election](#elections) of its partition, even a graceful one, ended after \
+                  its send began, and began before it was missed. The old leader's high watermark \
+                  had not covered it, no consumer polled it, and it left no hole.",
+        source: "Producer config `acks`",
+        because: "only its leader had it, and another took over",
+        events: &["{} showed the old leader", "{} showed the new one"],
+        inside: "hard-cases/acks1-lost-before-its-commit",
+        outside: "hard-cases/acks1-lost-after-the-last-election",
+        confirm: confirm::unreplicated,
+    };
+
+    Unsynced = Definition {
+        name: "unsynced",
+        is_harmful: true,
+        what: "A message with acks=1 is lost in a crash.",
+        only_if: "A leader of its partition [crashed](#crashes) between its send and the time \
+                  when it was missed, the leader epoch changed, and no consumer polled it. Either \
+                  the partition has one replica, or the crash lost what was not synced.",
+        source: "Topic config `flush.messages`",
+        because: "its leader crashed, and may not have synced it",
+        events: &["{} hit the leader"],
+        inside: "hard-cases/acks1-one-replica-lost-with-power",
+        outside: "hard-cases/acks1-another-broker-killed",
+        confirm: confirm::fault_in_span,
+    };
+
+    MoveOfOnlyReplica = Definition {
+        name: "move-of-the-only-replica",
+        is_harmful: true,
+        what: "A message with acks=1 is lost, although its partition has one replica.",
+        only_if: "That partition was being moved between its send and the time when it was \
+                  missed, and so had a second replica, which took over.",
+        source: "KIP-455",
+        because: "only its leader had it, and a new replica took over",
+        events: &["{} moved the partition", "{} showed the new one"],
+        inside: "hard-cases/acks1-one-replica-lost-in-its-move",
+        outside: "hard-cases/acks1-lost-between-two-moves",
+        confirm: confirm::fault_in_span,
+    };
+
+    NoAcknowledgement = Definition {
+        name: "acks-0",
+        is_harmful: true,
+        what: "A message with acks=0 is lost.",
+        only_if: "No consumer polled it. This rests on the setting alone.",
+        source: "Producer config `acks`",
+        because: "its producer did not wait for an acknowledgement",
+        events: &[],
+        inside: "hard-cases/acks0-skips-what-was-lost",
+        outside: "hard-cases/acks0-polled-and-replaced",
+        confirm: confirm::no_acknowledgement,
+    };
+
+    OnlyCopy = Definition {
+        name: "only-copy",
+        is_harmful: true,
+        what: "Committed records, offsets or transactions are lost.",
+        only_if: "The profile is `one-copy`. A leader of the partition [crashed](#crashes) \
+                  between the write and the time when it was missed, and the leader epoch \
+                  changed. For the offsets of groups and for transactions, any broker may be the \
+                  coordinator.",
+        source: "KIP-966",
+        because: "the only broker that had it may have crashed",
+        events: &["{} hit that broker"],
+        inside: "hard-cases/one-copy-lost-with-power",
+        outside: "hard-cases/one-copy-offset-lost-before-the-crash",
+        confirm: confirm::fault_in_span,
+    };
+
+    UncleanElection = Definition {
+        name: "unclean-election",
+        is_harmful: true,
+        what: "Committed records are lost without a crash.",
+        only_if: "`unclean.leader.election.enable` is set, the profile is `acks1` or `one-copy`, \
+                  and [an election](#elections) of the partition falls between the write and the \
+                  time when it was missed. The elections of coordinators are not seen, so for \
+                  them the setting alone counts.",
+        source: "Topic config `unclean.leader.election.enable`",
+        because: "a replica outside the ISR may have been elected",
+        events: &["{} showed the old leader", "{} showed the new one"],
+        inside: "hard-cases/one-copy-lost-in-an-unclean-election",
+        outside: "hard-cases/one-copy-lost-in-a-stop",
+        confirm: confirm::unclean_election,
+    };
+
+    LateAbort = Definition {
+        name: "late-abort",
+        is_harmful: true,
+        what: "A committed transaction's records or offsets are missing.",
+        only_if: "The profile is `txn`, the transaction version is below 2, and an earlier \
+                  **abort** of that producer epoch was [in transit](#requests-in-transit). In \
+                  each partition, it hides the transaction's records up to its marker, and none \
+                  after it. Each request ends one transaction.",
+        source: "KAFKA-17754, KIP-890",
+        because: "the abort of an earlier transaction may have arrived late",
+        events: &["{} left the request in transit", "{} is the transaction that it ended"],
+        inside: "trials/excuses/v1-late-abort-tears-next",
+        outside: "hard-cases/late-abort-hides-only-the-tail",
+        confirm: confirm::late_end_txn,
+    };
+
+    LateCommit = Definition {
+        name: "late-commit",
+        is_harmful: true,
+        what: "An aborted or open transaction's records or offsets are visible.",
+        only_if: "The same holds for an earlier **commit**, which shows the records up to its \
+                  marker. A late TxnOffsetCommit request may add its offsets to a later \
+                  transaction.",
+        source: "KAFKA-17754, KIP-890",
+        because: "a request of an earlier transaction may have arrived late",
+        events: &["{} left the request in transit", "{} is the transaction that it ended"],
+        inside: "trials/excuses/v1-late-commit-shows-next",
+        outside: "trials/excuses/v1-retried-abort-visible",
+        confirm: confirm::late_end_txn,
+    };
+
+    ReadUncommitted = Definition {
+        name: "read-uncommitted",
+        is_harmful: true,
+        what: "An aborted or open transaction's record is read.",
+        only_if: "Consumers use read_uncommitted, and it was sent in a transaction. This rests on \
+                  the setting alone.",
+        source: "Consumer config `isolation.level`",
+        because: "consumers used read_uncommitted",
+        events: &[],
+        inside: "hard-cases/ru-aborted-group",
+        outside: "hard-cases/g1a-plain-send-read-uncommitted",
+        confirm: confirm::read_uncommitted,
+    };
+
+    NotIdempotent = Definition {
+        name: "not-idempotent",
+        is_harmful: true,
+        what: "A message is duplicated or reordered.",
+        only_if: "Its producer is not idempotent. This rests on the setting alone.",
+        source: "KIP-98",
+        because: "its producer was not idempotent",
+        events: &[],
+        inside: "hard-cases/duplicate-without-idempotence",
+        outside: "hard-cases/duplicate-within-an-epoch",
+        confirm: confirm::not_idempotent,
+    };
+
+    EpochBump = Definition {
+        name: "epoch-bump",
+        is_harmful: true,
+        what: "An idempotent producer's message is duplicated under a new epoch.",
+        only_if: "The producer bumped its epoch during that send.",
+        source: "KIP-360",
+        because: "its producer bumped its epoch, so no broker could recognise the retry",
+        events: &["{} was that send"],
+        inside: "hard-cases/duplicate-after-an-epoch-bump",
+        outside: "hard-cases/duplicate-within-an-epoch",
+        confirm: confirm::epoch_bump,
+    };
+
+    ForgottenProducer = Definition {
+        name: "forgotten-producer",
+        is_harmful: true,
+        what: "An idempotent producer's message is duplicated on a new leader.",
+        only_if: "During the send, the earlier copy was deleted, and another broker became the \
+                  leader. That broker may have begun at the log start offset, without producer \
+                  state: during the send, a fault hit it or the network, or the partition was \
+                  being moved. In a history that says nothing about faults, a deletion by \
+                  retention suffices.",
+        source: "`UnifiedLog.truncateFullyAndStartAt`",
+        because: "the first copy was deleted, and the new leader never had it",
+        events: &[
+            "{} showed the deletion",
+            "{} showed the new leader",
+            "{} may have kept the first copy from it",
+        ],
+        inside: "hard-cases/duplicate-on-a-returning-follower",
+        outside: "hard-cases/duplicate-long-after-a-move",
+        confirm: confirm::forgotten_producer,
+    };
+
+    LogStartInCrash = Definition {
+        name: "log-start-lost-in-a-crash",
+        is_harmful: true,
+        what: "Deleted records come back on a broker that crashed.",
+        only_if: "That broker [crashed](#crashes) between the deletion and its response. It \
+                  checkpoints the log start offset only from time to time.",
+        source: "KIP-107",
+        because: "the broker crashed, and may not have stored the log start offset",
+        events: &["{} hit it"],
+        inside: "hard-cases/fault-named-kill-partition-leader",
+        outside: "hard-cases/deleted-back-after-stop",
+        confirm: confirm::fault_in_span,
+    };
+
+    LogStartOfNewLeader = Definition {
+        name: "log-start-of-a-new-leader",
+        is_harmful: true,
+        what: "Deleted records come back on a new leader.",
+        only_if: "[An election](#elections) between the deletion and the response made another \
+                  broker the leader, and that broker had not reported the higher log start offset \
+                  itself. Kafka waits only for the replicas that are alive.",
+        source: "KIP-107",
+        because: "another broker became the leader, and may have missed the deletion",
+        events: &["{} showed the old leader", "{} showed the new one"],
+        inside: "hard-cases/deleted-back-on-another-leader",
+        outside: "hard-cases/delete-records-ignored",
+        confirm: confirm::election,
+    };
+}

@@ -1,0 +1,125 @@
+//! What a history can lack to decide whether a finding is excused.
+
+/// Why something could not be judged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Lack {
+    /// The topic's retention settings.
+    RetentionSettings,
+    /// `delete.retention.ms`.
+    TombstoneRetention,
+    /// Times in nanoseconds.
+    Times,
+    /// A log start offset after the message was missed.
+    LogStart,
+    /// A leader epoch after the finding.
+    LeaderEpochs,
+    /// The run's faults.
+    Faults,
+    /// The record keys of a compacted topic.
+    RecordKeys,
+    /// What some polls returned.
+    PollResults,
+    /// A read of the message's offset. This makes a run `stalled`, as `unseen`.
+    Read,
+    /// The same below a log start offset that nothing explains, which is `wrong-log-start`.
+    ReadBelowLogStart,
+}
+
+/// The texts of one [`Lack`].
+struct Texts {
+    name: &'static str,
+    because: &'static str,
+    remedy: &'static str,
+}
+
+impl Lack {
+    /// Every one.
+    pub const ALL: &[Lack] = &[
+        Lack::RetentionSettings,
+        Lack::TombstoneRetention,
+        Lack::Times,
+        Lack::LogStart,
+        Lack::LeaderEpochs,
+        Lack::Faults,
+        Lack::RecordKeys,
+        Lack::PollResults,
+        Lack::Read,
+        Lack::ReadBelowLogStart,
+    ];
+
+    fn texts(self) -> Texts {
+        match self {
+            Lack::RetentionSettings => Texts {
+                name: "retention-settings",
+                because: "the log start offset moved, and the topic's retention is unknown",
+                remedy: "record retention.ms, retention.bytes and cleanup.policy as \
+                         `topic-config`, or set them with the harness's --topic-config",
+            },
+            Lack::TombstoneRetention => Texts {
+                name: "tombstone-retention",
+                because: "tombstones are missing, and it is unknown for how long they must stay",
+                remedy: "record delete.retention.ms in `topic-config`",
+            },
+            Lack::Times => Texts {
+                name: "times",
+                because: "records may have expired, and the history's times are missing or too \
+                          close together to be nanoseconds",
+                remedy: "record each event's `time` in nanoseconds",
+            },
+            Lack::LogStart => Texts {
+                name: "log-start",
+                because: "records may have been deleted, but no later response shows that",
+                remedy: "record `list-offsets` with `log-start` until the end of the run",
+            },
+            Lack::LeaderEpochs => Texts {
+                name: "leader-epochs",
+                because: "an election would explain it, and the history does not show whether \
+                          there was one",
+                remedy: "record `list-offsets` with `epoch` until the end of the run",
+            },
+            Lack::Faults => Texts {
+                name: "faults",
+                because: "a crash would explain it, and the history says nothing about faults",
+                remedy: "record each fault, or the setting `\"nemesis\": \"none\"`",
+            },
+            Lack::RecordKeys => Texts {
+                name: "record-keys",
+                because: "messages are missing from a compacted log, and the history does not show \
+                          which of them were replaced by a later message with the same record key",
+                remedy: "record `record-keys` with each send",
+            },
+            Lack::PollResults => Texts {
+                name: "poll-results",
+                because: "some polls do not record what they returned",
+                remedy: "record the result of every poll",
+            },
+            Lack::Read => Texts {
+                name: "read",
+                because: "no consumer polled them, and nothing proves that they are gone",
+                remedy: "end the run with a `drain`, and `list-offsets` after it",
+            },
+            Lack::ReadBelowLogStart => Texts {
+                name: "read-below-log-start",
+                because: "the log start offset passed them for no reason, and no consumer asked \
+                          for them afterwards",
+                remedy: "begin each `drain` at offset 0",
+            },
+        }
+    }
+
+    /// The name in `verdict.json`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.texts().name
+    }
+
+    /// A clause that says what is missing, and what to record.
+    #[must_use]
+    pub fn says(self) -> String {
+        let Texts {
+            because, remedy, ..
+        } = self.texts();
+        format!("{because}; {remedy}")
+    }
+}

@@ -1,0 +1,90 @@
+//! The responses that Kafka allows from a broker that was deposed, restarted or newly elected.
+
+use checker_history::{KeyId, Sample};
+
+use super::{Excuse, Excuses, Lack, Ruling};
+use crate::evidence::faults::Effect;
+use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::findings::About;
+
+impl Excuses<'_> {
+    /// About the response at `position`, in which the offset that `end` selects does not cover a
+    /// record that was known before the request.
+    pub fn of_low_response(
+        &self,
+        key: KeyId,
+        position: usize,
+        offset: i64,
+        end: fn(&Sample) -> Option<i64>,
+    ) -> About {
+        let responses = self.watermarks.of(key);
+        let response = &responses.answers[position];
+        let about = About::from(key).missed(response.completed);
+        if responses.is_from_leader_by(position, offset, end) {
+            return about;
+        }
+        let mut elections = self.timeline().elections.of_key(key).iter();
+        let next = elections.find(|it| it.old.is_some_and(|old| Some(old.term) == response.term));
+        let had_no_successor = next.is_some_and(|it| response.invoked <= it.earliest);
+        if had_no_successor && responses.claims_latest_term(position) {
+            return about;
+        }
+        let [_, successor] = next.map_or([None; 2], |it| it.events());
+        let reason = Excuse::DeposedLeader.because([Some(response.sample.op.into()), successor]);
+        about.dismissed(Some(Ruling::Excused(reason)))
+    }
+
+    /// About a broker's response with a lower leader epoch than its `earlier` one.
+    pub fn of_older_epoch(
+        &self,
+        earlier: &ListOffsetsResponse,
+        response: &ListOffsetsResponse,
+    ) -> About {
+        let (history, faults) = (self.facts.history, &self.timeline().faults);
+        let (from, to) = (earlier.invoked, response.completed);
+        let mut restarts = faults.restarts(response.sample.asked, from, to);
+        let recent = restarts.rfind(|restart| {
+            let started = restart.ended.map_or(-1, |it| it.time);
+            response.invoked < faults.recovered_by(history, started, self.recovery_limit)
+        });
+        let reason = recent.map(|it| Excuse::MetadataReplay.because([Some(it.event)]));
+        let about = About::from(response.sample.key).between(from, to);
+        about.dismissed(reason.map(Ruling::Excused))
+    }
+
+    /// About a broker that served records or offsets below a log start offset that held from the
+    /// event `from` on. `had_it` says that this broker had reported that offset itself, and `term`
+    /// is its leader's term, if that is known.
+    pub fn of_lower_log_start(
+        &self,
+        key: KeyId,
+        (broker, term): (Option<i64>, Option<i64>),
+        (from, to): (u32, u32),
+        had_it: bool,
+    ) -> About {
+        let timeline = self.timeline();
+        let about = About::from(key).between(from, to);
+        let mut restarts = timeline.faults.restarts(broker, from, to);
+        if let Some(crash) = restarts.find(|it| it.effect >= Effect::Kill) {
+            return about.because(Excuse::LogStartInCrash.because([Some(crash.event)]));
+        }
+        let elections = timeline.elections.of_key(key).iter();
+        let mut takeovers = elections.filter(|it| {
+            let is_not_later = match (it.new, term) {
+                (Some(new), Some(term)) => new.term <= term,
+                (None, Some(_)) => false,
+                (_, None) => true,
+            };
+            !had_it && !it.keeps_broker && is_not_later && it.overlaps(from, to)
+        });
+        let has_one_replica = self.facts.history.replication_factor() == Some(1)
+            && timeline.move_of(key, 0, to).is_none();
+        match takeovers.next().filter(|_| !has_one_replica) {
+            Some(election) if election.new.is_some() => {
+                about.because(Excuse::LogStartOfNewLeader.because(election.events()))
+            }
+            Some(_) => about.dismissed(Some(Ruling::NotJudged(Lack::LeaderEpochs))),
+            None => about.inexcusable(true),
+        }
+    }
+}

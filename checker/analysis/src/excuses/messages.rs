@@ -1,0 +1,210 @@
+//! What the profile needs to know about a missing message, and what removed it in the end.
+
+use checker_history::KeyId;
+
+use super::late_end_txn::blaming;
+use super::removal::Removal;
+use super::{Excuses, Lack, Ruling};
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::facts::compaction::END;
+use crate::facts::{Message, NONE};
+use crate::findings::About;
+
+impl<'h> Excuses<'h> {
+    /// About a message that is missing. No removal is considered.
+    pub fn of_message(&self, key: KeyId, message: &Message) -> About {
+        let (history, log) = (self.facts.history, self.facts.key(key));
+        let writer = message.writer().map(|writer| history.op(writer));
+        let sent = writer.filter(|_| !history.has_late_invocations());
+        let last = Some(log.last(message)).filter(|it| *it != NONE && message.sends <= 1);
+        About {
+            sent: sent.map_or(0, |it| it.invoked.seq),
+            stored: writer.map_or(u32::MAX, |writer| writer.completed.seq),
+            offset: last.map(|index| log.log.offsets.at(index)),
+            value: Some(message.value),
+            writer: message.writer(),
+            ..About::message(key, message.read_ok())
+        }
+    }
+
+    /// About a message that a read has missed at `offset`, by the time of `removal`.
+    pub fn of_missing(
+        &self,
+        key: KeyId,
+        number: u32,
+        offset: Option<i64>,
+        removal: &Removal,
+    ) -> About {
+        let message = &self.facts.key(key).messages[number as usize];
+        let about = self.of_message(key, message).missed(removal.at.seq);
+        if let Some(ruling) = removal.of_message(number, offset) {
+            return About { offset, ..about }.dismissed(Some(ruling));
+        }
+        let is_hole = self.leaves_hole(key, message) && offset >= Some(removal.bound());
+        self.of_lost(about.inexcusable(is_hole))
+    }
+
+    /// Adds whether a late EndTxn request may have hidden a lost message.
+    pub fn of_lost(&self, about: About) -> About {
+        blaming(self.facts, about, about.writer.as_slice())
+    }
+
+    /// Without `acks=all`, records that only the leader had are truncated along with everything
+    /// after them, and the next leader reuses the offsets. So an election does not explain a hole:
+    /// an offset at which nothing is read, below offsets at which something is. In a log with other
+    /// gaps, the next leader may simply have skipped that offset.
+    fn leaves_hole(&self, key: KeyId, message: &Message) -> bool {
+        let facts = self.facts;
+        message.index != NONE
+            && facts
+                .last_read(key)
+                .is_some_and(|last| message.index < last)
+            && !facts.in_transactions(key)
+            && !facts.has_gaps(key)
+            && !facts.key(key).log.has_conflict(message.index)
+    }
+
+    /// What removed the messages of one partition by the end of the history.
+    pub fn final_removal<'e>(&'e self, key: KeyId, full_reads: &'e FullReads) -> FinalRemoval<'e> {
+        FinalRemoval {
+            excuses: self,
+            full_reads,
+            key,
+            at_end: self.removal(key, END),
+            shown: None,
+        }
+    }
+}
+
+/// The result of [`Excuses::final_removal`].
+pub(crate) struct FinalRemoval<'e> {
+    excuses: &'e Excuses<'e>,
+    full_reads: &'e FullReads,
+    key: KeyId,
+    at_end: Removal<'e>,
+    /// For the last response that was used, because consecutive messages share it.
+    shown: Option<(u32, Removal<'e>)>,
+}
+
+impl<'e> FinalRemoval<'e> {
+    /// Whether any message may have been removed.
+    pub fn is_possible(&self) -> bool {
+        let responses = self.excuses.watermarks.of(self.key);
+        responses.log_start.max(responses.requested_below(u32::MAX)) > Some(0)
+            || self.excuses.facts.compaction().is_judged()
+    }
+
+    /// About a message that is not known to be in the log at the end, if its removal is ruled on.
+    pub fn of(&mut self, number: u32) -> Option<About> {
+        let (excuses, key) = (self.excuses, self.key);
+        let (log, responses) = (excuses.facts.key(key), excuses.watermarks.of(key));
+        let message = &log.messages[number as usize];
+        let last_read = self.full_reads.of(key).last();
+        if last_read.is_some_and(|it| it.returned(number)) {
+            return None;
+        }
+        let last = Some(log.last(message)).filter(|it| *it != NONE);
+        let offset = last.map(|index| log.log.offsets.at(index));
+        let ruled = |ruling, missed| {
+            let about = excuses.of_message(key, message).missed(missed);
+            Some(About { offset, ..about }.dismissed(Some(ruling)))
+        };
+        // If the first response above the message was wrong, the deletion may have come later.
+        let first = offset.and_then(|it| responses.first_above(it));
+        let for_good = || offset.and_then(|it| responses.first_above_for_good(it));
+        let later = std::iter::once_with(|| first.and_then(|_| for_good())).flatten();
+        for response in first.into_iter().chain(later) {
+            if let Some(ruling) = self.shown_by(response).of_message(number, offset) {
+                return ruled(ruling, response.completed);
+            }
+        }
+        if let Some(response) = first.and_then(|_| for_good()) {
+            return ruled(
+                Ruling::NotJudged(Lack::ReadBelowLogStart),
+                response.completed,
+            );
+        }
+        let proven = self.full_reads.proven_at(key, number);
+        let was_sought = last_read.is_some_and(|it| proven < it.invoked);
+        if message.read() && !was_sought {
+            return None;
+        }
+        // Without a response that shows a deletion, a message may simply be unread.
+        let ruling = self.at_end.of_message(number, offset);
+        ruled(
+            ruling.filter(|it| *it != Ruling::NotJudged(Lack::LogStart))?,
+            u32::MAX,
+        )
+    }
+
+    fn shown_by(&mut self, response: &ListOffsetsResponse) -> &Removal<'e> {
+        self.shown
+            .take_if(|(known, _)| *known != response.completed);
+        let (_, removal) = self.shown.get_or_insert_with(|| {
+            let (op, start) = (response.sample.op, response.sample.log_start.unwrap_or(0));
+            let removal = self.excuses.removal_shown_by(self.key, op, start);
+            (response.completed, removal)
+        });
+        removal
+    }
+
+    /// The deleted offsets at which no message is known, for those that have no offset.
+    pub fn vacancies(&self) -> Vacancies<'e> {
+        let (excuses, key) = (self.excuses, self.key);
+        let (log, responses) = (&excuses.facts.key(key).log, excuses.watermarks.of(key));
+        let deleted = responses.log_start.max(responses.requested_below(u32::MAX));
+        let deleted = deleted.unwrap_or(0);
+        let known = log.offsets.iter().take_while(|it| *it < deleted).count();
+        let last = (0..deleted).rfind(|it| log.index_of(*it).is_none());
+        // No message that was sent later can have got that offset.
+        let is_passed =
+            |it: &&ListOffsetsResponse| it.sample.high_watermark.max(it.sample.log_start) > last;
+        let passed = responses.answers.iter().find(is_passed);
+        let request = responses
+            .last_request(u32::MAX)
+            .filter(|it| Some(it.0) > last);
+        let requested = request.map(|(_, op)| excuses.facts.history.op(op).completed.seq);
+        let shown = last.and_then(|it| responses.first_above(it));
+        Vacancies {
+            excuses,
+            key,
+            left: deleted - known as i64,
+            last: last.unwrap_or(0),
+            sent_before: passed
+                .map(|it| it.completed)
+                .into_iter()
+                .chain(requested)
+                .min(),
+            removal: match shown {
+                Some(it) => excuses.removal_shown_by(key, it.sample.op, deleted),
+                None => excuses.removal(key, END),
+            },
+        }
+    }
+}
+
+/// The result of [`FinalRemoval::vacancies`]. Each offset explains one message.
+pub(crate) struct Vacancies<'e> {
+    excuses: &'e Excuses<'e>,
+    key: KeyId,
+    left: i64,
+    /// The highest of the offsets.
+    last: i64,
+    sent_before: Option<u32>,
+    removal: Removal<'e>,
+}
+
+impl Vacancies<'_> {
+    /// About a message without an offset, if it can have had one of these.
+    pub fn take(&mut self, message: &Message) -> Option<About> {
+        let about = self.excuses.of_message(self.key, message);
+        if self.left <= 0 || self.sent_before.is_none_or(|it| about.sent >= it) {
+            return None;
+        }
+        let ruling = self.removal.of_deleted(message, self.last)?;
+        self.left -= 1;
+        let about = about.at(self.last).missed(self.removal.at.seq);
+        Some(about.dismissed(Some(ruling)))
+    }
+}

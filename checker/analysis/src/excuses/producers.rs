@@ -1,0 +1,76 @@
+//! What Kafka allows an idempotent or transactional producer to meet.
+
+use checker_history::{KeyId, OpId};
+
+use super::{Event, Excuse, Excuses, Reason, Ruling};
+use crate::evidence::faults::{Effect, Fault};
+use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::facts::Message;
+use crate::findings::About;
+
+impl Excuses<'_> {
+    /// About a message that was stored again after its copy at the offset `earlier`.
+    pub fn of_duplicate(&self, key: KeyId, message: &Message, earlier: i64) -> About {
+        let history = self.facts.history;
+        let about = About::from(key).at(earlier);
+        let Some(send) = message.writer() else {
+            return about;
+        };
+        let reason = match history.renewed(history.op(send)) {
+            true => Some(Excuse::EpochBump.because([Some(send.into())])),
+            false => self.forgotten_producer(key, send, earlier),
+        };
+        About {
+            renewed: reason.is_some(),
+            candidate: reason,
+            ..about
+        }
+    }
+
+    /// Looks for a broker that took over during a send, after the copy at `offset` was deleted.
+    fn forgotten_producer(&self, key: KeyId, send: OpId, offset: i64) -> Option<Reason> {
+        let send = self.facts.history.op(send);
+        let (began, ended) = (send.invoked.seq, send.completed.seq);
+        // The responses during the send, and one on either side.
+        let all = &self.watermarks.of(key).answers;
+        let from = all.partition_point(|it| it.completed < began);
+        let to = all.partition_point(|it| it.completed < ended);
+        let responses = &all[from.saturating_sub(1)..all.len().min(to + 1)];
+        responses.windows(2).find_map(|pair| {
+            let (old, new) = pair[0].sample.leader.zip(pair[1].sample.leader)?;
+            let deletion = pair.iter().find(|it| it.sample.log_start > Some(offset));
+            let deletion = deletion.filter(|_| old != new)?;
+            let absence = self.absence(key, new, began, ended.min(pair[1].completed));
+            let is_possible = absence.is_some() || self.may_have_lagged(offset, deletion);
+            let [deletion, takeover] = [deletion, &pair[1]].map(|it| Some(it.sample.op.into()));
+            is_possible.then(|| Excuse::ForgottenProducer.because([deletion, takeover, absence]))
+        })
+    }
+
+    /// A fault between two events that may have kept a broker from replicating a partition.
+    fn absence(&self, key: KeyId, broker: i64, from: u32, to: u32) -> Option<Event> {
+        let timeline = self.timeline();
+        let keeps_away = |fault: &&Fault| match fault.effect {
+            Effect::None | Effect::Clock | Effect::Move => false,
+            Effect::Network => true,
+            _ => fault.may_hit(Some(broker)),
+        };
+        let mut faults = timeline.faults.iter().filter(keeps_away);
+        let fault = faults.find(|it| it.overlaps(from, to));
+        (fault.map(|it| it.event)).or_else(|| timeline.move_of(key, from, to))
+    }
+
+    /// Whether a follower may have missed a record for a cause that the history does not record.
+    /// DeleteRecords waits for every live replica, but retention does not.
+    fn may_have_lagged(&self, offset: i64, deletion: &ListOffsetsResponse) -> bool {
+        let responses = self.watermarks.of(deletion.sample.key);
+        !self.timeline().faults.are_recorded && !responses.was_requested(offset, deletion.completed)
+    }
+
+    /// The reason why a coordinator may have misjudged a timeout between two events.
+    pub fn wrong_clock(&self, from: u32, to: u32) -> Option<Ruling> {
+        let fault = self.timeline().faults.of_clocks(from, to).next()?;
+        let reason = Excuse::TimeoutByClock.because([Some(fault.event)]);
+        Some(Ruling::Excused(reason))
+    }
+}

@@ -1,0 +1,206 @@
+//! The records that retention may delete at some moment.
+
+use checker_history::{Acks, KeyId, Moment, OpId};
+
+use crate::evidence::elections::Election;
+use crate::evidence::faults::Fault;
+use crate::evidence::retention::{LogEnds, Retention};
+use crate::evidence::settings::{elects_uncleanly, uses_append_time};
+use crate::excuses::{Event, Excuse, Excuses, Lack, Ruling};
+use crate::facts::compaction::END;
+use crate::facts::{Facts, NONE};
+
+/// The records that one rule lets a broker delete.
+pub(super) struct Due {
+    pub below: i64,
+    /// The latest time at which such a record can have been sent.
+    sent_by: i64,
+    /// The rule, or why it is unknown whether one applies.
+    rule: Result<Excuse, Lack>,
+    clock_fault: Option<Event>,
+}
+
+impl Due {
+    pub fn always(excuse: Excuse) -> Self {
+        Self {
+            below: i64::MAX,
+            sent_by: i64::MAX,
+            rule: Ok(excuse),
+            clock_fault: None,
+        }
+    }
+
+    pub fn undecided(lack: Lack, below: i64) -> Self {
+        Self {
+            below,
+            rule: Err(lack),
+            ..Self::always(Excuse::RetentionByAge)
+        }
+    }
+
+    /// Whether it covers a record. Without an invocation, the record's age is unknown.
+    pub fn covers(&self, offset: i64, sent: Option<Moment>) -> bool {
+        offset < self.below && sent.is_none_or(|it| it.seq == 0 || it.time <= self.sent_by)
+    }
+
+    pub fn ruling(&self, send: Option<Event>, shown_by: Option<Event>) -> Ruling {
+        match self.rule {
+            Ok(Excuse::Request) => Ruling::Excused(Excuse::Request.because([None, shown_by])),
+            Ok(excuse) => Ruling::Excused(excuse.because([send, shown_by, self.clock_fault])),
+            Err(lack) => Ruling::NotJudged(lack),
+        }
+    }
+}
+
+/// When the records of one log were sent.
+pub(super) struct Sends {
+    /// By index in the log, the send that began last among the records up to there, or [`NONE`].
+    /// Only records count that are certainly in every later leader's log.
+    latest: Vec<u32>,
+    /// For `retention.bytes`.
+    ends: std::sync::OnceLock<LogEnds>,
+}
+
+impl Sends {
+    pub fn of(facts: &Facts, key: KeyId) -> Self {
+        let (history, log) = (facts.history, facts.key(key));
+        let (mut latest, mut latest_seq) = (NONE, 0);
+        let all = (0..).zip(&log.log.order).map(|(index, &number)| {
+            let message = &log.messages[number as usize];
+            let is_committed = message.read() || facts.acks == Acks::All;
+            if let Some(writer) = message.writer()
+                && history.op(writer).invoked.seq > latest_seq
+                && is_committed
+                && message.sends == 1
+                && log.first(message) == log.last(message)
+                && !log.log.has_conflict(index)
+                && !facts.compaction().may_have_removed(key, number, END)
+            {
+                (latest, latest_seq) = (writer.0, history.op(writer).invoked.seq);
+            }
+            latest
+        });
+        Self {
+            latest: all.collect(),
+            ends: std::sync::OnceLock::new(),
+        }
+    }
+}
+
+impl Excuses<'_> {
+    /// What is due at a moment by each rule, the most ordinary one first.
+    pub(super) fn due(&self, limits: Retention, key: KeyId, at: Moment) -> Vec<Due> {
+        let mut all = Vec::from_iter(self.due_by_size(limits, key, at));
+        let Some(least_age) = limits.least_age() else {
+            return all;
+        };
+        // An operation that never completed has no time.
+        let now = if at.seq == u32::MAX {
+            i64::MAX
+        } else {
+            at.time
+        };
+        if least_age <= 0 {
+            all.insert(0, Due::always(Excuse::RetentionByAge));
+        } else if !self.deletions().has_times || now < 0 {
+            all.push(Due::undecided(Lack::Times, i64::MAX));
+        } else if let Some(sent_by) = limits.expired_if_sent_by(now) {
+            all.insert(0, self.sent_by(Excuse::RetentionByAge, key, sent_by));
+            let timeline = self.timeline();
+            let faults = timeline.faults.of_clocks(0, at.seq);
+            // A follower deletes by its own clock too, which shows when it becomes the leader.
+            let hits_leader = |it: &&Fault| {
+                timeline
+                    .elections
+                    .hits_leader(it, key, it.began.seq, at.seq)
+            };
+            all.extend(faults.filter(hits_leader).map(|fault| {
+                let sent_by = self.expired_by_wrong_clock(limits, fault, now);
+                Due {
+                    clock_fault: Some(fault.event),
+                    ..self.sent_by(Excuse::RetentionByClock, key, sent_by)
+                }
+            }));
+        }
+        all
+    }
+
+    /// The beginning of a log that consists of records that were sent by that time.
+    fn sent_by(&self, excuse: Excuse, key: KeyId, time: i64) -> Due {
+        let (history, latest) = (self.facts.history, &self.sends(key).latest);
+        let is_old = |&send: &u32| send == NONE || history.op(OpId(send)).invoked.time <= time;
+        let first_young = latest.partition_point(is_old);
+        let below = match first_young < latest.len() {
+            true => self.facts.key(key).log.offsets.at(first_young as u32),
+            false => i64::MAX,
+        };
+        Due {
+            below,
+            sent_by: time,
+            ..Due::always(excuse)
+        }
+    }
+
+    /// The latest time at which a record can have been sent that a clock fault let expire by `now`.
+    fn expired_by_wrong_clock(&self, limits: Retention, fault: &Fault, now: i64) -> i64 {
+        let history = self.facts.history;
+        let until = fault.ended.map_or(now, |it| it.time.min(now));
+        let skew = match fault.event {
+            Event::Fault(step) => &history.nemesis[step as usize].value["skew"],
+            _ => return until,
+        };
+        let Some(jump) = skew["jump-ms"].as_f64().map(|ms| ms * 1e6) else {
+            return until;
+        };
+        let drift_rate = skew["drift-ppm"].as_f64().unwrap_or(0.0) / 1e6;
+        let drift = drift_rate * until.saturating_sub(fault.began.time) as f64;
+        let expired = |at: i64, error: f64| {
+            let sent_by = limits.expired_if_sent_by(at).unwrap_or(i64::MIN);
+            sent_by.saturating_add(error as i64).min(until)
+        };
+        let while_ahead = expired(until, jump + drift.max(0.0));
+        // A leader whose clock is behind gives its records timestamps that look old afterwards.
+        let behind = -(jump + drift.min(0.0));
+        match behind > 0.0 && uses_append_time(history) {
+            true => while_ahead.max(expired(now, behind)),
+            false => while_ahead,
+        }
+    }
+
+    fn due_by_size(&self, limits: Retention, key: KeyId, at: Moment) -> Option<Due> {
+        let records = limits.records_to_fill()?;
+        if limits.is_size_unbounded() {
+            return Some(Due::always(Excuse::RetentionBySize));
+        }
+        let (facts, answers) = (self.facts, &self.watermarks.of(key).answers);
+        let arrived = answers.partition_point(|it| it.completed <= at.seq);
+        // No client knows the offsets of markers, or of other gaps, but the next response does.
+        let near = &answers[arrived.saturating_sub(1)..answers.len().min(arrived + 1)];
+        let has_gaps = facts.in_transactions(key) || facts.has_unknown_offsets(key);
+        let near = near.iter().filter(|it| it.completed <= at.seq || has_gaps);
+        let high_watermark = near.filter_map(|it| it.sample.high_watermark).max();
+        let since = arrived.checked_sub(1).map_or(0, |it| answers[it].invoked);
+        let ends = &self.sends(key).ends;
+        let ends = ends.get_or_init(|| LogEnds::of(facts, facts.key(key)));
+        let end = ends.highest((since, at.seq), high_watermark.unwrap_or(0));
+        Some(Due {
+            below: end.saturating_sub(records),
+            ..Due::always(Excuse::RetentionBySize)
+        })
+    }
+
+    /// The event before which an election had not begun. The old leader can commit a record only
+    /// while all of its ISR still follows it, so a clean election began after that record's send.
+    pub(super) fn beginning(&self, key: KeyId, election: &Election) -> u32 {
+        let (history, offsets) = (self.facts.history, &self.facts.key(key).log.offsets);
+        if elects_uncleanly(history) || history.has_late_invocations() {
+            return election.earliest;
+        }
+        let last_committed = offsets.before(election.committed());
+        let index = last_committed.and_then(|offset| offsets.index_of(offset));
+        let send = index.map(|index| self.sends(key).latest[index as usize]);
+        let send = send.filter(|send| *send != NONE);
+        let sent = send.map_or(0, |send| history.op(OpId(send)).invoked.seq);
+        sent.max(election.earliest)
+    }
+}

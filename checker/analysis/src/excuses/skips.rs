@@ -1,0 +1,59 @@
+//! Why a consumer may go on at another offset than the one after its last record.
+
+use super::{Event, Excuse, Excuses, Ruling};
+use crate::evidence::jumps::Jump;
+use crate::evidence::rebalances::Rebalances;
+use crate::facts::Dialect;
+use crate::findings::About;
+
+impl<'h> Excuses<'h> {
+    /// About a jump within one operation, or between two sends.
+    pub fn of_jump(&self, jump: &Jump) -> About {
+        let (history, key) = (self.facts.history, self.facts.key(jump.key));
+        // Either end may be what replaced a lost record, and so may what follows the first.
+        let indices = [jump.from.1, jump.to.1, jump.to.1.min(jump.from.1 + 1)];
+        let sent = indices.map(|index| {
+            let writer = key.at_index(index).writer();
+            let writer = writer.filter(|_| !key.log.has_conflict(index));
+            writer.map_or(0, |it| history.op(it).invoked.seq)
+        });
+        let sent = sent.into_iter().min().unwrap_or(0);
+        About::from(jump.key).between(sent, history.op(jump.to_op).completed.seq)
+    }
+
+    /// About a jump from one poll to the next, which a rebalance may explain.
+    pub fn of_jump_between_polls(&self, rebalances: &Rebalances<'h>, jump: &Jump) -> About {
+        let polled = self.facts.history.op(jump.to_op).completed;
+        let log_start = self.removal(jump.key, polled).bound();
+        let about = self.of_jump(jump);
+        if rebalances.is_inexcusable(self.facts, log_start, jump) {
+            return about.inexcusable(true);
+        }
+        let cause = rebalances.cause(self.facts, jump).map(Event::Op);
+        about.because(Excuse::Rebalance.because([cause]))
+    }
+
+    /// Adds to `about` a forward jump whether its records had been removed. Returns `None` if the
+    /// consumer only followed a wrong log start offset, which is a finding of its own.
+    pub fn of_skip(&self, jump: &Jump, about: About) -> Option<About> {
+        if self.facts.dialect == Dialect::Jepsen {
+            return Some(about);
+        }
+        let (history, log) = (self.facts.history, &self.facts.key(jump.key).log);
+        let removal = self.removal(jump.key, history.op(jump.to_op).completed);
+        let skipped = &log.order[jump.from.1 as usize + 1..jump.to.1 as usize];
+        let mut compacted = skipped.iter().map(|&number| removal.of_compacted(number));
+        if let Some(Some(first)) = compacted.next()
+            && compacted.all(|it| it.is_some())
+        {
+            return Some(about.dismissed(Some(first)));
+        }
+        let position = log.offsets.at(jump.from.1) + 1;
+        match removal.of_position(position) {
+            Some(ruling @ Ruling::Excused(_)) => Some(about.at(position).dismissed(Some(ruling))),
+            Some(_) => None,
+            None if removal.is_below_reported_start(position) => None,
+            None => Some(about),
+        }
+    }
+}
