@@ -244,7 +244,7 @@ pub struct Story {
     /// The evidence, in chronological order.
     pub evidence: Vec<Evidence>,
     /// Why it may be missing, or what the history lacks to tell.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
 }
 
@@ -293,13 +293,13 @@ pub struct Verdict {
     /// Totals of events, operations and messages.
     pub counts: Counts,
     /// What became of every acknowledged message; `None` for lists, excerpts and older verdicts.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages: Option<Messages>,
     /// The acknowledged messages that were not read back, in groups, the worst fate first.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<Missing>,
     /// Everything that a check saw and that has a reason, or could not be judged.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub explained: Vec<Explained>,
     /// The worst staleness, where there was any poll.
     pub worst_realtime_lag: Option<Lag>,
