@@ -3,6 +3,7 @@
 
 mod agreement;
 mod controls;
+mod excuses;
 mod gallery;
 mod released;
 mod usage;

@@ -130,8 +130,10 @@ fn the_released_report_is_the_current_one() {
     let facts = report::facts::Facts::gather(&folder, &nothing);
     let page = report::view::page(&facts, &facts.pictures()).expect("a page");
 
-    let current = checker_report::folder::read(dir.path()).expect("a folder");
+    let mut current = checker_report::folder::read(dir.path()).expect("a folder");
     assert_eq!(folder.digest(), current.digest().into());
+    // The released `Verdict` is exhaustive, and so has no place for the account of the messages.
+    current.verdict.as_mut().expect("a verdict").messages = None;
     let facts = checker_report::facts::Facts::gather(&current, &nothing);
     let current = checker_report::view::page(&facts, &facts.pictures());
     assert!(page == current.expect("a page"));

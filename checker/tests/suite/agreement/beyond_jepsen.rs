@@ -235,7 +235,7 @@ fn item_10_replicas_retention_batches_and_damage() {
     };
     assert!(forbidden(&own(&audits(2))).is_empty());
     assert_eq!(forbidden(&own(&audits(7))), ["replica-divergence"]);
-    // Messages removed by retention or DeleteRecords are not lost.
+    // Without the topic's settings, a deleted message may or may not be lost.
     let start = |start: i64| {
         format!(
             r#"{SENT}
@@ -245,7 +245,7 @@ fn item_10_replicas_retention_batches_and_damage() {
     };
     let deleted = own(&start(1));
     assert!(forbidden(&deleted).is_empty());
-    let says = "all 3 acknowledged messages were read, except 1 that was deleted first";
+    let says = "2 were read back and 1 could not be judged";
     assert!(deleted.sentence.contains(says), "{}", deleted.sentence);
     // If the settings allow no deletion, an advanced log start offset means loss.
     let settings = r#"{"process":"sampler","type":"ok","f":"config","value":{"topic-config":{}}}"#;

@@ -41,26 +41,3 @@ fn every_hard_case_is_judged_as_it_should_be() {
         .collect();
     assert!(unlisted.is_empty(), "not in expected.txt: {unlisted:?}");
 }
-
-#[test]
-fn every_excuse_of_the_manual_has_a_history_inside_it_and_one_outside() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let manual = std::fs::read_to_string(root.join("../docs/excuses.md")).expect("the page");
-    let rows = Vec::from_iter(manual.lines().filter(|it| it.starts_with("| ")).skip(1));
-    assert!(rows.len() > 10);
-    for row in rows {
-        let links = row
-            .split("(../checker/")
-            .skip(1)
-            .filter_map(|it| it.split(')').next());
-        let verdicts = links.map(|path| {
-            let verdict = check_path(&root.join(path), &Options::default());
-            verdict.expect("a good history").verdict.word()
-        });
-        let verdicts = Vec::from_iter(verdicts);
-        assert!(
-            matches!(verdicts[..], ["valid", "invalid" | "stalled"]),
-            "{verdicts:?}: {row}"
-        );
-    }
-}

@@ -426,12 +426,53 @@ fn the_last_stable_offset_bounds_reads_and_explains_a_stall() {
 #[test]
 fn retention_explains_only_records_that_are_old_enough() {
     let fresh = assert_sentence(&trial("retention-takes-fresh-records.jsonl"), 1, "");
-    assert_eq!(fresh["totals"], json!({"wrong-log-start": 1}));
+    assert_eq!(fresh["totals"], json!({"wrong-log-start": 1, "unseen": 2}));
     assert_sentence(&trial("retention-fine.jsonl"), 0, "Valid");
     let folder = TempDir::new().expect("a folder");
     let no_retention = read("retention-takes-fresh-records.jsonl").replace("3600000", "unknown");
     let no_retention = written(&folder, "untold.jsonl", &no_retention);
-    assert_sentence(&no_retention, 2, "does not report its retention");
+    assert_sentence(&no_retention, 2, "the topic's retention is unknown");
+}
+
+#[test]
+fn logs_with_several_clocks_are_refused() {
+    let result = check(&trial("two-hosts-five-ms-apart.jsonl"), &[]);
+    assert_eq!(result.code, 65, "{}", result.out);
+    assert!(result.errors.contains("clock"), "{}", result.errors);
+}
+
+#[test]
+fn messages_that_nobody_tried_to_read_are_not_a_stall() {
+    let result = check(&trial("first-acknowledgement-too-late.jsonl"), &[]);
+    assert_eq!(result.code, 2, "{}", result.out);
+}
+
+#[test]
+fn the_reason_for_a_missing_message_is_explained_traced_and_reported() {
+    let history = trial("../hard-cases/deleted-as-requested.jsonl");
+    let reason = "client requested its deletion. Operation";
+    let explained = run("explain", &history, &["missing"]);
+    assert!(explained.out.contains(reason), "{}", explained.out);
+    let missing = &run("explain", &history, &["missing", "--json"]).json()["missing"][0];
+    assert_eq!(missing["reason"]["excuse"], "delete-records");
+
+    let (key, value) = (
+        missing["key"].as_str().expect("a key"),
+        missing["first"].to_string(),
+    );
+    let traced = run("trace", &history, &["--key", key, "--value", &value]);
+    assert!(
+        traced.out.contains(reason),
+        "{}{}",
+        traced.out,
+        traced.errors
+    );
+
+    let folder = TempDir::new().expect("a folder");
+    fs::copy(&history, folder.path().join("history.jsonl")).expect("a disk");
+    assert_eq!(run("report", folder.path(), &[]).code, 0);
+    let page = fs::read_to_string(folder.path().join("report.html")).expect("a report");
+    assert!(page.contains(reason));
 }
 
 #[test]

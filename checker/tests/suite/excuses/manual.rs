@@ -1,0 +1,93 @@
+//! The list in `docs/excuses.md`, which is generated from the definitions, and its examples.
+
+use checker::api::Conclusion;
+use checker_analysis::excuses::{Definition, Excuse, Lack};
+
+use super::{Sample, excuses, tests_folder};
+
+const BEGIN: &str =
+    "<!-- UPDATE_DOCS=1 cargo test -p checker --test suite excuses::manual writes the rest. -->\n";
+
+fn example(name: &str) -> Sample {
+    Sample::read(&tests_folder().join(format!("{name}.jsonl"))).expect("a good history")
+}
+
+#[test]
+fn every_excuse_has_a_history_inside_it_and_one_outside() {
+    for definition in Excuse::ALL.iter().map(|it| it.definition()) {
+        let (name, inside) = (definition.name, example(definition.inside).check());
+        assert_eq!(
+            inside.verdict,
+            Conclusion::Valid,
+            "{name}: {}",
+            inside.sentence
+        );
+        assert!(
+            excuses(&inside).contains(name),
+            "{name}: {:?}",
+            excuses(&inside)
+        );
+        let outside = example(definition.outside).check();
+        assert_eq!(
+            outside.verdict,
+            Conclusion::Invalid,
+            "{name}: {}",
+            outside.sentence
+        );
+    }
+}
+
+fn section(definition: &Definition) -> String {
+    let Definition {
+        name,
+        what,
+        only_if,
+        source,
+        inside,
+        outside,
+        ..
+    } = definition;
+    format!(
+        "\n### `{name}`\n\n**{what}** {only_if}\n\nRule: {source}. Histories: \
+         [inside](../checker/tests/{inside}.jsonl), [outside](../checker/tests/{outside}.jsonl).\n"
+    )
+}
+
+fn generated_part() -> String {
+    let sections = |is_harmful: bool| {
+        let definitions = Excuse::ALL.iter().map(|it| it.definition());
+        String::from_iter(
+            definitions
+                .filter(|it| it.is_harmful == is_harmful)
+                .map(section),
+        )
+    };
+    let lacks = Lack::ALL
+        .iter()
+        .map(|it| format!("| `{}` | {} |\n", it.name(), it.says()));
+    format!(
+        "\n## Ordinary behaviour\n{}\n## Harm that the settings or the protocol allow\n{}\n\
+         ## What a history can lack\n\n| name | why a message is not judged, and what to record |\n\
+         |---|---|\n{}",
+        sections(false),
+        sections(true),
+        String::from_iter(lacks)
+    )
+}
+
+#[test]
+fn the_page_about_excuses_is_true() {
+    let path = tests_folder().join("../../docs/excuses.md");
+    let page = std::fs::read_to_string(&path).expect("the page");
+    let (written, _) = page
+        .split_once(BEGIN)
+        .expect("the mark of the generated part");
+    let expected = format!("{written}{BEGIN}{}", generated_part());
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        return std::fs::write(&path, &expected).expect("it can be written");
+    }
+    assert!(
+        page == expected,
+        "docs/excuses.md is out of date: UPDATE_DOCS=1 writes it"
+    );
+}
