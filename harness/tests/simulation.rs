@@ -15,6 +15,8 @@ mod compaction;
 mod disks;
 #[path = "simulation/dry_runs.rs"]
 mod dry_runs;
+#[path = "simulation/excuses.rs"]
+mod excuses;
 #[path = "simulation/faults.rs"]
 mod faults;
 #[path = "simulation/flags.rs"]
