@@ -150,13 +150,14 @@ impl Ends {
         *highest
     }
 
-    /// The stale offset of the request just before the one with this correlation id.
-    fn recall(&mut self, key: &PartitionKey, correlation: i32) -> Option<i64> {
-        let reported = self.reported.get_mut(key)?;
+    /// The stale offset of the request just before the one with this correlation id. That request
+    /// may have been duplicated or sent on another connection, so the oldest candidate counts.
+    fn recall(&self, key: &PartitionKey, correlation: i32) -> Option<i64> {
+        let reported = self.reported.get(key)?;
         let previous = correlation.wrapping_sub(1);
-        let position = reported.iter().rposition(|(id, _)| *id == previous)?;
-        let (_, stale) = reported.remove(position)?;
-        Some(stale)
+        let same_connection = reported.iter().find(|(id, _)| *id == previous);
+        let (_, stale) = same_connection.or(reported.front())?;
+        Some(*stale)
     }
 
     /// An earlier end of a log that now ends at `end`. It never decreases.
@@ -205,7 +206,8 @@ mod tests {
         ends.remember(key(), 7, 10);
         ends.remember(key(), 50, 20);
         assert_eq!(ends.high_watermark(key(), 8, 30), 10);
-        assert_eq!(ends.high_watermark(key(), 8, 30), 30);
-        assert_eq!(ends.high_watermark(key(), 51, 40), 30, "it never decreases");
+        assert_eq!(ends.high_watermark(key(), 1, 30), 10, "a new connection");
+        assert_eq!(ends.high_watermark(key(), 51, 30), 20);
+        assert_eq!(ends.high_watermark(key(), 8, 30), 20, "it never decreases");
     }
 }
