@@ -25,6 +25,8 @@ pub struct About {
     pub stored: u32,
     /// No broker could deduplicate a retry of the message.
     pub renewed: bool,
+    /// No truncation of a log explains it: a record was changed, or left a hole.
+    pub(crate) is_beyond_truncation: bool,
     /// The offset of the record that it concerns.
     pub(crate) offset: Option<i64>,
     /// The message that it concerns.
@@ -110,6 +112,7 @@ impl From<KeyId> for About {
             missed: u32::MAX,
             stored: u32::MAX,
             renewed: false,
+            is_beyond_truncation: false,
             offset: None,
             value: None,
             writer: None,

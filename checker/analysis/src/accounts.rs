@@ -70,6 +70,16 @@ pub struct Group {
     pub ruling: Ruling,
 }
 
+impl Group {
+    fn add(&mut self, offset: Option<i64>) {
+        self.count += 1;
+        if let Some(offset) = offset {
+            let (from, to) = self.offsets.unwrap_or((offset, offset));
+            self.offsets = Some((from.min(offset), to.max(offset)));
+        }
+    }
+}
+
 /// The fates of all acknowledged messages.
 #[derive(Clone, Debug, Default)]
 pub struct Accounts {
@@ -112,6 +122,16 @@ impl Accounts {
                     accounts.read_back += 1;
                     continue;
                 }
+                let last = Some(key.last(message)).filter(|it| *it != NONE);
+                let offset = last.map(|index| key.log.offsets.at(index));
+                if let Some(offset) = offset
+                    && let Some(excuse) = removal.as_before(number, message, offset)
+                    && losses.ruling(key.key, number).is_none()
+                    && let Some(group) = groups.get_mut(&Shared::removal(excuse))
+                {
+                    group.add(Some(offset));
+                    continue;
+                }
                 let mut removed = None;
                 let ruling = ruling(facts, losses, key.key, number, || {
                     removed = removal.of(number);
@@ -136,12 +156,7 @@ impl Accounts {
                         ruling,
                     }
                 });
-                group.count += 1;
-                if key.last(message) != NONE {
-                    let offset = key.log.offsets.at(key.last(message));
-                    let (from, to) = group.offsets.unwrap_or((offset, offset));
-                    group.offsets = Some((from.min(offset), to.max(offset)));
-                }
+                group.add(offset);
             }
             accounts.groups.extend(groups.into_values());
         }
@@ -167,6 +182,12 @@ impl Accounts {
 }
 
 impl Shared {
+    /// With the fate, for the messages that an ordinary excuse has removed.
+    fn removal(excuse: Excuse) -> (Fate, Shared) {
+        let fate = Fate::of(Ruling::Excused(excuse.because([])));
+        (fate, Shared::Excuse(excuse, None))
+    }
+
     /// `losses` are the distinct reasons for losses so far.
     fn of(ruling: Ruling, losses: &mut Vec<Ruling>) -> Shared {
         match ruling {

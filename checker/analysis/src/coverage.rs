@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use checker_history::deletion::DELETE_RECORDS;
 use checker_history::observation::RECOVERED;
 use checker_history::record_keys::TOMBSTONES;
 use checker_history::transactions::{BY_TIME, UNANSWERED};
@@ -102,9 +101,7 @@ fn sends_and_polls(history: &History, op: &Op) -> bool {
 
 /// Whether the settings rule out the deletion of some record.
 fn limits_deletion(facts: &Facts) -> bool {
-    let history = facts.history;
-    !history.unknown_functions.contains_key(DELETE_RECORDS)
-        && Retention::of(history).is_some_and(|limits| !limits.is_size_unbounded())
+    Retention::of(facts.history).is_some_and(|limits| !limits.is_size_unbounded())
 }
 
 /// The checks that could not have failed, each with the reason.

@@ -188,6 +188,15 @@ impl<'j> Findings<'j> {
         case.add(total, (about, ruling));
     }
 
+    /// Counts one more finding with that excuse if enough reasons are kept already, so that the
+    /// caller need not build another. Returns whether it did.
+    #[inline]
+    pub(crate) fn counts_again(&mut self, kind: Kind, excuse: Option<Excuse>) -> bool {
+        let case = excuse.and_then(|excuse| self.excused.get_mut(&(excuse, kind)));
+        let case = case.filter(|it| it.examples.len() >= REASONS_KEPT);
+        case.map(|it| it.total += 1).is_some()
+    }
+
     /// Counts a finding if it is no anomaly or cannot be judged, and returns whether that is so.
     pub(crate) fn dismisses(&mut self, kind: Kind, about: About) -> bool {
         if let Some(ruling) = about.dismissal {

@@ -439,9 +439,7 @@ impl History {
         let brokers = brokers.filter(|(name, _)| !overridden(name));
         let mut all = topics.into_iter().flatten().chain(brokers);
         !self.only_compacts() && all.any(|(name, value)| self.expires_by(name, value))
-            || self
-                .unknown_functions
-                .contains_key(deletion::DELETE_RECORDS)
+            || self.deletions_without_offset(None).next().is_some()
     }
 
     /// Whether a setting makes records expire before the run ends.

@@ -6,7 +6,7 @@
 
 use serde_json::Value as Json;
 
-use crate::deletion::{self, DELETE_RECORDS};
+use crate::deletion::DELETE_RECORDS;
 use crate::record_keys::{RECORD_KEYS, TOMBSTONES};
 use crate::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use crate::{Detail, History, KeyId, Value, random_reads};
@@ -22,7 +22,7 @@ pub struct Operation {
 const OPERATIONS: &[Operation] = &[
     Operation {
         name: DELETE_RECORDS,
-        accepts: |value| deletion::request(value).is_some(),
+        accepts: |_| true,
     },
     Operation {
         name: random_reads::FETCH_AT,

@@ -3,7 +3,9 @@
 use crate::{Acks, Function, History, Op, Outcome};
 
 /// No broker responds in fewer nanoseconds than this. In milli- or microseconds, most do.
-const SHORTEST_ROUND_TRIP: i64 = 20_000;
+const SHORTEST_ROUND_TRIP: i64 = 100_000;
+/// The same where the settings name a runtime of the harness, whose brokers share its machine.
+const SHORTEST_LOCAL_ROUND_TRIP: i64 = 20_000;
 /// Nor does a whole run take fewer.
 const SHORTEST_RUN: i64 = 1_000_000;
 /// The number of operations, at either end of the history, whose times are examined.
@@ -41,7 +43,11 @@ impl History {
         let mut durations = Vec::from_iter(durations.filter(|it| *it > 0));
         durations.sort_unstable();
         let quick = durations.get(durations.len() / 4);
-        last - first >= SHORTEST_RUN && quick.is_none_or(|it| *it >= SHORTEST_ROUND_TRIP)
+        let shortest = match self.config.contains_key("runtime") {
+            true => SHORTEST_LOCAL_ROUND_TRIP,
+            false => SHORTEST_ROUND_TRIP,
+        };
+        last - first >= SHORTEST_RUN && quick.is_none_or(|it| *it >= shortest)
     }
 
     /// The first event that completes an operation at that time or later; `u32::MAX` if none does.

@@ -65,9 +65,14 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
         text += "\nFound, and forbidden by the profile `";
         text += &format!("{}`:\n", verdict.profile);
         for name in by_severity(&verdict.anomalies) {
-            let total = total(verdict, name);
+            let excused = verdict.excused.get(name).copied().unwrap_or(0);
             let clause = verdict.clauses.get(name).map_or("", String::as_str);
-            line(&mut text, name, total, clause);
+            line(
+                &mut text,
+                name,
+                total(verdict, name).saturating_sub(excused),
+                clause,
+            );
         }
         let first = verdict
             .incidents
@@ -96,7 +101,10 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
                 text += &format!("\nFound, and {title}:\n");
             }
             for name in names {
-                line(&mut text, name, total(verdict, name), clause(&name));
+                let is_also_forbidden = verdict.anomalies.contains_key(name);
+                let excused = verdict.excused.get(name).filter(|_| is_also_forbidden);
+                let count = excused.copied().unwrap_or_else(|| total(verdict, name));
+                line(&mut text, name, count, clause(&name));
             }
         }
     }

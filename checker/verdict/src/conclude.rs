@@ -139,6 +139,7 @@ pub fn conclude(
     let messages = accounts.map(Messages::of);
     let summary = Summary {
         messages: messages.unwrap_or_default(),
+        unexcused_losses: evidence.claims.unexcused() as u64,
         late_end_txn: &late_end_txn,
         verdict,
         findings,

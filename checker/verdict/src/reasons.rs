@@ -41,7 +41,7 @@ pub(super) fn of_loss(facts: &Facts, findings: &Findings, evidence: &Evidence) -
             true => "them".to_owned(),
             false => format!("{} of them", grouped(passed)),
         };
-        format!("the log start offset moved past {them}, which retention does not explain")
+        format!("the log start offset moved past {them}, but no deletion explains their loss")
     })
 }
 

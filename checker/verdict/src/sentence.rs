@@ -15,6 +15,8 @@ pub(super) struct Summary<'a, 'j> {
     pub findings: &'a Findings<'j>,
     pub counts: &'a Counts,
     pub messages: Messages,
+    /// The messages, acknowledged or only delivered, that are lost without an excuse.
+    pub unexcused_losses: u64,
     pub criteria: &'a [Criterion],
     pub faults: &'a [Fault],
     pub testbed_failures: &'a [String],
@@ -101,7 +103,7 @@ fn invalid(summary: &Summary) -> String {
         .sum();
     if losses > 0 {
         // One message may count as lost under several types.
-        let lost = summary.counts.lost.min(losses);
+        let lost = summary.unexcused_losses.clamp(1, losses);
         let verb = if lost == 1 {
             "message was"
         } else {

@@ -7,7 +7,7 @@
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_polled};
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_stored};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -71,7 +71,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         fetch.records.iter().all(|it| Some(it.0) != offset),
         "it returned nothing there",
     )?;
-    was_polled(raw, finding)
+    was_stored(raw, finding)
 }
 
 fn describe(witness: &Json) -> String {

@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::random_reads::Read;
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_polled};
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_stored};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
@@ -128,7 +128,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         first.at == last.at && first.offset.max(last.offset) <= Some(last.at),
         "neither fetch made progress",
     )?;
-    was_polled(raw, finding)
+    was_stored(raw, finding)
 }
 
 fn describe(witness: &Json) -> String {

@@ -79,9 +79,10 @@ fn find(context: &Context, findings: &mut Findings) {
         };
         let transactions = history.ops().iter().filter(writes);
         let mut open = transactions.filter(|op| op.invoked.seq < first.completed);
+        let too_late = waited(history, first, last).saturating_sub(limit);
         let excuse = open.find_map(|op| {
             let ended = op.completed.seq.min(first.completed);
-            context.excuses.wrong_clock(op.invoked.seq, ended)
+            (context.excuses).wrong_clock(op.invoked.seq, ended, too_late)
         });
         let about = About::from(key).missed(last.completed).dismissed(excuse);
         findings.add(Kind::HangingTransaction, about, || {

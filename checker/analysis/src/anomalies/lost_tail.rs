@@ -104,8 +104,10 @@ fn find(
             let start = response.sample.log_start.unwrap_or(0);
             let removal = (context.excuses).removal_shown_by(key.key, response.sample.op, start);
             let deleted = (offset < start).then(|| removal.of_deleted(message, offset));
+            let has_reset = removal.deleted_below() > full_read.drain.from;
+            let may_be_skipped = || context.excuses.of_reset().filter(|_| has_reset);
             let about = context.excuses.of_message(key.key, message);
-            let about = match deleted.flatten() {
+            let about = match deleted.flatten().or_else(may_be_skipped) {
                 Some(ruling) => about.at(offset).dismissed(Some(ruling)),
                 None => context.excuses.of_lost(about),
             };

@@ -262,7 +262,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 .iter()
                 .filter_map(committed);
             let last = all
-                .filter(|(it, _)| (offset + 1..pass.end()).contains(it))
+                .filter(|(it, _)| (offset.saturating_add(1)..pass.end()).contains(it))
                 .max();
             let Some((deleted_at, tombstone)) = last.filter(|it| log.is_tombstone[it.1 as usize])
             else {

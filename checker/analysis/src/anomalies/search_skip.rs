@@ -8,7 +8,7 @@ use checker_history::random_reads::MAX_TIMESTAMP;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_polled};
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_stored};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
@@ -88,7 +88,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         time => timestamp >= time && Some(offset) < search.offset.or(search.end),
     };
     claim(was_due, "the search passed it")?;
-    was_polled(raw, finding)
+    was_stored(raw, finding)
 }
 
 fn describe(witness: &Json) -> String {

@@ -7,7 +7,7 @@
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_polled};
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_stored};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
@@ -78,7 +78,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         timestamp < search.at || search.at < 0 && Some(timestamp) < search.timestamp,
         "its timestamp is too low",
     )?;
-    was_polled(raw, finding)
+    was_stored(raw, finding)
 }
 
 fn describe(witness: &Json) -> String {

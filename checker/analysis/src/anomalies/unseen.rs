@@ -193,6 +193,7 @@ fn unremoved(
             let vacancies = vacancies.get_or_insert_with(|| removal.vacancies());
             removed = vacancies.take(message);
         }
+        let removed = removed.or_else(|| removal.of_skipped(message));
         let about = removed.unwrap_or_else(|| context.excuses.of_message(key.key, message));
         match about.dismissal {
             None | Some(Ruling::NotJudged(Lack::ReadBelowLogStart)) => {
@@ -201,7 +202,7 @@ fn unremoved(
             Some(ruling) => {
                 findings.count_ruling(Kind::Unseen, 1, about, ruling);
                 // The accounts find the removal of a message with an offset again.
-                if key.last(message) == NONE {
+                if key.last(message) == NONE || matches!(ruling, Ruling::NotJudged(_)) {
                     losses.unproven(key.key, number, ruling);
                 }
             }

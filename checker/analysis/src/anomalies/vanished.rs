@@ -17,6 +17,8 @@
 
 mod on_no_replica;
 
+use std::cell::LazyCell;
+
 use checker_history::History;
 use serde_json::{Map, Value as Json};
 
@@ -80,6 +82,14 @@ fn find(
         }
         let responses = watermarks.of(key.key);
         let removals = Vec::from_iter(of_key.iter().map(|it| removal_for(context, it)));
+        let first_returned = LazyCell::new(|| {
+            let first = |full_read: &FullRead| {
+                let mut order = key.log.order.iter();
+                let index = order.position(|&number| full_read.returned(number));
+                index.map_or(i64::MAX, |index| key.log.offsets.at(index as u32))
+            };
+            Vec::from_iter(of_key.iter().map(first))
+        });
         for (number, message) in (0..).zip(&key.messages) {
             let proven = full_reads.proven_at(key.key, number);
             if proven == UNPROVEN {
@@ -96,10 +106,16 @@ fn find(
                         }
                         None => covers_whole_log(full_read, proven, responses, ends),
                     };
-                if !is_missed {
+                let excuse = || removals[at].excuse(message, offset?);
+                if !is_missed || findings.counts_again(Kind::Vanished, excuse()) {
                     continue;
                 }
-                let about = (context.excuses).of_missing(key.key, number, offset, &removals[at]);
+                let mut about =
+                    (context.excuses).of_missing(key.key, number, offset, &removals[at]);
+                let has_reset = removals[at].deleted_below() > full_read.drain.from;
+                if about.dismissal.is_none() && has_reset && offset < Some(first_returned[at]) {
+                    about = about.dismissed(context.excuses.of_reset());
+                }
                 let ruling = findings.add(Kind::Vanished, about, || {
                     let again = of_key[at + 1..].iter().any(|it| it.returned(number));
                     detail(facts, full_read, (number, message), offset, again)

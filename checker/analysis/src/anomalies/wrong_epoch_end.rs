@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::random_reads::Fetched;
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_polled};
+use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_stored};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
@@ -47,7 +47,7 @@ const NEIGHBOURS: usize = 256;
 fn find(context: &Context, findings: &mut Findings) {
     let (history, reads) = (context.facts.history, context.facts.random_reads());
     for read in reads.epoch_ends.iter().filter(|it| it.is_ok) {
-        let Some((end, current)) = read.value.offset.zip(read.value.epoch) else {
+        let Some((end, current)) = read.value.offset.zip(context.serving_epoch(read)) else {
             continue;
         };
         let (below, above) = reads.split(read.key, end);
@@ -61,7 +61,8 @@ fn find(context: &Context, findings: &mut Findings) {
             .take(NEIGHBOURS)
             .filter(|it| (0..=read.value.at).contains(&it.epoch));
         let is_witness = |it: &&Fetched| {
-            it.served_in.is_some_and(|epoch| epoch <= current)
+            let served_in = context.highest_serving_epoch(&reads.fetches[it.fetch]);
+            served_in.is_some_and(|epoch| epoch <= current)
                 && history.op(it.op).precedes(history.op(read.op))
                 && context.is_retained(read, it)
         };
@@ -87,7 +88,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         (Some(offset) < read.offset) == (epoch > read.at),
         "it is on the wrong side of the end offset",
     )?;
-    was_polled(raw, finding)
+    was_stored(raw, finding)
 }
 
 fn describe(witness: &Json) -> String {

@@ -21,7 +21,7 @@ use crate::evidence::losses::ProvenLosses;
 use crate::evidence::random_reads::Read;
 use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request};
 use crate::facts::{Message, NONE, idempotent};
-use crate::findings::{Finding, Findings};
+use crate::findings::{About, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::promise::{Allowed, rule, source};
@@ -60,6 +60,8 @@ struct Flaw {
     difference: String,
     /// The field and the operation that show it.
     shown_by: Option<(&'static str, OpId)>,
+    /// No log can ever have had that record there.
+    is_invented: bool,
 }
 
 impl Flaw {
@@ -67,6 +69,14 @@ impl Flaw {
         Self {
             difference,
             shown_by: None,
+            is_invented: false,
+        }
+    }
+
+    fn invented(difference: String) -> Self {
+        Self {
+            is_invented: true,
+            ..Self::new(difference)
         }
     }
 
@@ -109,23 +119,23 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
         let Some((record, flaw)) = flawed else {
             continue;
         };
-        findings.add(
-            Kind::WrongFetch,
-            context.about_read(fetch, record.offset),
-            || {
-                let mut details = context.read_details(fetch, record.offset);
-                if let Some(why) = record.json["corrupt"].as_str() {
-                    details = details.json("corrupt", why);
-                }
-                details = match flaw.shown_by {
-                    Some(("ops", op)) => details.ops("ops", &[op]),
-                    Some((field, op)) => details.op(field, Some(op)),
-                    None => details,
-                };
-                let details = details.json("fetched", record.json.clone());
-                details.json("difference", flaw.difference).finish()
-            },
-        );
+        let about = About {
+            is_beyond_truncation: flaw.is_invented,
+            ..context.about_read(fetch, record.offset)
+        };
+        findings.add(Kind::WrongFetch, about, || {
+            let mut details = context.read_details(fetch, record.offset);
+            if let Some(why) = record.json["corrupt"].as_str() {
+                details = details.json("corrupt", why);
+            }
+            details = match flaw.shown_by {
+                Some(("ops", op)) => details.ops("ops", &[op]),
+                Some((field, op)) => details.op(field, Some(op)),
+                None => details,
+            };
+            let details = details.json("fetched", record.json.clone());
+            details.json("difference", flaw.difference).finish()
+        });
     }
 }
 
@@ -134,10 +144,10 @@ impl Fetched<'_, '_> {
         let (facts, json) = (self.context.facts, self.json);
         let key = facts.key(self.fetch.key);
         if let Some(why) = json["corrupt"].as_str() {
-            return Some(Flaw::new(format!("a changed record: {why}")));
+            return Some(Flaw::invented(format!("a changed record: {why}")));
         }
         if let Some(previous) = self.previous.filter(|it| *it >= self.offset) {
-            return Some(Flaw::new(format!(
+            return Some(Flaw::invented(format!(
                 "message {json}, after offset {previous}"
             )));
         }
@@ -172,7 +182,7 @@ impl Fetched<'_, '_> {
             "message {}, which was not sent to that partition",
             self.json
         );
-        is_complete.then(|| Flaw::new(difference))
+        is_complete.then(|| Flaw::invented(difference))
     }
 
     fn not_written(&self, message: &Message) -> Option<Flaw> {
@@ -202,7 +212,7 @@ impl Fetched<'_, '_> {
         if let Some(other) = known.filter(|it| it.value != message.value) {
             let is_committed = other.acknowledged() && facts.acks == Acks::All;
             let value = values.json(other.value);
-            if self.context.committed_at(key.key, self.offset).is_some() {
+            if other.read() && self.context.committed_at(key.key, self.offset).is_some() {
                 return Some(Flaw::new(format!(
                     "message {json}, where consumers polled {value}"
                 )));

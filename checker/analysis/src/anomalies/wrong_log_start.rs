@@ -15,7 +15,6 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{known_since, proven_at};
-use crate::evidence::retention::Retention;
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::excuses::Ruling;
 use crate::excuses::removal::Removal;
@@ -84,6 +83,9 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             let removal = removal.get_or_insert_with(|| {
                 (context.excuses).removal_shown_by(key.key, response.sample.op, highest)
             });
+            if findings.counts_again(Kind::WrongLogStart, removal.excuse(message, offset)) {
+                continue;
+            }
             let about = context.excuses.of_message(key.key, message);
             let ruling = removal.of_message(number, Some(offset));
             let about = about.missed(response.completed).dismissed(ruling);
@@ -99,7 +101,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             continue;
         };
         findings.add(Kind::WrongLogStart, key.key, || {
-            let retention = Retention::of(history);
+            let retention = context.excuses.retention(key.key, response.completed);
             let mut details = Details::new(history);
             if let Some(limit) = retention.and_then(|limits| limits.time) {
                 let sent = message

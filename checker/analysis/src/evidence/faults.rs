@@ -1,116 +1,44 @@
 //! What the faults of a history may have done, to which brokers, and between which events.
 
+mod effect;
+
 use checker_history::observation::BROKER_EXIT;
 use checker_history::{FaultStage, History, KeyId, Moment, NemesisStep};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::excuses::Event;
+pub(crate) use effect::Effect;
 
 /// The exit codes after SIGTERM. The second is that of the JVM, whose shutdown hooks have run.
 const GRACEFUL_EXITS: [i64; 2] = [0, 128 + 15];
 
-/// The worst that a fault can do to a broker. From `Shutdown` on, each includes the one before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Effect {
-    /// Nothing: it hits a client or an application.
-    None,
-    /// Its time of day is wrong.
-    Clock,
-    /// It gains or loses replicas.
-    Move,
-    /// Packets or requests are lost or delayed, maybe also those of other brokers.
-    Network,
-    /// It is paused or slow.
-    Slowness,
-    /// It restarts, after it has synced everything.
-    Shutdown,
-    /// It restarts without what it had only in memory.
-    Kill,
-    /// It loses what it had not synced.
-    PowerLoss,
-    /// It may lose anything.
-    Damage,
+/// An exit is taken to be noticed within this many ns, if the broker responds meanwhile.
+const EXIT_NOTICED_WITHIN: i64 = 60_000_000_000;
+
+/// The most ns by which a fault puts a clock ahead, and behind.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClockError {
+    pub ahead: i64,
+    pub behind: i64,
 }
 
-/// The words in a fault's name that show its effect. The first row with a match counts, so that
-/// `kill-partition-leader` is a kill, and `client-partition` is a fault of the network.
-const WORDS: &[(Effect, &[&str])] = &[
-    (
-        Effect::Network,
-        &["client-partition", "one-client", "http-"],
-    ),
-    (
-        Effect::None,
-        &["client", "consumer", "producer", "application"],
-    ),
-    (
-        Effect::Damage,
-        &[
-            "new-disk", "wipe", "erase", "corrupt", "bit-flip", "truncat",
-        ],
-    ),
-    (
-        Effect::PowerLoss,
-        &["power", "unsynced", "torn", "blackout", "reboot"],
-    ),
-    (
-        Effect::PowerLoss,
-        &["sync-error", "read-error", "disk-full"],
-    ),
-    (Effect::Kill, &["kill", "crash", "chase"]),
-    (Effect::Clock, &["clock", "skew"]),
-    (
-        Effect::Move,
-        &["reassign", "move-", "add-broker", "decommission"],
-    ),
-    (
-        Effect::Slowness,
-        &["pause", "freeze", "sigstop", "cpu", "memory", "slow-disk"],
-    ),
-    (
-        Effect::Shutdown,
-        &["stop", "shutdown", "restart", "upgrade"],
-    ),
-    (
-        Effect::Network,
-        &[
-            "partition",
-            "isolat",
-            "network",
-            "one-way",
-            "half-open",
-            "reset",
-        ],
-    ),
-    (
-        Effect::Network,
-        &[
-            "latency",
-            "reorder",
-            "bandwidth",
-            "trickle",
-            "packet",
-            "delay",
-        ],
-    ),
-    (
-        Effect::Network,
-        &["request", "response", "error-code", "stale-metadata"],
-    ),
-];
+impl ClockError {
+    /// From the `skew` of a fault that lasted for that many ns.
+    fn of(skew: &Json, duration: i64) -> Option<Self> {
+        let jump = skew["jump-ms"].as_f64()? * 1e6;
+        let drift = skew["drift-ppm"].as_f64().unwrap_or(0.0) / 1e6 * duration as f64;
+        Some(Self {
+            ahead: (jump + drift.max(0.0)).max(0.0) as i64,
+            behind: (-jump - drift.min(0.0)).max(0.0) as i64,
+        })
+    }
 
-impl Effect {
-    /// The effect of a fault with that name. One that says nothing may do anything to a disk.
-    pub fn of_name(name: &str) -> Effect {
-        let name = name.to_lowercase().replace(['_', ' '], "-");
-        // `loss` is that of packets, and Jepsen ends a partition with `stop-partition`.
-        if name == "loss" || name == "stop-partition" {
-            return Effect::Network;
-        }
-        let mut rows = WORDS.iter();
-        let row = rows.find(|(_, words)| words.iter().any(|word| name.contains(word)));
-        row.map_or(Effect::Damage, |&(effect, _)| effect)
+    /// The most by which these faults together can falsify a measured duration.
+    pub fn sum<'f>(faults: impl Iterator<Item = &'f Fault>) -> i64 {
+        let size = |it: ClockError| it.ahead.saturating_add(it.behind);
+        let sizes = faults.map(|it| it.clock_error.map_or(i64::MAX, size));
+        sizes.fold(0, i64::saturating_add)
     }
 }
 
@@ -130,6 +58,9 @@ pub(crate) struct Fault {
     partition: Option<String>,
     /// It is a phase of the run, which begins only when the cluster has recovered.
     pub is_planned: bool,
+    /// `None` if it is not recorded.
+    pub clock_error: Option<ClockError>,
+    pub is_of_clients: bool,
 }
 
 impl Fault {
@@ -170,6 +101,11 @@ impl Fault {
         if effect == Effect::Shutdown && !all().any(is_graceful) {
             effect = Effect::Kill;
         }
+        if effect >= Effect::Slowness && hits_only_metadata_store(first) {
+            effect = Effect::Network;
+        } else if hits_only_metadata_store(first) && effect == Effect::Clock {
+            return None;
+        }
         let measured = &last.value["measured"];
         let is_verified_move = effect == Effect::Move && last.step == FaultStage::Verified;
         let was_refused = is_verified_move
@@ -181,7 +117,13 @@ impl Fault {
         }
         let goes_on = is_verified_move && measured["finished"] == false;
         let is_healed = matches!(last.step, FaultStage::Healed | FaultStage::Verified);
+        let end = history.time_span().filter(|_| !is_healed);
+        let duration = end
+            .map_or(last.at.time, |(_, end)| end)
+            .saturating_sub(first.at.time);
         Some(Fault {
+            clock_error: ClockError::of(&first.value["skew"], duration),
+            is_of_clients: effect::is_of_clients(&first.fault),
             event: Event::Fault(steps[0] as u32),
             effect,
             began: first.at,
@@ -192,6 +134,13 @@ impl Fault {
             is_planned: false,
         })
     }
+}
+
+/// ZooKeeper and etcd hold no records. Without them, brokers can only lose their sessions.
+fn hits_only_metadata_store(step: &NemesisStep) -> bool {
+    let is_store = |name: &str| name.starts_with("zookeeper") || name.starts_with("etcd");
+    let targets = step.targets.as_array().filter(|it| !it.is_empty());
+    targets.is_some_and(|all| all.iter().all(|it| it.as_str().is_some_and(is_store)))
 }
 
 /// A shutdown that takes too long ends in a kill, so what the nemesis measured must rule that out.
@@ -263,21 +212,38 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Fault> {
             brokers: None,
             partition: None,
             is_planned: true,
+            clock_error: None,
+            is_of_clients: false,
         })
     })
 }
 
-/// An exit may be noticed long after it happened.
 fn exits(history: &History) -> impl Iterator<Item = Fault> {
-    history.observed(BROKER_EXIT).map(|exit| Fault {
-        event: Event::Op(exit.id),
-        effect: Effect::Kill,
-        began: Moment { seq: 0, time: 0 },
-        last_step: exit.op.completed.seq,
-        ended: None,
-        brokers: exit.value["broker"].as_i64().map(|it| vec![it]),
-        partition: None,
-        is_planned: false,
+    history.observed(BROKER_EXIT).map(|exit| {
+        let broker = exit.value["broker"].as_i64();
+        let unnoticed_from = exit.op.completed.time.saturating_sub(EXIT_NOTICED_WITHIN);
+        let responses = history
+            .samples
+            .iter()
+            .filter(|it| broker.is_some() && it.asked == broker);
+        let mut requests = responses.map(|it| history.op(it.op).completed);
+        let last_alive = requests.rfind(|it| (0..unnoticed_from).contains(&{ it.time }));
+        let after = |it: Moment| Moment {
+            seq: it.seq.saturating_add(1),
+            time: it.time,
+        };
+        Fault {
+            event: Event::Op(exit.id),
+            effect: Effect::Kill,
+            began: last_alive.map_or(Moment { seq: 0, time: 0 }, after),
+            last_step: exit.op.completed.seq,
+            ended: None,
+            brokers: broker.map(|it| vec![it]),
+            partition: None,
+            is_planned: false,
+            clock_error: None,
+            is_of_clients: false,
+        }
     })
 }
 
@@ -337,52 +303,33 @@ impl Faults {
 
     /// The first event by which no fault has been in effect for `limit` ns since the time `from`.
     pub fn recovered_by(&self, history: &History, from: i64, limit: i64) -> u32 {
+        let time = self.time_of_recovery(from, limit);
+        time.map_or(u32::MAX, |it| history.first_event_from(it))
+    }
+
+    /// That event, with the time at which the limit had passed.
+    pub fn moment_of_recovery(
+        &self,
+        history: &History,
+        from: Moment,
+        limit: i64,
+    ) -> Option<Moment> {
+        let time = self.time_of_recovery(from.time, limit)?;
+        let seq = history.first_event_from(time);
+        (seq != u32::MAX).then_some(Moment { seq, time })
+    }
+
+    fn time_of_recovery(&self, from: i64, limit: i64) -> Option<i64> {
         if from < 0 {
-            return u32::MAX;
+            return None;
         }
         let mut calm_since = from;
         for fault in &self.all {
             if fault.began.time >= calm_since.saturating_add(limit) {
                 break;
             }
-            let Some(ended) = fault.ended else {
-                return u32::MAX;
-            };
-            calm_since = calm_since.max(ended.time);
+            calm_since = calm_since.max(fault.ended?.time);
         }
-        history.first_event_from(calm_since.saturating_add(limit))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_shows_the_effect() {
-        for (effect, names) in [
-            (
-                Effect::None,
-                "client-crash zombie-client application-kill kill-consumer",
-            ),
-            (Effect::Clock, "clock bump-clock clock_skew"),
-            (Effect::Move, "reassign add-broker reassign-partition"),
-            (
-                Effect::Network,
-                "partition loss client-partition stop-partition drop-response",
-            ),
-            (Effect::Slowness, "pause pause-partition-leader slow-disk"),
-            (
-                Effect::Shutdown,
-                "stop rolling-restart stop-partition-leader",
-            ),
-            (Effect::Kill, "kill kill-partition-leader KillLeader chase"),
-            (Effect::PowerLoss, "lose-unsynced power-loss blackout"),
-            (Effect::Damage, "new-disk truncation something-else"),
-        ] {
-            for name in names.split(' ') {
-                assert_eq!(Effect::of_name(name), effect, "{name}");
-            }
-        }
+        Some(calm_since.saturating_add(limit))
     }
 }

@@ -87,6 +87,13 @@ impl ProvenLosses {
         self.proven.len()
     }
 
+    /// How many of them have no excuse.
+    #[must_use]
+    pub fn unexcused(&self) -> usize {
+        let rulings = self.proven.values().map(|&it| self.rulings[it as usize]);
+        rulings.filter(|it| *it == Ruling::Forbidden).count()
+    }
+
     /// Whether no message is proven lost.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker_history::{Function, History, KeyId, Op, OpId, Outcome, Sample};
 use serde_json::Value as Json;
 
-use super::faults::Faults;
+use super::faults::{Effect, Faults};
 
 /// A broker is taken to have caught up with the metadata when it has responded for this long, with
 /// no fault in effect and without claiming an earlier epoch.
@@ -51,7 +51,10 @@ impl<'h> Probes<'h> {
         let mut healthy_since = None;
         for op in all[first..].iter().map(|&it| self.history.op(it)) {
             let since = *healthy_since.get_or_insert(op.completed);
-            let mut faults = self.faults.iter().filter(|it| !it.is_planned);
+            let mut faults = self
+                .faults
+                .iter()
+                .filter(|it| !it.is_planned && it.effect != Effect::Move);
             if op.outcome != Outcome::Ok
                 || faults.any(|it| it.overlaps(since.seq, op.completed.seq))
             {

@@ -33,8 +33,8 @@ pub(crate) struct Fetched {
     pub timestamp: i64,
     /// The leader epoch of its batch, or -1.
     pub epoch: i64,
-    /// The epoch of the leader that served it.
-    pub served_in: Option<i64>,
+    /// The position of that fetch among the others.
+    pub fetch: usize,
     /// The highest timestamp up to this record.
     pub max_timestamp: i64,
 }
@@ -70,18 +70,17 @@ impl RandomReads {
                 })
             }));
         }
-        for fetch in all.fetches.iter().filter(|it| it.is_ok) {
+        for (position, fetch) in all.fetches.iter().enumerate().filter(|(_, it)| it.is_ok) {
             let records = fetch.value.records.iter();
             let records = records.filter_map(|&(offset, ref value, timestamp, epoch)| {
-                let (op, served_in) = (fetch.op, fetch.value.epoch);
                 let (value, max_timestamp) = (history.values().find(value)?, timestamp);
                 Some(Fetched {
-                    op,
+                    op: fetch.op,
                     offset,
                     value,
                     timestamp,
                     epoch,
-                    served_in,
+                    fetch: position,
                     max_timestamp,
                 })
             });

@@ -1,12 +1,13 @@
 //! Shared code for the anomalies of [`super::random_reads`]: which messages a read must find.
 //!
-//! A witness was polled, and so committed. It has one offset, which no other message ever had, so
-//! every replica whose high watermark covers that offset holds it, even a deposed leader.
+//! A witness was polled, or acknowledged with acks=all, and so committed. It has one offset, which
+//! no other message ever had, so every replica whose high watermark covers that offset holds it,
+//! even a deposed leader.
 
 use std::ops::Range;
 
 use checker_history::random_reads::{FETCH_AT, RandomRead};
-use checker_history::{KeyId, Op, OpId};
+use checker_history::{Acks, KeyId, Op, OpId};
 use serde_json::Value as Json;
 
 use super::random_reads::{Fetched, Read};
@@ -29,11 +30,19 @@ pub const EXCEPTIONS: &[(ProfileId, Rule)] = &[rule(
 impl<'h> Context<'h> {
     /// The witness at an offset, with its number.
     pub(crate) fn committed_at(&self, key: KeyId, offset: i64) -> Option<(u32, &'h Message)> {
+        let (history, acks) = (self.facts.history, self.facts.acks);
         let key = self.facts.key(key);
         let index = key.log.index_of(offset)?;
         let message = key.at_index(index);
         let is_settled = !key.log.has_conflict(index) && key.first(message) == key.last(message);
-        let is_committed = message.read() && !message.failed() && message.writer().is_some();
+        // A late EndTxn request may undo a transaction's acknowledgement.
+        let is_replicated = |writer| {
+            acks == Acks::All && message.acknowledged() && !history.op(writer).transactional
+        };
+        let is_committed = !message.failed()
+            && message
+                .writer()
+                .is_some_and(|it| message.read() || is_replicated(it));
         (is_settled && is_committed).then(|| (key.log.order[index as usize], message))
     }
 
@@ -70,10 +79,10 @@ impl<'h> Context<'h> {
         (self.excuses).removal_during(read.key, op.invoked.seq, op.completed)
     }
 
-    /// The witness at an offset, unless it may have been removed.
-    fn retained_at(&self, key: KeyId, removal: &Removal, offset: i64) -> Option<&'h Message> {
+    /// The witness at an offset, unless it may have been compacted.
+    fn uncompacted_at(&self, key: KeyId, removal: &Removal, offset: i64) -> Option<&'h Message> {
         let (number, message) = self.committed_at(key, offset)?;
-        (offset >= removal.bound() && removal.of_compacted(number).is_none()).then_some(message)
+        removal.of_compacted(number).is_none().then_some(message)
     }
 
     /// The witnesses within some offsets that a read must find.
@@ -84,16 +93,37 @@ impl<'h> Context<'h> {
     ) -> impl Iterator<Item = (i64, &'h Message)> {
         let (key, removal) = (read.key, self.removal_for(read));
         let offsets = &self.facts.key(key).log.offsets;
-        let first = offsets.after(within.start.max(removal.bound()).saturating_sub(1));
+        // Only the beginning of a log is deleted, so nothing after a returned record was.
+        let returned = read.value.records.iter().map(|it| it.0).min();
+        let start = removal.bound().min(returned.unwrap_or(i64::MAX));
+        let first = offsets.after(within.start.max(start).saturating_sub(1));
         std::iter::successors(first, |it| offsets.after(*it))
             .take_while(move |it| *it < within.end)
-            .filter_map(move |it| Some((it, self.retained_at(key, &removal, it)?)))
+            .filter_map(move |it| Some((it, self.uncompacted_at(key, &removal, it)?)))
     }
 
     /// Whether a fetched record is such a witness.
     pub(crate) fn is_retained(&self, read: &Read, record: &Fetched) -> bool {
-        self.retained_at(read.key, &self.removal_for(read), record.offset)
-            .is_some_and(|it| it.value == record.value)
+        let removal = self.removal_for(read);
+        let witness = self.uncompacted_at(read.key, &removal, record.offset);
+        record.offset >= removal.bound() && witness.is_some_and(|it| it.value == record.value)
+    }
+
+    /// The same as [`Self::serving_epoch`], or else that broker's epoch in its next response.
+    pub(crate) fn highest_serving_epoch(&self, read: &Read) -> Option<i64> {
+        self.serving_epoch(read).or_else(|| {
+            let ended = self.facts.history.op(read.op).completed.seq;
+            let all = &self.watermarks.of(read.key).answers;
+            let mut later = all[all.partition_point(|it| it.completed < ended)..].iter();
+            let next = later.find(|it| it.invoked > ended && it.sample.asked == read.value.asked);
+            next?.sample.epoch
+        })
+    }
+
+    /// The leader epoch of the broker that served a read.
+    pub(crate) fn serving_epoch(&self, read: &Read) -> Option<i64> {
+        let has_epochs = self.watermarks.of(read.key).highest_epoch.is_some();
+        (read.value.epoch).or_else(|| self.serving_term(read).filter(|_| has_epochs))
     }
 
     /// About a read that is wrong at `offset`: the time from that record's send until the response.
@@ -155,12 +185,13 @@ pub fn raw_record(raw: &Lookup, finding: &Finding) -> Result<(i64, i64, i64), &'
         .ok_or("a fetch returned that offset")
 }
 
-/// Confirms that the finding's message was polled at its offset.
-pub fn was_polled(raw: &Lookup, finding: &Finding) -> Claim {
-    let mut polls = raw.message(finding)?.polls.iter();
+/// Confirms that the finding's message was polled or acknowledged at its offset.
+pub fn was_stored(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let mut all = seen.polls.iter().chain(&seen.sends);
     claim(
-        polls.any(|it| it.1 == integer(finding, "offset")),
-        "it was polled there",
+        all.any(|it| it.1 == integer(finding, "offset")),
+        "it was polled or acknowledged there",
     )
 }
 

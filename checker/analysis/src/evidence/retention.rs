@@ -2,10 +2,11 @@
 //! or when the rest of its log has at least `retention.bytes`. Neither limit applies to a topic
 //! that is only compacted.
 
-use checker_history::History;
+use checker_history::{History, KeyId, Moment, Outcome};
 use serde_json::Value as Json;
 
-use super::settings::{clock_rates, number};
+use super::faults::Faults;
+use super::settings::{changes, clock_rates, number};
 use crate::facts::{Facts, KeyFacts, NONE, idempotent};
 
 /// The value of a topic setting that the cluster did not report.
@@ -31,6 +32,64 @@ pub(crate) struct Retention {
     clock_rate: f64,
     /// The time at which the run began.
     began: i64,
+}
+
+/// The limits that a topic's brokers may have applied for some time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Period {
+    pub limits: Retention,
+    /// The event at which they were requested.
+    pub from: u32,
+    /// When every broker had learned of their successor.
+    pub until: Option<Moment>,
+}
+
+impl Period {
+    pub fn whole_run(limits: Retention) -> Self {
+        Self {
+            limits,
+            from: 0,
+            until: None,
+        }
+    }
+
+    /// The first limits of a partition, and those of each `change-topic`. A broker learns of a
+    /// change within `grace` ns without faults. Returns `None` if any are unknown.
+    pub fn all(history: &History, key: KeyId, grace: i64) -> Option<Vec<Period>> {
+        let mut limits = Retention::of(history)?;
+        let mut periods = vec![Period::whole_run(limits)];
+        for (op, settings) in changes(history, key) {
+            let (time, bytes) = (
+                settings.get("retention.ms"),
+                settings.get("retention.bytes"),
+            );
+            if time.or(bytes).is_none() || history.only_compacts() {
+                continue;
+            }
+            let before = limits;
+            let limit = |text: &str, unit: i64| {
+                let number: i64 = text.trim().parse().ok()?;
+                Some((number >= 0).then(|| number.saturating_mul(unit)))
+            };
+            limits.time = time.map_or(Some(limits.time), |it| limit(it, 1_000_000))?;
+            limits.bytes = bytes.map_or(Some(limits.bytes), |it| limit(it, 1))?;
+            let (from, until) = (op.invoked.seq, None);
+            if op.outcome == Outcome::Ok {
+                let known = Faults::of(history).moment_of_recovery(history, op.completed, grace);
+                for earlier in periods.iter_mut().filter(|it| it.until.is_none()) {
+                    earlier.until = known;
+                }
+            } else {
+                limits = limits.or(before);
+            }
+            periods.push(Period {
+                limits,
+                from,
+                until,
+            });
+        }
+        Some(periods)
+    }
 }
 
 /// Whether the run queried the cluster's retention settings and did not get them.
@@ -85,6 +144,16 @@ impl Retention {
         })
     }
 
+    /// The limits that delete whatever either of the two does.
+    pub fn or(self, other: Self) -> Self {
+        let lower = |a: Option<i64>, b: Option<i64>| a.into_iter().chain(b).min();
+        Self {
+            time: lower(self.time, other.time),
+            bytes: lower(self.bytes, other.bytes),
+            ..self
+        }
+    }
+
     /// Whether `retention.bytes` may delete any record at any time, because the history does not
     /// bound the size of what follows it.
     pub fn is_size_unbounded(&self) -> bool {
@@ -135,6 +204,8 @@ impl LogEnds {
         let may_repeat = !idempotent(history, facts.acks) && !history.nemesis.is_empty();
         let mut all = Vec::from_iter(key.messages.iter().map(|message| {
             let (op, last) = (message.writer().map(|it| history.op(it)), key.last(message));
+            // An aborted record is stored like any other.
+            let was_refused = message.failed() && op.is_some_and(|it| !it.transactional);
             Sent {
                 by: op
                     .filter(|_| !history.has_late_invocations())
@@ -144,7 +215,7 @@ impl LogEnds {
                 } else {
                     key.log.offsets.at(last).saturating_add(1)
                 },
-                unplaced: i64::from(last == NONE),
+                unplaced: i64::from(last == NONE && !was_refused),
                 retried_until: op.filter(|_| may_repeat).map_or(0, |op| {
                     if message.acknowledged() {
                         op.completed.seq

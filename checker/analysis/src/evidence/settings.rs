@@ -1,6 +1,8 @@
 //! The settings of a run's topics and brokers on which excuses depend.
 
-use checker_history::History;
+use std::collections::BTreeMap;
+
+use checker_history::{Function, History, KeyId, Op, Outcome};
 use serde_json::Value as Json;
 
 /// A setting by its names for topics and for brokers. The topic's value overrides the brokers'.
@@ -8,6 +10,21 @@ pub(crate) fn setting<'h>(history: &'h History, topic: &str, broker: &str) -> Op
     let of = |field: &str, name: &str| history.config.get(field)?.get(name);
     let value = of("topic-config", topic).filter(|it| !it.is_null());
     value.or_else(|| of("broker-config", broker))
+}
+
+/// The `change-topic` operations that may have changed settings of a partition's topic.
+pub(crate) fn changes(
+    history: &History,
+    key: KeyId,
+) -> impl Iterator<Item = (&Op, &BTreeMap<String, String>)> {
+    let name = history.keys().name(key);
+    let topic = name.rsplit_once('-').map_or(name, |(topic, _)| topic);
+    let ops = history.ops().iter();
+    let ops = ops.filter(|op| op.function == Function::ChangeTopic && op.outcome != Outcome::Fail);
+    ops.filter_map(move |op| {
+        let change = history.detail(op)?.topic.as_ref()?;
+        (change.topic == topic).then_some((op, &change.settings))
+    })
 }
 
 /// A setting's value as a number. Kafka's protocol has them as text.

@@ -186,6 +186,21 @@ impl KeyResponses {
         later.iter().find(|it| it.sample.log_start.is_some())
     }
 
+    /// Whether a leader's log start offset decreased from one of its responses to the next.
+    pub(crate) fn takes_log_start_back(&self) -> bool {
+        let with_start = self
+            .answers
+            .iter()
+            .filter(|it| it.sample.log_start.is_some());
+        let mut pairs = with_start.clone().zip(with_start.skip(1));
+        pairs.any(|(earlier, later)| {
+            earlier.term.is_some()
+                && (earlier.term, earlier.sample.asked) == (later.term, later.sample.asked)
+                && earlier.completed < later.invoked
+                && later.sample.log_start < earlier.sample.log_start
+        })
+    }
+
     /// A leader's first response to a request after the event `moment`.
     pub(crate) fn next_of_term(&self, term: i64, moment: u32) -> Option<&ListOffsetsResponse> {
         let later = &self.answers[self.answers.partition_point(|it| it.completed <= moment)..];

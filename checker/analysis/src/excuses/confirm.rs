@@ -3,11 +3,11 @@
 //! It uses no facts, elections or deletion bounds. It looks up the events that the reason names,
 //! and verifies that they are of the right kind, on the right partition, and in the right order.
 
-use checker_history::deletion::DELETE_RECORDS;
 use checker_history::{Acks, Function, History, NemesisStep, Op, OpId, Outcome, RunKind, Sample};
 
 use super::{Event, Reason};
-use crate::evidence::retention::Retention;
+use crate::evidence::faults::Effect;
+use crate::evidence::retention::{Period, Retention};
 use crate::evidence::settings::elects_uncleanly;
 use crate::findings::About;
 use crate::lookup::{Claim, claim};
@@ -90,7 +90,11 @@ impl<'h> Case<'h> {
     fn retention(&self) -> Result<Retention, &'static str> {
         self.is_send(0)?;
         self.shows_deletion(1)?;
-        Retention::of(self.history).ok_or("the retention is known")
+        let periods = Period::all(self.history, self.about.key, 0);
+        let periods = periods.ok_or("the retention is known")?.into_iter();
+        let begun = periods.filter(|it| it.from <= self.about.missed);
+        let loosest = begun.map(|it| it.limits).reduce(Retention::or);
+        loosest.ok_or("a retention was in force")
     }
 
     /// Confirms that the fault at that position began before the finding showed.
@@ -130,10 +134,15 @@ pub(super) fn retention_by_size(case: &Case) -> Claim {
 
 pub(super) fn request(case: &Case) -> Claim {
     case.shows_deletion(1)?;
-    let Some(op) = case.op(0) else {
-        let is_vague = case.history.unknown_functions.contains_key(DELETE_RECORDS);
-        return claim(is_vague, "a client deleted records");
-    };
+    let op = case.op(0).ok_or("it names a request")?;
+    claim(
+        op.invoked.seq < case.about.missed,
+        "it was sent before that",
+    )?;
+    let mut without_offset = case.history.deletions_without_offset(Some(case.about.key));
+    if without_offset.any(|it| Some(it) == case.op_id(0)) {
+        return Ok(());
+    }
     let mut deletions = case.history.deletions();
     let deletion = deletions.find(|it| std::ptr::eq(it.op, op));
     let deletion = deletion.ok_or("it is a DeleteRecords request")?;
@@ -142,11 +151,7 @@ pub(super) fn request(case: &Case) -> Claim {
         Some(deletion.before) > case.about.offset,
         "it covers the record",
     )?;
-    claim(op.outcome != Outcome::Fail, "it did not fail")?;
-    claim(
-        op.invoked.seq < case.about.missed,
-        "it was sent before that",
-    )
+    claim(op.outcome != Outcome::Fail, "it did not fail")
 }
 
 pub(super) fn compaction(case: &Case) -> Claim {
@@ -269,6 +274,15 @@ pub(super) fn fault_in_span(case: &Case) -> Claim {
             && (first.at.seq..case.about.sent).contains(&{ it.at.seq })
     };
     claim(!steps.any(was_over), "the fault was not over before it")
+}
+
+pub(super) fn crash(case: &Case) -> Claim {
+    let effect = case.step(0).map(|it| Effect::of_name(&it.fault));
+    claim(
+        effect.is_none_or(|it| it >= Effect::Shutdown),
+        "the fault restarts a broker",
+    )?;
+    fault_in_span(case)
 }
 
 pub(super) fn election(case: &Case) -> Claim {

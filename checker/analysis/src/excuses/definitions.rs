@@ -76,7 +76,8 @@ excuses! {
         only_if: "`retention.ms` is limited, and a fault changed the clock of a broker that may \
                   have led the partition. The record was sent before that fault ended, and missed \
                   after it began. If the fault records its `skew`, that made the record old \
-                  enough.",
+                  enough. That broker did not report a lower log start offset after the fault. \
+                  A producer's clock that is behind counts too.",
         source: "Topic config `retention.ms`, which a broker measures by its time of day",
         because: "retention deleted it by a wrong clock",
         events: &["{} sent the record", "{} showed the deletion", "{} changed the clock"],
@@ -106,7 +107,7 @@ excuses! {
         what: "A record is deleted on request.",
         only_if: "It is below the offset of a DeleteRecords request for its partition that had \
                   been sent when it was missed, and did not fail. A request that does not record \
-                  its offset covers all that is below the log start offset.",
+                  its offset covers what was sent before it ended, up to the log start offset.",
         source: "KIP-107",
         because: "a client requested its deletion",
         events: &["{} was the request", "{} showed the deletion"],
@@ -120,7 +121,7 @@ excuses! {
         is_harmful: false,
         what: "A record is compacted.",
         only_if: "[A later record of its key](workloads.md#compacted-topics) had been sent, and \
-                  three quarters of `min.compaction.lag.ms` had passed.",
+                  three quarters of `min.compaction.lag.ms` had passed by some broker's clock.",
         source: "Kafka documentation, design 4.8",
         because: "compaction removed it",
         events: &["{} sent a later record with its key"],
@@ -133,8 +134,8 @@ excuses! {
         name: "tombstone-expiry",
         is_harmful: false,
         what: "A tombstone is removed.",
-        only_if: "Three quarters of `delete.retention.ms` had passed since it was sent, or a \
-                  fault had changed a clock since.",
+        only_if: "Three quarters of `delete.retention.ms` had passed since it was sent, by some \
+                  broker's clock. A clock fault without a recorded `skew` may be of any size.",
         source: "Topic config `delete.retention.ms`",
         because: "it was a tombstone, and had expired",
         events: &["{} sent the record"],
@@ -201,7 +202,7 @@ excuses! {
         events: &["{} restarted it"],
         inside: "hard-cases/epoch-stop",
         outside: "hard-cases/epoch-forgotten-for-good",
-        confirm: confirm::fault_in_span,
+        confirm: confirm::crash,
     };
 
     StableLogStart = Definition {
@@ -238,8 +239,8 @@ excuses! {
         is_harmful: false,
         what: "A transaction times out early or late.",
         only_if: "A fault changed a broker's clock while that producer, or a transaction on that \
-                  partition, was active. The history does not say which broker is the \
-                  coordinator.",
+                  partition, was active. If it records its `skew`, that was large enough. The \
+                  history does not say which broker is the coordinator.",
         source: "Producer config `transaction.timeout.ms`, which a coordinator measures by its \
                  time of day",
         because: "the coordinator's clock may have been wrong",
@@ -253,9 +254,10 @@ excuses! {
         name: "unreplicated",
         is_harmful: true,
         what: "A message with acks=1 is lost, and its offset is reused.",
-        only_if: "[An election](#elections) of its partition, even a graceful one, ended after \
-                  its send began, and began before it was missed. The old leader's high watermark \
-                  had not covered it, no consumer polled it, and it left no hole.",
+        only_if: "[An election](#elections) of another leader of its partition, even a graceful \
+                  one, ended after its send began, and began before it was missed. The old \
+                  leader's high watermark had not covered it, no client read it, and it left no \
+                  hole.",
         source: "Producer config `acks`",
         because: "only its leader had it, and another took over",
         events: &["{} showed the old leader", "{} showed the new one"],
@@ -276,7 +278,7 @@ excuses! {
         events: &["{} hit the leader"],
         inside: "hard-cases/acks1-one-replica-lost-with-power",
         outside: "hard-cases/acks1-another-broker-killed",
-        confirm: confirm::fault_in_span,
+        confirm: confirm::crash,
     };
 
     MoveOfOnlyReplica = Definition {
@@ -312,14 +314,14 @@ excuses! {
         what: "Committed records, offsets or transactions are lost.",
         only_if: "The profile is `one-copy`. A leader of the partition [crashed](#crashes) \
                   between the write and the time when it was missed, and the leader epoch \
-                  changed. For the offsets of groups and for transactions, any broker may be the \
-                  coordinator.",
+                  changed. The loss left no hole, and changed no record. For the offsets of \
+                  groups and for transactions, any broker may be the coordinator.",
         source: "KIP-966",
         because: "the only broker that had it may have crashed",
         events: &["{} hit that broker"],
         inside: "hard-cases/one-copy-lost-with-power",
         outside: "hard-cases/one-copy-offset-lost-before-the-crash",
-        confirm: confirm::fault_in_span,
+        confirm: confirm::crash,
     };
 
     UncleanElection = Definition {
@@ -441,7 +443,7 @@ excuses! {
         events: &["{} hit it"],
         inside: "hard-cases/fault-named-kill-partition-leader",
         outside: "hard-cases/deleted-back-after-stop",
-        confirm: confirm::fault_in_span,
+        confirm: confirm::crash,
     };
 
     LogStartOfNewLeader = Definition {

@@ -90,7 +90,14 @@ impl Event {
             Event::Fault(step) => {
                 let step = &history.nemesis[step as usize];
                 let targets = step.targets.as_array().filter(|it| !it.is_empty());
-                let targets = targets.map(|_| format!(" on {}", in_words(&step.targets)));
+                let targets = targets.map(|all| {
+                    let noun = match all.iter().all(|it| it.is_i64()) {
+                        true if all.len() == 1 => "broker ",
+                        true => "brokers ",
+                        false => "",
+                    };
+                    format!(" on {noun}{}", in_words(&step.targets))
+                });
                 let what = clip(&(step.fault.clone() + &targets.unwrap_or_default()), QUOTED);
                 let name = format!("fault {}", clip(&step.id, QUOTED));
                 format!("{} ({what}{})", name.trim_end(), at(history, step.at.time))

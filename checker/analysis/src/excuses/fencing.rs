@@ -73,7 +73,9 @@ impl<'h> Fencing<'h> {
         // An idle transactional id expires by the clock too.
         let previous = own.clone().rfind(|(_, op)| op.precedes(opened));
         let idle_since = previous.map_or(began.seq, |(_, op)| op.invoked.seq);
-        let dismissal = fencing.or_else(|| excuses.wrong_clock(idle_since, fenced.completed.seq));
+        let too_early = (self.timeout / 2).saturating_sub(age);
+        let by_clock = || excuses.wrong_clock(idle_since, fenced.completed.seq, too_early);
+        let dismissal = fencing.or_else(by_clock);
         let about = About::from(KeyId(0)).between(init.invoked.seq, fenced.completed.seq);
         let about = match dismissal {
             Some(_) => about.between(idle_since, about.missed),

@@ -8,14 +8,20 @@ pub enum Lack {
     RetentionSettings,
     /// `delete.retention.ms`.
     TombstoneRetention,
+    /// The settings of compaction after a `change-topic`.
+    ChangedCompaction,
     /// Times in nanoseconds.
     Times,
     /// A log start offset after the message was missed.
     LogStart,
+    /// The log start offset that a consumer was told, where a leader contradicts itself about it.
+    UnstableLogStart,
     /// A leader epoch after the finding.
     LeaderEpochs,
     /// The run's faults.
     Faults,
+    /// What a fault with an unknown name does.
+    FaultEffect,
     /// The record keys of a compacted topic.
     RecordKeys,
     /// What some polls returned.
@@ -38,10 +44,13 @@ impl Lack {
     pub const ALL: &[Lack] = &[
         Lack::RetentionSettings,
         Lack::TombstoneRetention,
+        Lack::ChangedCompaction,
         Lack::Times,
         Lack::LogStart,
+        Lack::UnstableLogStart,
         Lack::LeaderEpochs,
         Lack::Faults,
+        Lack::FaultEffect,
         Lack::RecordKeys,
         Lack::PollResults,
         Lack::Read,
@@ -61,16 +70,27 @@ impl Lack {
                 because: "tombstones are missing, and it is unknown for how long they must stay",
                 remedy: "record delete.retention.ms in `topic-config`",
             },
+            Lack::ChangedCompaction => Texts {
+                name: "changed-compaction",
+                because: "a `change-topic` had changed how the topic is compacted",
+                remedy: "set the cleanup policy and its limits before the run",
+            },
             Lack::Times => Texts {
                 name: "times",
-                because: "records may have expired, and the history's times are missing or too \
-                          close together to be nanoseconds",
+                because: "records may have expired, and the history's times are missing, negative \
+                          or too close together to be nanoseconds",
                 remedy: "record each event's `time` in nanoseconds",
             },
             Lack::LogStart => Texts {
                 name: "log-start",
                 because: "records may have been deleted, but no later response shows that",
                 remedy: "record `list-offsets` with `log-start` until the end of the run",
+            },
+            Lack::UnstableLogStart => Texts {
+                name: "unstable-log-start",
+                because: "a consumer went on at the log start offset, and a leader reported one \
+                          that it later took back",
+                remedy: "correct the broker's response to ListOffsets for the earliest offset",
             },
             Lack::LeaderEpochs => Texts {
                 name: "leader-epochs",
@@ -82,6 +102,12 @@ impl Lack {
                 name: "faults",
                 because: "a crash would explain it, and the history says nothing about faults",
                 remedy: "record each fault, or the setting `\"nemesis\": \"none\"`",
+            },
+            Lack::FaultEffect => Texts {
+                name: "fault-effect",
+                because: "a crash would explain it, and a fault's name does not say whether it was \
+                          one",
+                remedy: "name each fault with a word such as `kill`, `power` or `partition`",
             },
             Lack::RecordKeys => Texts {
                 name: "record-keys",

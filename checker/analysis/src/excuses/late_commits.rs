@@ -49,7 +49,10 @@ impl<'e> LateCommits<'e> {
             return Some(Self::ruling(commit));
         }
         let commits = self.commits(proof, observed);
-        let unused = commits.filter(|&(at, it)| arrivals(at).count < it.requests_in_transit);
+        let unused = commits.filter(|&(at, commit)| {
+            let used = arrivals(at).count + u64::from(self.was_seen_to_arrive(at, proof));
+            used < commit.requests_in_transit
+        });
         let (at, commit) = unused.min_by_key(|(_, it)| it.completed)?;
         // Where a consumer resumed, any lower offset may have been the committed one.
         if observed.source == Source::Fetched {
@@ -57,6 +60,26 @@ impl<'e> LateCommits<'e> {
             (arrivals.count, arrivals.by) = (arrivals.count + 1, observed.completed);
         }
         Some(Self::ruling(commit))
+    }
+
+    /// Whether a group had the offset of the commit at that position before it first had the one of
+    /// `proof`, and nothing else can have committed it.
+    fn was_seen_to_arrive(&self, position: usize, proof: &Entry) -> bool {
+        let (commit, all) = (&self.entries[position], self.entries.iter().enumerate());
+        let same = all.filter(|(at, it)| *at != position && it.offset == commit.offset);
+        let is_alone = same.clone().all(|(_, it)| it.source != Source::Attempt);
+        let mut fetched = same.filter(|(_, it)| it.source == Source::Fetched);
+        let first = fetched.next().map(|(_, it)| it);
+        let first = first.filter(|it| (commit.invoked..proof.invoked).contains(&it.completed));
+        let is_step_back = |first: &Entry| {
+            let mut earlier = self
+                .entries
+                .iter()
+                .filter(|it| it.completed < first.invoked);
+            earlier.any(|it| it.proven && it.offset > first.offset)
+        };
+        // A step back is counted when it is explained.
+        is_alone && first.is_some_and(|it| !is_step_back(it))
     }
 
     /// The partition, and the events between which the offset changed.

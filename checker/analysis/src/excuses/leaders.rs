@@ -3,6 +3,7 @@
 use checker_history::{KeyId, Sample};
 
 use super::{Excuse, Excuses, Lack, Ruling};
+use crate::evidence::elections::Election;
 use crate::evidence::faults::Effect;
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::findings::About;
@@ -23,8 +24,10 @@ impl Excuses<'_> {
         if responses.is_from_leader_by(position, offset, end) {
             return about;
         }
-        let mut elections = self.timeline().elections.of_key(key).iter();
-        let next = elections.find(|it| it.old.is_some_and(|old| Some(old.term) == response.term));
+        let elections = self.timeline().elections.of_key(key);
+        let old_term = |it: &Election| it.old.map(|old| old.term);
+        let next = elections.get(elections.partition_point(|it| old_term(it) < response.term));
+        let next = next.filter(|it| response.term.is_some() && old_term(it) == response.term);
         let had_no_successor = next.is_some_and(|it| response.invoked <= it.earliest);
         if had_no_successor && responses.claims_latest_term(position) {
             return about;
@@ -64,8 +67,9 @@ impl Excuses<'_> {
     ) -> About {
         let timeline = self.timeline();
         let about = About::from(key).between(from, to);
-        let mut restarts = timeline.faults.restarts(broker, from, to);
-        if let Some(crash) = restarts.find(|it| it.effect >= Effect::Kill) {
+        let restarts = || timeline.faults.restarts(broker, from, to);
+        let crashes = Effect::Kill..Effect::Unknown;
+        if let Some(crash) = restarts().find(|it| crashes.contains(&it.effect)) {
             return about.because(Excuse::LogStartInCrash.because([Some(crash.event)]));
         }
         let elections = timeline.elections.of_key(key).iter();
@@ -84,6 +88,9 @@ impl Excuses<'_> {
                 about.because(Excuse::LogStartOfNewLeader.because(election.events()))
             }
             Some(_) => about.dismissed(Some(Ruling::NotJudged(Lack::LeaderEpochs))),
+            None if restarts().any(|it| it.effect == Effect::Unknown) => {
+                about.dismissed(Some(Ruling::NotJudged(Lack::FaultEffect)))
+            }
             None => about.inexcusable(true),
         }
     }

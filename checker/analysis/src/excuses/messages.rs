@@ -1,10 +1,10 @@
 //! What the profile needs to know about a missing message, and what removed it in the end.
 
-use checker_history::KeyId;
+use checker_history::{Acks, KeyId};
 
 use super::late_end_txn::blaming;
 use super::removal::Removal;
-use super::{Excuses, Lack, Ruling};
+use super::{Excuse, Excuses, Lack, Ruling};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::compaction::END;
@@ -16,15 +16,22 @@ impl<'h> Excuses<'h> {
     pub fn of_message(&self, key: KeyId, message: &Message) -> About {
         let (history, log) = (self.facts.history, self.facts.key(key));
         let writer = message.writer().map(|writer| history.op(writer));
-        let sent = writer.filter(|_| !history.has_late_invocations());
+        let sent = writer.filter(|_| !self.has_late_invocations);
         let last = Some(log.last(message)).filter(|it| *it != NONE && message.sends <= 1);
+        let offset = last.map(|index| log.log.offsets.at(index));
+        // With acks=1, only a read shows that a record was committed.
+        let was_fetched = |offset| {
+            let fetched = self.facts.random_reads().at(key, offset);
+            fetched.is_some_and(|it| it.value == message.value)
+        };
+        let was_fetched = self.facts.acks != Acks::All && offset.is_some_and(was_fetched);
         About {
             sent: sent.map_or(0, |it| it.invoked.seq),
             stored: writer.map_or(u32::MAX, |writer| writer.completed.seq),
-            offset: last.map(|index| log.log.offsets.at(index)),
+            offset,
             value: Some(message.value),
             writer: message.writer(),
-            ..About::message(key, message.read_ok())
+            ..About::message(key, message.read_ok() || was_fetched)
         }
     }
 
@@ -42,7 +49,15 @@ impl<'h> Excuses<'h> {
             return About { offset, ..about }.dismissed(Some(ruling));
         }
         let is_hole = self.leaves_hole(key, message) && offset >= Some(removal.bound());
-        self.of_lost(about.inexcusable(is_hole))
+        // What was polled may be the tail of a log that was truncated, and never grew again.
+        let is_beyond_truncation = is_hole && !message.read();
+        self.of_lost(
+            About {
+                is_beyond_truncation,
+                ..about
+            }
+            .inexcusable(is_hole),
+        )
     }
 
     /// Adds whether a late EndTxn request may have hidden a lost message.
@@ -95,6 +110,17 @@ impl<'e> FinalRemoval<'e> {
             || self.excuses.facts.compaction().is_judged()
     }
 
+    /// The excuse that [`Self::of`] would name for a deleted message at that offset, if the
+    /// response that showed the last deletion also shows this one.
+    #[inline]
+    pub fn as_before(&self, number: u32, message: &Message, offset: i64) -> Option<Excuse> {
+        let (_, removal) = self.shown.as_ref()?;
+        let last_read = self.full_reads.of(self.key).last();
+        let is_gone = removal.newly_shown().contains(&offset)
+            && !last_read.is_some_and(|it| it.returned(number));
+        removal.excuse(message, offset).filter(|_| is_gone)
+    }
+
     /// About a message that is not known to be in the log at the end, if its removal is ruled on.
     pub fn of(&mut self, number: u32) -> Option<About> {
         let (excuses, key) = (self.excuses, self.key);
@@ -120,10 +146,11 @@ impl<'e> FinalRemoval<'e> {
             }
         }
         if let Some(response) = first.and_then(|_| for_good()) {
-            return ruled(
-                Ruling::NotJudged(Lack::ReadBelowLogStart),
-                response.completed,
-            );
+            let reset = excuses
+                .of_reset()
+                .filter(|_| self.at_end.deleted_below() > 0);
+            let ruling = reset.unwrap_or(Ruling::NotJudged(Lack::ReadBelowLogStart));
+            return ruled(ruling, response.completed);
         }
         let proven = self.full_reads.proven_at(key, number);
         let was_sought = last_read.is_some_and(|it| proven < it.invoked);
@@ -135,6 +162,17 @@ impl<'e> FinalRemoval<'e> {
         ruled(
             ruling.filter(|it| *it != Ruling::NotJudged(Lack::LogStart))?,
             u32::MAX,
+        )
+    }
+
+    /// About an unread message that consumers may have passed when they reset their positions.
+    pub fn of_skipped(&self, message: &Message) -> Option<About> {
+        let has_deletions = self.at_end.deleted_below() > 0;
+        let ruling = self.excuses.of_reset().filter(|_| has_deletions)?;
+        Some(
+            self.excuses
+                .of_message(self.key, message)
+                .dismissed(Some(ruling)),
         )
     }
 

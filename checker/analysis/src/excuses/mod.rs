@@ -96,6 +96,7 @@ pub(crate) struct Excuses<'h> {
     watermarks: &'h Watermarks,
     /// In ns.
     recovery_limit: i64,
+    has_late_invocations: bool,
     timeline: OnceLock<Timeline>,
     deletions: OnceLock<Deletions>,
 }
@@ -106,6 +107,7 @@ impl<'h> Excuses<'h> {
             facts,
             watermarks,
             recovery_limit,
+            has_late_invocations: facts.history.has_late_invocations(),
             timeline: OnceLock::new(),
             deletions: OnceLock::new(),
         }

@@ -3,7 +3,7 @@
 use checker_history::{KeyId, OpId};
 
 use super::{Event, Excuse, Excuses, Reason, Ruling};
-use crate::evidence::faults::{Effect, Fault};
+use crate::evidence::faults::{ClockError, Effect, Fault};
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::Message;
 use crate::findings::About;
@@ -67,9 +67,18 @@ impl Excuses<'_> {
         !self.timeline().faults.are_recorded && !responses.was_requested(offset, deletion.completed)
     }
 
-    /// The reason why a coordinator may have misjudged a timeout between two events.
-    pub fn wrong_clock(&self, from: u32, to: u32) -> Option<Ruling> {
-        let fault = self.timeline().faults.of_clocks(from, to).next()?;
+    /// The reason why a coordinator may have misjudged a timeout by `error` ns between two
+    /// events.
+    pub fn wrong_clock(&self, from: u32, to: u32, error: i64) -> Option<Ruling> {
+        let faults = || {
+            self.timeline()
+                .faults
+                .of_clocks(from, to)
+                .filter(|it| !it.is_of_clients)
+        };
+        let fault = faults()
+            .next()
+            .filter(|_| ClockError::sum(faults()) >= error)?;
         let reason = Excuse::TimeoutByClock.because([Some(fault.event)]);
         Some(Ruling::Excused(reason))
     }

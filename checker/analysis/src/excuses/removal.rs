@@ -6,51 +6,90 @@
 
 mod due;
 
+use std::ops::Range;
 use std::sync::OnceLock;
 
-use checker_history::deletion::DELETE_RECORDS;
-use checker_history::{KeyId, Moment, OpId};
+use checker_history::{Function, KeyId, Moment, OpId};
 
 use super::{Event, Excuse, Excuses, Lack, Ruling};
-use crate::evidence::retention::Retention;
+use crate::evidence::elections::Election;
+use crate::evidence::retention::{Period, Retention};
+use crate::evidence::settings::{changes, setting};
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::{Dialect, Facts, Message};
 use due::{Due, Sends};
 
-/// What may delete records, besides requests that name their offset.
-#[derive(Clone, Copy)]
-enum Policy {
-    Nothing,
-    Retention(Retention),
-    /// A request that does not record its partition and offset.
-    VagueRequest,
-    Unknown(Lack),
+/// The topic settings that change what compaction removes.
+const OF_COMPACTION: [&str; 3] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+];
+
+/// What may delete one partition's records, besides requests that name their offset.
+struct Policy {
+    retention: Result<Vec<Period>, Lack>,
+    requests_without_offset: Vec<OpId>,
+    /// The first event at which a client changed how it is compacted.
+    compaction_changed: Option<u32>,
 }
 
-/// The policy of a run, and what is needed to apply it.
+/// The policies of a run, and what is needed to apply them. Each list is by key.
 pub(super) struct Deletions {
-    policy: Policy,
     has_times: bool,
-    /// By key.
+    /// Whether any topic's settings were changed.
+    has_changes: bool,
+    has_unstable_log_start: OnceLock<bool>,
+    policies: Vec<OnceLock<Policy>>,
     sends: Vec<OnceLock<Sends>>,
+    /// For each election, the offset below which every record was due by its end.
+    due_by_elections: Vec<OnceLock<Vec<i64>>>,
 }
 
 impl Deletions {
     fn of(facts: &Facts) -> Self {
-        let history = facts.history;
-        let policy = match Retention::of(history) {
-            _ if history.unknown_functions.contains_key(DELETE_RECORDS) => Policy::VagueRequest,
-            _ if history.compacts() && !history.has_record_keys() => {
-                Policy::Unknown(Lack::RecordKeys)
-            }
-            None => Policy::Unknown(Lack::RetentionSettings),
-            Some(limits) if limits.time.or(limits.bytes).is_some() => Policy::Retention(limits),
-            Some(_) => Policy::Nothing,
-        };
+        fn by_key<T>(facts: &Facts) -> Vec<OnceLock<T>> {
+            facts.keys.iter().map(|_| OnceLock::new()).collect()
+        }
+        let mut ops = facts.history.ops().iter();
         Self {
-            policy,
-            has_times: history.has_nanosecond_times(),
-            sends: facts.keys.iter().map(|_| OnceLock::new()).collect(),
+            has_times: facts.history.has_nanosecond_times(),
+            has_changes: ops.any(|op| op.function == Function::ChangeTopic),
+            has_unstable_log_start: OnceLock::new(),
+            policies: by_key(facts),
+            sends: by_key(facts),
+            due_by_elections: by_key(facts),
+        }
+    }
+}
+
+impl Policy {
+    fn of(excuses: &Excuses, key: KeyId) -> Self {
+        let (history, has_changes) = (excuses.facts.history, excuses.deletions().has_changes);
+        let periods = match has_changes {
+            true => Period::all(history, key, excuses.recovery_limit),
+            false => Retention::of(history).map(|limits| vec![Period::whole_run(limits)]),
+        };
+        let changes = has_changes
+            .then(|| changes(history, key))
+            .into_iter()
+            .flatten();
+        let of_compaction = changes.filter(|(_, settings)| {
+            OF_COMPACTION.iter().any(|&name| {
+                let before = setting(history, name, name);
+                let before = before.map(|it| it.as_str().map_or(it.to_string(), str::to_owned));
+                settings
+                    .get(name)
+                    .is_some_and(|it| Some(it) != before.as_ref())
+            })
+        });
+        Self {
+            retention: match history.compacts() && !history.has_record_keys() {
+                true => Err(Lack::RecordKeys),
+                false => periods.ok_or(Lack::RetentionSettings),
+            },
+            requests_without_offset: history.deletions_without_offset(Some(key)).collect(),
+            compaction_changed: of_compaction.map(|(op, _)| op.invoked.seq).min(),
         }
     }
 }
@@ -64,6 +103,9 @@ pub(crate) struct Removal<'e> {
     requested: Option<(i64, OpId)>,
     /// The highest log start offset that had been reported, rightly or not.
     reported: i64,
+    /// The same at any time.
+    ever_reported: i64,
+    is_compaction_unknown: bool,
     /// The highest log start offset that the responses leave possible.
     possible: i64,
     due: Vec<Due>,
@@ -99,6 +141,27 @@ impl<'h> Excuses<'h> {
         self.deletions.get_or_init(|| Deletions::of(self.facts))
     }
 
+    fn policy(&self, key: KeyId) -> &Policy {
+        self.deletions().policies[key.at()].get_or_init(|| Policy::of(self, key))
+    }
+
+    /// Rules on records that a consumer passed when it reset its position to the log start offset.
+    /// The history does not record what it was told. That matters if a leader has ever taken a log
+    /// start offset back, because the records may then still exist.
+    pub fn of_reset(&self) -> Option<Ruling> {
+        let is_unstable = self.deletions().has_unstable_log_start.get_or_init(|| {
+            let mut all = self.watermarks.iter();
+            all.any(|(_, responses)| responses.takes_log_start_back())
+        });
+        is_unstable.then_some(Ruling::NotJudged(Lack::UnstableLogStart))
+    }
+
+    /// The limits that had last been requested for a partition by an event.
+    pub fn retention(&self, key: KeyId, event: u32) -> Option<Retention> {
+        let mut periods = self.policy(key).retention.as_ref().ok()?.iter();
+        Some(periods.rfind(|it| it.from <= event)?.limits)
+    }
+
     fn sends(&self, key: KeyId) -> &Sends {
         self.deletions().sends[key.at()].get_or_init(|| Sends::of(self.facts, key))
     }
@@ -111,6 +174,8 @@ impl<'h> Excuses<'h> {
             at,
             requested: None,
             reported: i64::MIN,
+            ever_reported: i64::MIN,
+            is_compaction_unknown: false,
             possible: i64::MAX,
             due: Vec::new(),
             shown_by: None,
@@ -120,16 +185,29 @@ impl<'h> Excuses<'h> {
         }
         removal.requested = responses.last_request(at.seq);
         removal.reported = responses.log_start_before(at.seq).unwrap_or(i64::MIN);
-        removal.due = match self.deletions().policy {
-            Policy::Nothing => Vec::new(),
-            Policy::Retention(limits) => self.due(limits, key, at),
-            Policy::VagueRequest => vec![Due::always(Excuse::Request)],
-            // Where the settings are unknown, only a response can suggest a deletion.
-            Policy::Unknown(lack) => {
-                let highest = responses.log_start;
-                Vec::from_iter(highest.map(|start| Due::undecided(lack, start)))
-            }
-        };
+        removal.ever_reported = responses.log_start.unwrap_or(i64::MIN);
+        let policy = self.policy(key);
+        removal.is_compaction_unknown = policy.compaction_changed.is_some_and(|it| it < at.seq);
+        for period in policy
+            .retention
+            .iter()
+            .flatten()
+            .filter(|it| it.from <= at.seq)
+        {
+            let until = period.until.filter(|it| it.seq < at.seq);
+            removal
+                .due
+                .extend(self.due(period.limits, key, until.unwrap_or(at)));
+        }
+        let requests = policy.requests_without_offset.iter();
+        let requests = requests.filter(|&&it| self.facts.history.op(it).invoked.seq < at.seq);
+        removal
+            .due
+            .extend(requests.map(|&it| self.due_by_request(key, it)));
+        // Where the settings are unknown, only a response can suggest a deletion.
+        if let (Err(lack), Some(start)) = (&policy.retention, responses.log_start) {
+            removal.due.push(Due::undecided(*lack, start));
+        }
         removal
     }
 
@@ -141,7 +219,18 @@ impl<'h> Excuses<'h> {
             .log_start_of_last_leader(until)
             .unwrap_or(i64::MAX);
         let mut highest = responses.log_start_before(until).unwrap_or(0);
-        for election in timeline.elections.of_key(key) {
+        let elections = timeline.elections.of_key(key);
+        let due_by_elections = self.deletions().due_by_elections[key.at()].get_or_init(|| {
+            let due = |it: &Election| self.due_by(key, it.latest);
+            elections.iter().map(due).collect()
+        });
+        for (election, &due_by_end) in elections.iter().zip(due_by_elections) {
+            if highest >= of_last_leader {
+                break;
+            }
+            if election.latest < since && election.old.is_none_or(|it| it.last.invoked <= until) {
+                continue;
+            }
             let began = self.beginning(key, election);
             let is_unseen = election.may_hide_leaders && election.old.is_some();
             if is_unseen && began < until && since <= election.latest {
@@ -161,7 +250,10 @@ impl<'h> Excuses<'h> {
                 highest = highest.max(start.unwrap_or(i64::MAX));
             } else if since <= election.latest {
                 // It may have deleted more after its last response, but only what was due by then.
-                highest = highest.max(self.due_by(key, election.latest.min(until)));
+                highest = highest.max(match election.latest <= until {
+                    true => due_by_end,
+                    false => self.due_by(key, until),
+                });
             }
             if began >= until {
                 break;
@@ -185,9 +277,19 @@ impl Removal<'_> {
     /// The offset below which a reader need not find anything. Below a wrong log start offset it
     /// does not look, and that is a finding of its own.
     pub fn bound(&self) -> i64 {
+        self.deleted_below().max(self.reported)
+    }
+
+    /// The offset below which a rule allows the deletion of records.
+    pub fn deleted_below(&self) -> i64 {
         let due = self.due.iter().map(|it| it.below).max().unwrap_or(0);
         let requested = self.requested.map_or(0, |(before, _)| before);
-        due.min(self.possible).max(requested).max(self.reported)
+        due.min(self.possible).max(requested)
+    }
+
+    /// The offsets that the operation which shows the log's start is the first to exclude.
+    pub fn newly_shown(&self) -> Range<i64> {
+        self.reported..self.possible
     }
 
     /// Whether a response had put the log start offset above this offset.
@@ -209,42 +311,67 @@ impl Removal<'_> {
     /// Rules on a message that compaction may have removed.
     pub fn of_compacted(&self, number: u32) -> Option<Ruling> {
         let facts = self.excuses.facts;
-        facts.compaction().ruling(facts, self.key, number, self.at)
+        let ruling = facts.compaction().ruling(facts, self.key, number, self.at);
+        match self.is_compaction_unknown {
+            true => Some(Ruling::NotJudged(Lack::ChangedCompaction)),
+            false => ruling,
+        }
     }
 
     /// Rules on a message that would have been deleted if it had that offset.
     pub fn of_deleted(&self, message: &Message, offset: i64) -> Option<Ruling> {
-        self.deletion(offset, message.writer(), |shown| {
-            (!shown).then_some(Ruling::NotJudged(Lack::LogStart))
-        })
+        self.deletion(offset, message.writer())
     }
 
-    /// Rules on a consumer's position, from which it follows `auto.offset.reset` if it is deleted.
-    /// Whether that deletion was real is decided for the messages.
+    /// Rules on a consumer's position, from which it goes on at the log start offset if it is
+    /// deleted. That needs no response that shows the deletion, because no message is missing.
     pub fn of_position(&self, offset: i64) -> Option<Ruling> {
-        self.deletion(offset, None, |_| None)
+        match self.deletion(offset, None)? {
+            Ruling::NotJudged(Lack::LogStart) => {
+                Some(self.due_for(offset, None)?.ruling(None, None))
+            }
+            ruling => Some(ruling),
+        }
     }
 
-    fn deletion(
-        &self,
-        offset: i64,
-        writer: Option<OpId>,
-        overrule: impl Fn(bool) -> Option<Ruling>,
-    ) -> Option<Ruling> {
+    /// The excuse that [`Self::of_deleted`] would name. It is much cheaper than the whole reason,
+    /// and retention may delete nearly every message of a run.
+    #[inline]
+    pub fn excuse(&self, message: &Message, offset: i64) -> Option<Excuse> {
+        if self.requested.is_some_and(|(before, _)| offset < before) {
+            return Some(Excuse::Request);
+        }
+        let is_shown = self.shown_by.is_some() || offset < self.ever_reported;
+        self.due_for(offset, message.writer())?
+            .excuse()
+            .filter(|_| is_shown)
+    }
+
+    #[inline]
+    fn due_for(&self, offset: i64, writer: Option<OpId>) -> Option<&Due> {
+        if offset >= self.possible {
+            return None;
+        }
+        let sent = writer.map(|it| self.excuses.facts.history.op(it).invoked);
+        self.due.iter().find(|it| it.covers(offset, sent))
+    }
+
+    fn deletion(&self, offset: i64, writer: Option<OpId>) -> Option<Ruling> {
         if let Some((_, request)) = self.requested.filter(|&(before, _)| offset < before) {
             let reason = Excuse::Request.because([Some(request.into())]);
             return Some(Ruling::Excused(reason));
         }
-        if offset >= self.possible {
-            return None;
-        }
-        let history = self.excuses.facts.history;
-        let sent = writer.map(|it| history.op(it).invoked);
-        let due = self.due.iter().find(|it| it.covers(offset, sent))?;
+        let due = self.due_for(offset, writer)?;
         let responses = self.excuses.watermarks.of(self.key);
         let first_above = || Some(responses.first_above(offset)?.sample.op);
-        let shown = self.shown_by.or_else(first_above);
-        let ruling = due.ruling(writer.map(Event::Op), shown.map(Event::Op));
-        Some(overrule(shown.is_some()).unwrap_or(ruling))
+        Some(match self.shown_by.or_else(first_above) {
+            Some(shown) => due.ruling(writer.map(Event::Op), Some(shown.into())),
+            None => Ruling::NotJudged(Lack::LogStart),
+        })
+    }
+
+    /// Whether requests are all that can have deleted records.
+    pub fn is_only_by_request(&self) -> bool {
+        self.due.is_empty()
     }
 }

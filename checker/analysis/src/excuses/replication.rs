@@ -55,10 +55,12 @@ impl Timeline {
             } else {
                 Effect::Kill
             };
-            if self.elects_uncleanly && is_committed && !self.has_one_replica {
+            // A broker that stays the leader truncates nothing.
+            let has_rival = !self.has_one_replica && !election.keeps_broker;
+            if self.elects_uncleanly && is_committed && has_rival {
                 return Ruling::Excused(Excuse::UncleanElection.because(election.events()));
             }
-            if !is_committed && !self.has_one_replica {
+            if !is_committed && has_rival {
                 return Ruling::Excused(Excuse::Unreplicated.because(election.events()));
             }
             let moved = self.move_of(about.key, about.sent, about.missed);
@@ -72,6 +74,9 @@ impl Timeline {
 
     /// Rules on the loss of committed records that only one broker may have had.
     pub fn loss_of_only_copy(&self, about: &About) -> Ruling {
+        if about.is_beyond_truncation {
+            return Ruling::Forbidden;
+        }
         self.in_election(about, |election| {
             if self.elects_uncleanly && !election.keeps_broker {
                 return Ruling::Excused(Excuse::UncleanElection.because(election.events()));
@@ -146,8 +151,10 @@ impl Timeline {
         least: Effect,
         hits: impl Fn(&Fault) -> bool,
     ) -> Ruling {
-        let mut restarts = self.faults.restarts(None, about.sent, about.missed);
-        match restarts.find(|it| it.effect >= least && !it.is_planned && hits(it)) {
+        let restarts = self.faults.restarts(None, about.sent, about.missed);
+        let crashes = restarts.filter(|it| it.effect >= least && !it.is_planned && hits(it));
+        match crashes.min_by_key(|it| it.effect == Effect::Unknown) {
+            Some(it) if it.effect == Effect::Unknown => Ruling::NotJudged(Lack::FaultEffect),
             Some(crash) => Ruling::Excused(excuse.because([Some(crash.event)])),
             None if !self.faults.are_recorded && least == Effect::Kill => {
                 Ruling::NotJudged(Lack::Faults)

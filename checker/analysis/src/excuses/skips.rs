@@ -1,6 +1,7 @@
 //! Why a consumer may go on at another offset than the one after its last record.
 
-use super::{Event, Excuse, Excuses, Ruling};
+use super::removal::Removal;
+use super::{Event, Excuse, Excuses};
 use crate::evidence::jumps::Jump;
 use crate::evidence::rebalances::Rebalances;
 use crate::facts::Dialect;
@@ -49,11 +50,38 @@ impl<'h> Excuses<'h> {
             return Some(about.dismissed(Some(first)));
         }
         let position = log.offsets.at(jump.from.1) + 1;
+        // It goes on at the log start offset, or at the first record that is left from there.
+        let (start, indices) = (removal.bound(), jump.from.1 + 1..jump.to.1);
+        let is_retained = |index: u32| {
+            let number = log.order[index as usize];
+            log.offsets.at(index) >= start && removal.of_compacted(number).is_none()
+        };
+        if indices.rev().any(is_retained) || self.resumes_within_request(jump, &removal) {
+            let reset = (position < removal.deleted_below()).then(|| self.of_reset());
+            return Some(about.dismissed(reset.flatten()));
+        }
         match removal.of_position(position) {
-            Some(ruling @ Ruling::Excused(_)) => Some(about.at(position).dismissed(Some(ruling))),
-            Some(_) => None,
+            Some(ruling) => Some(about.at(position).dismissed(Some(ruling))),
             None if removal.is_below_reported_start(position) => None,
             None => Some(about),
         }
+    }
+
+    /// Whether a consumer went on at an offset that no log can have started at. Without retention,
+    /// a leader's log start offset goes from one request's offset to the next, but a follower's may
+    /// be in between.
+    fn resumes_within_request(&self, jump: &Jump, removal: &Removal) -> bool {
+        let (history, offsets) = (self.facts.history, &self.facts.key(jump.key).log.offsets);
+        let passed = offsets.at(jump.from.1) + 2..=offsets.at(jump.to.1);
+        if !removal.is_only_by_request()
+            || removal.bound() <= *passed.end()
+            || removal.is_below_reported_start(*passed.start() - 1)
+        {
+            return false;
+        }
+        let mut elections = self.timeline().elections.of_key(jump.key).iter();
+        let had_other_leader = elections.any(|it| it.new.is_some() && it.earliest < removal.at.seq);
+        let mut requests = history.deletions().filter(|it| it.key == jump.key);
+        !had_other_leader && !requests.any(|it| passed.contains(&it.before))
     }
 }

@@ -12,7 +12,7 @@ use checker_history::{Acks, History, KeyId, Moment, Op, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use crate::evidence::faults::{Fault, Faults};
+use crate::evidence::faults::{ClockError, Fault, Faults};
 use crate::evidence::settings::{clock_rates, number, setting};
 use crate::excuses::{Event, Excuse, Lack, Ruling};
 use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
@@ -263,7 +263,11 @@ impl Clocks {
             .began
             .saturating_add(((noted + wait) / self.fastest) as i64);
         let faults = self.faults.iter().filter(|it| it.overlaps(sent.seq, NEVER));
-        faults.map(|it| it.began.time).fold(steady, i64::min)
+        let began = faults
+            .clone()
+            .map(|it| it.began.time)
+            .fold(steady, i64::min);
+        began.max(steady.saturating_sub(ClockError::sum(faults)))
     }
 }
 

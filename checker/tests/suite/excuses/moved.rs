@@ -61,6 +61,7 @@ fn sent_too_recently(sample: &mut Sample, rng: &mut ChaCha8Rng) -> bool {
         .zip(times.first())
         .map_or(0, |(last, first)| last - first)
         / 1_000_000;
+    sample.take(|it| it["f"] == "change-topic");
     // A minute allows for clock skew.
     set_for_topic(
         sample,

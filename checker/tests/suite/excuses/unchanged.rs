@@ -10,7 +10,9 @@ use super::{SECOND, Sample, generated, handwritten, rng};
 
 /// What a verdict says about the broker. Whether a run is vacuous depends on any fault.
 fn judgement(verdict: &Verdict) -> String {
+    let lacks_evidence = verdict.explained.iter().any(|it| it.reason.lacks.is_some());
     let conclusion = match verdict.verdict {
+        Conclusion::Vacuous if lacks_evidence => Conclusion::Unknown,
         Conclusion::Vacuous => Conclusion::Valid,
         other => other,
     };

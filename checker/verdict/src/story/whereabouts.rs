@@ -166,6 +166,6 @@ pub(super) fn says(whereabouts: Whereabouts) -> &'static str {
         }
         Whereabouts::OnNoReplica => "no replica holds it",
         Whereabouts::Replaced => "another message has its offset",
-        Whereabouts::Unknown => "the history does not show where it went",
+        Whereabouts::Unknown => "nothing shows that a broker still has it",
     }
 }

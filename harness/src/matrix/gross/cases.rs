@@ -112,7 +112,7 @@ pub(crate) static CASES: [Case; 12] = [
         (
             Invalid,
             "Invalid: * acknowledged or delivered messages were lost (of * acknowledged); \
-             the log start offset moved past them, which retention does not explain.",
+             the log start offset moved past them, but no deletion explains their loss.",
         ),
     ),
     by_proxy(

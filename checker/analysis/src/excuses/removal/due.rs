@@ -1,6 +1,6 @@
 //! The records that retention may delete at some moment.
 
-use checker_history::{Acks, KeyId, Moment, OpId};
+use checker_history::{Acks, KeyId, Moment, OpId, Outcome};
 
 use crate::evidence::elections::Election;
 use crate::evidence::faults::Fault;
@@ -17,7 +17,8 @@ pub(super) struct Due {
     sent_by: i64,
     /// The rule, or why it is unknown whether one applies.
     rule: Result<Excuse, Lack>,
-    clock_fault: Option<Event>,
+    /// The clock fault or the request.
+    cause: Option<Event>,
 }
 
 impl Due {
@@ -26,7 +27,7 @@ impl Due {
             below: i64::MAX,
             sent_by: i64::MAX,
             rule: Ok(excuse),
-            clock_fault: None,
+            cause: None,
         }
     }
 
@@ -43,10 +44,14 @@ impl Due {
         offset < self.below && sent.is_none_or(|it| it.seq == 0 || it.time <= self.sent_by)
     }
 
+    pub fn excuse(&self) -> Option<Excuse> {
+        self.rule.ok()
+    }
+
     pub fn ruling(&self, send: Option<Event>, shown_by: Option<Event>) -> Ruling {
         match self.rule {
-            Ok(Excuse::Request) => Ruling::Excused(Excuse::Request.because([None, shown_by])),
-            Ok(excuse) => Ruling::Excused(excuse.because([send, shown_by, self.clock_fault])),
+            Ok(Excuse::Request) => Ruling::Excused(Excuse::Request.because([self.cause, shown_by])),
+            Ok(excuse) => Ruling::Excused(excuse.because([send, shown_by, self.cause])),
             Err(lack) => Ruling::NotJudged(lack),
         }
     }
@@ -116,9 +121,12 @@ impl Excuses<'_> {
             };
             all.extend(faults.filter(hits_leader).map(|fault| {
                 let sent_by = self.expired_by_wrong_clock(limits, fault, now);
+                let due = self.sent_by(Excuse::RetentionByClock, key, sent_by);
+                let start = self.log_start_after(fault, key).unwrap_or(i64::MAX);
                 Due {
-                    clock_fault: Some(fault.event),
-                    ..self.sent_by(Excuse::RetentionByClock, key, sent_by)
+                    below: due.below.min(start),
+                    cause: Some(fault.event),
+                    ..due
                 }
             }));
         }
@@ -129,11 +137,7 @@ impl Excuses<'_> {
     fn sent_by(&self, excuse: Excuse, key: KeyId, time: i64) -> Due {
         let (history, latest) = (self.facts.history, &self.sends(key).latest);
         let is_old = |&send: &u32| send == NONE || history.op(OpId(send)).invoked.time <= time;
-        let first_young = latest.partition_point(is_old);
-        let below = match first_young < latest.len() {
-            true => self.facts.key(key).log.offsets.at(first_young as u32),
-            false => i64::MAX,
-        };
+        let below = self.offset_at(key, latest.partition_point(is_old));
         Due {
             below,
             sent_by: time,
@@ -141,28 +145,68 @@ impl Excuses<'_> {
         }
     }
 
+    /// What a request without an offset may have deleted: nothing that was sent after its end.
+    pub(super) fn due_by_request(&self, key: KeyId, request: OpId) -> Due {
+        let (history, latest) = (self.facts.history, &self.sends(key).latest);
+        let op = history.op(request);
+        let is_earlier = |&send: &u32| {
+            send == NONE || op.outcome != Outcome::Ok || !op.precedes(history.op(OpId(send)))
+        };
+        Due {
+            below: self.offset_at(key, latest.partition_point(is_earlier)),
+            cause: Some(request.into()),
+            ..Due::always(Excuse::Request)
+        }
+    }
+
+    /// The offset at an index of the log; `i64::MAX` at its end.
+    fn offset_at(&self, key: KeyId, index: usize) -> i64 {
+        let log = &self.facts.key(key).log;
+        match index < log.order.len() {
+            true => log.offsets.at(index as u32),
+            false => i64::MAX,
+        }
+    }
+
+    /// Whether records that were sent during a clock fault look old for good.
+    fn backdates(&self, fault: &Fault) -> bool {
+        let is_behind = fault.clock_error.is_none_or(|it| it.behind > 0);
+        is_behind && (fault.is_of_clients || uses_append_time(self.facts.history))
+    }
+
+    /// The highest log start offset that the brokers of a clock fault reported when it was over.
+    fn log_start_after(&self, fault: &Fault, key: KeyId) -> Option<i64> {
+        /// A deletion that the wrong clock began may take this many ns to show.
+        const DELETING: i64 = 1_000_000_000;
+        let history = self.facts.history;
+        let ended = fault.ended.filter(|_| !self.backdates(fault))?;
+        let settled = history.first_event_from(ended.time.saturating_add(DELETING));
+        let all = &self.watermarks.of(key).answers;
+        let later = &all[all.partition_point(|it| it.completed < settled)..];
+        let mut highest = 0;
+        for broker in fault.brokers() {
+            let broker = Some(broker?);
+            let mut own = later
+                .iter()
+                .filter(|it| it.sample.asked == broker && it.invoked > ended.seq);
+            highest = highest.max(own.find_map(|it| it.sample.log_start)?);
+        }
+        Some(highest)
+    }
+
     /// The latest time at which a record can have been sent that a clock fault let expire by `now`.
     fn expired_by_wrong_clock(&self, limits: Retention, fault: &Fault, now: i64) -> i64 {
-        let history = self.facts.history;
         let until = fault.ended.map_or(now, |it| it.time.min(now));
-        let skew = match fault.event {
-            Event::Fault(step) => &history.nemesis[step as usize].value["skew"],
-            _ => return until,
-        };
-        let Some(jump) = skew["jump-ms"].as_f64().map(|ms| ms * 1e6) else {
+        let Some(error) = fault.clock_error else {
             return until;
         };
-        let drift_rate = skew["drift-ppm"].as_f64().unwrap_or(0.0) / 1e6;
-        let drift = drift_rate * until.saturating_sub(fault.began.time) as f64;
-        let expired = |at: i64, error: f64| {
+        let expired = |at: i64, error: i64| {
             let sent_by = limits.expired_if_sent_by(at).unwrap_or(i64::MIN);
-            sent_by.saturating_add(error as i64).min(until)
+            sent_by.saturating_add(error).min(until)
         };
-        let while_ahead = expired(until, jump + drift.max(0.0));
-        // A leader whose clock is behind gives its records timestamps that look old afterwards.
-        let behind = -(jump + drift.min(0.0));
-        match behind > 0.0 && uses_append_time(history) {
-            true => while_ahead.max(expired(now, behind)),
+        let while_ahead = expired(until, if fault.is_of_clients { 0 } else { error.ahead });
+        match self.backdates(fault) {
+            true => while_ahead.max(expired(now, error.behind)),
             false => while_ahead,
         }
     }
