@@ -65,6 +65,47 @@ impl Case {
     }
 }
 
+/// Counts findings of one type whose excuse has enough examples, so that a check need not build a
+/// reason for each. Retention may delete nearly every message of a run.
+pub(crate) struct Repeats {
+    kind: Kind,
+    excuse: Option<Excuse>,
+    count: u64,
+}
+
+impl Repeats {
+    pub fn of(kind: Kind) -> Self {
+        Self {
+            kind,
+            excuse: None,
+            count: 0,
+        }
+    }
+
+    /// Returns whether it has counted a finding with that excuse.
+    #[inline]
+    pub fn counts(&mut self, findings: &mut Findings, excuse: Option<Excuse>) -> bool {
+        let Some(excuse) = excuse else { return false };
+        if self.excuse != Some(excuse) {
+            self.flush(findings);
+            let case = findings.excused.get(&(excuse, self.kind));
+            self.excuse = case
+                .filter(|it| it.examples.len() >= REASONS_KEPT)
+                .map(|_| excuse);
+        }
+        self.count += u64::from(self.excuse.is_some());
+        self.excuse.is_some()
+    }
+
+    /// Adds what it has counted. A check must call this at its end.
+    pub fn flush(&mut self, findings: &mut Findings) {
+        if let Some(excuse) = self.excuse.take() {
+            let case = findings.excused.entry((excuse, self.kind)).or_default();
+            case.total += std::mem::take(&mut self.count);
+        }
+    }
+}
+
 /// The findings of one type.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
@@ -186,15 +227,6 @@ impl<'j> Findings<'j> {
             Ruling::Forbidden | Ruling::Allowed => return,
         };
         case.add(total, (about, ruling));
-    }
-
-    /// Counts one more finding with that excuse if enough reasons are kept already, so that the
-    /// caller need not build another. Returns whether it did.
-    #[inline]
-    pub(crate) fn counts_again(&mut self, kind: Kind, excuse: Option<Excuse>) -> bool {
-        let case = excuse.and_then(|excuse| self.excused.get_mut(&(excuse, kind)));
-        let case = case.filter(|it| it.examples.len() >= REASONS_KEPT);
-        case.map(|it| it.total += 1).is_some()
     }
 
     /// Counts a finding if it is no anomaly or cannot be judged, and returns whether that is so.

@@ -9,7 +9,7 @@ const SHORTEST_LOCAL_ROUND_TRIP: i64 = 20_000;
 /// Nor does a whole run take fewer.
 const SHORTEST_RUN: i64 = 1_000_000;
 /// The number of operations, at either end of the history, whose times are examined.
-const EXAMINED: usize = 10_000;
+const EXAMINED: usize = 1_000;
 
 impl History {
     /// The times of the first and the last operation, if they are recorded.

@@ -30,7 +30,7 @@ use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::KeyResponses;
 use crate::excuses::removal::Removal;
 use crate::facts::{Facts, Message, NONE};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Finding, Findings, Repeats};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
@@ -75,6 +75,7 @@ fn find(
     findings: &mut Findings,
 ) {
     let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
+    let mut repeats = Repeats::of(Kind::Vanished);
     for key in &facts.keys {
         let of_key = full_reads.of(key.key);
         if of_key.is_empty() {
@@ -107,7 +108,7 @@ fn find(
                         None => covers_whole_log(full_read, proven, responses, ends),
                     };
                 let excuse = || removals[at].excuse(message, offset?);
-                if !is_missed || findings.counts_again(Kind::Vanished, excuse()) {
+                if !is_missed || repeats.counts(findings, excuse()) {
                     continue;
                 }
                 let mut about =
@@ -127,6 +128,7 @@ fn find(
             }
         }
     }
+    repeats.flush(findings);
     on_no_replica::find(context, losses, findings);
 }
 

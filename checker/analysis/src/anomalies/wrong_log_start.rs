@@ -19,7 +19,7 @@ use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::excuses::Ruling;
 use crate::excuses::removal::Removal;
 use crate::facts::Message;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Finding, Findings, Repeats};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -70,6 +70,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             continue;
         };
         let mut removal: Option<Removal> = None;
+        let mut repeats = Repeats::of(Kind::WrongLogStart);
         let mut first: Option<(i64, &Message, &ListOffsetsResponse)> = None;
         for (number, message) in (0..).zip(&key.messages) {
             let offset = proven_at(facts, key, (number, message));
@@ -83,7 +84,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             let removal = removal.get_or_insert_with(|| {
                 (context.excuses).removal_shown_by(key.key, response.sample.op, highest)
             });
-            if findings.counts_again(Kind::WrongLogStart, removal.excuse(message, offset)) {
+            if repeats.counts(findings, removal.excuse(message, offset)) {
                 continue;
             }
             let about = context.excuses.of_message(key.key, message);
@@ -97,6 +98,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                 first = Some((offset, message, response));
             }
         }
+        repeats.flush(findings);
         let Some((offset, message, response)) = first else {
             continue;
         };

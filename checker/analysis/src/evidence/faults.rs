@@ -117,7 +117,7 @@ impl Fault {
         }
         let goes_on = is_verified_move && measured["finished"] == false;
         let is_healed = matches!(last.step, FaultStage::Healed | FaultStage::Verified);
-        let end = history.time_span().filter(|_| !is_healed);
+        let end = (!is_healed).then(|| history.time_span()).flatten();
         let duration = end
             .map_or(last.at.time, |(_, end)| end)
             .saturating_sub(first.at.time);

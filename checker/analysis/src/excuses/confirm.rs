@@ -87,14 +87,17 @@ impl<'h> Case<'h> {
         claim(is_shown, "the log started above the record")
     }
 
-    fn retention(&self) -> Result<Retention, &'static str> {
+    /// Whether any limits that had been requested by then allow the deletion.
+    fn is_due(&self, allows: impl Fn(&Retention) -> bool) -> Result<bool, &'static str> {
         self.is_send(0)?;
         self.shows_deletion(1)?;
-        let periods = Period::all(self.history, self.about.key, 0);
-        let periods = periods.ok_or("the retention is known")?.into_iter();
-        let begun = periods.filter(|it| it.from <= self.about.missed);
-        let loosest = begun.map(|it| it.limits).reduce(Retention::or);
-        loosest.ok_or("a retention was in force")
+        if allows(&Retention::of(self.history).ok_or("the retention is known")?) {
+            return Ok(true);
+        }
+        let mut periods = Period::all(self.history, self.about.key, 0)
+            .into_iter()
+            .flatten();
+        Ok(periods.any(|it| it.from <= self.about.missed && allows(&it.limits)))
     }
 
     /// Confirms that the fault at that position began before the finding showed.
@@ -110,24 +113,26 @@ impl<'h> Case<'h> {
 }
 
 pub(super) fn retention_by_age(case: &Case) -> Claim {
-    let retention = case.retention()?;
-    let least_age = retention.least_age().ok_or("retention.ms is limited")?;
-    let sent = case.op(0).filter(|op| op.invoked.seq > 0 && least_age > 0);
-    let Some((sent, missed)) = sent.zip(case.time_missed()) else {
-        return Ok(());
+    let sent = case.op(0).filter(|op| op.invoked.seq > 0);
+    let times = sent.map(|op| op.invoked.time).zip(case.time_missed());
+    let is_old = |limits: &Retention| match (limits.least_age(), times) {
+        (Some(1..), Some((sent, missed))) => limits.expired_if_sent_by(missed) >= Some(sent),
+        (least_age, _) => least_age.is_some(),
     };
-    let is_old = retention.expired_if_sent_by(missed) >= Some(sent.invoked.time);
-    claim(is_old, "the record was old enough")
+    claim(case.is_due(is_old)?, "the record was old enough")
 }
 
 pub(super) fn retention_by_clock(case: &Case) -> Claim {
-    claim(case.retention()?.time.is_some(), "retention.ms is limited")?;
+    claim(
+        case.is_due(|it| it.time.is_some())?,
+        "retention.ms is limited",
+    )?;
     case.began_in_time(2)
 }
 
 pub(super) fn retention_by_size(case: &Case) -> Claim {
     claim(
-        case.retention()?.bytes.is_some(),
+        case.is_due(|it| it.bytes.is_some())?,
         "retention.bytes is limited",
     )
 }
