@@ -150,8 +150,7 @@ impl GroupReader {
         let committed = native::commit(self.consumer.client(), &list);
         let count = self.log.count(COMMIT);
         let unanswered = count.requests.saturating_sub(count.responses);
-        self.unanswered
-            .store(unanswered as usize, Ordering::Relaxed);
+        self.unanswered.store(unanswered, Ordering::Relaxed);
         committed.map_err(|code| NotCommitted::after(count.requests, code))
     }
 
