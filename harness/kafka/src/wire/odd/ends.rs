@@ -17,7 +17,7 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 /// How many responses of each partition are remembered for the requests that follow them.
-const REMEMBERED: usize = 16;
+const REMEMBERED: usize = 4;
 
 /// What a ListOffsets request asks for.
 pub struct Timestamps {
@@ -150,13 +150,13 @@ impl Ends {
         *highest
     }
 
-    /// The stale offset of the request just before the one with this correlation id. That request
-    /// may have been duplicated or sent on another connection, so the oldest candidate counts.
+    /// The stale offset of the request just before the one with this correlation id. If that was
+    /// on another connection, it is the latest one.
     fn recall(&self, key: &PartitionKey, correlation: i32) -> Option<i64> {
         let reported = self.reported.get(key)?;
         let previous = correlation.wrapping_sub(1);
-        let same_connection = reported.iter().find(|(id, _)| *id == previous);
-        let (_, stale) = same_connection.or(reported.front())?;
+        let same_connection = reported.iter().rfind(|(id, _)| *id == previous);
+        let (_, stale) = same_connection.or(reported.back())?;
         Some(*stale)
     }
 
@@ -206,7 +206,7 @@ mod tests {
         ends.remember(key(), 7, 10);
         ends.remember(key(), 50, 20);
         assert_eq!(ends.high_watermark(key(), 8, 30), 10);
-        assert_eq!(ends.high_watermark(key(), 1, 30), 10, "a new connection");
+        assert_eq!(ends.high_watermark(key(), 1, 30), 20, "a new connection");
         assert_eq!(ends.high_watermark(key(), 51, 30), 20);
         assert_eq!(ends.high_watermark(key(), 8, 30), 20, "it never decreases");
     }
