@@ -10,7 +10,6 @@ use crate::excuses::{Excuse, Excuses, Lack, Ruling};
 use crate::facts::{Dialect, Facts, Message, NONE};
 use crate::findings::Findings;
 use crate::kind::Kind;
-use crate::run::Evidence;
 
 /// What became of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +85,7 @@ pub struct Accounts {
     read_back: u64,
     /// By fate, then by partition.
     groups: Vec<Group>,
-    recovery_limit: i64,
+    pub(crate) recovery_limit: i64,
 }
 
 /// What the messages of a [`Group`] have in common.
@@ -214,7 +213,7 @@ fn was_polled(facts: &Facts, message: &Message) -> bool {
 }
 
 /// The ruling on a message; `None` if it was read back.
-fn ruling(
+pub(crate) fn ruling(
     facts: &Facts,
     losses: &ProvenLosses,
     key: KeyId,
@@ -228,30 +227,4 @@ fn ruling(
     let removal = || (facts.dialect == Dialect::Own).then(removal).flatten();
     let unread = (!is_polled).then_some(Ruling::NotJudged(Lack::Read));
     losses.ruling(key, number).or_else(removal).or(unread)
-}
-
-impl Evidence {
-    /// The ruling on any message that is missing at the end of the history.
-    #[must_use]
-    pub fn ruling(&self, facts: &Facts, key: KeyId, number: u32) -> Option<Ruling> {
-        let message = &facts.key(key).messages[number as usize];
-        if !message.acknowledged() && !message.read() {
-            return self.claims.ruling(key, number);
-        }
-        let excuses = Excuses::new(facts, &self.watermarks, self.accounts.recovery_limit);
-        let mut removal = excuses.final_removal(key, &self.passes);
-        ruling(facts, &self.claims, key, number, || {
-            removal.of(number)?.dismissal
-        })
-    }
-
-    /// Whether a message is `unseen`, and nothing excuses that.
-    #[must_use]
-    pub fn is_unseen(&self, key: KeyId, number: u32) -> bool {
-        let ruling = self.claims.ruling(key, number);
-        matches!(
-            ruling,
-            Some(Ruling::NotJudged(Lack::Read | Lack::ReadBelowLogStart))
-        )
-    }
 }

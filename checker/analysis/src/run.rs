@@ -10,7 +10,9 @@ use std::sync::OnceLock;
 use checker_base::Options;
 use checker_base::parallel::both_if;
 
-use crate::accounts::Accounts;
+use checker_history::KeyId;
+
+use crate::accounts::{self, Accounts};
 use crate::cycles;
 use crate::cycles::read_skew::{self, SearchExtent};
 use crate::definition::{
@@ -24,7 +26,7 @@ use crate::evidence::rebalances::Rebalances;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::timeouts::recovery_limit;
 use crate::evidence::watermarks::Watermarks;
-use crate::excuses::Excuses;
+use crate::excuses::{Excuses, Lack, Ruling};
 use crate::facts::{Dialect, Facts};
 use crate::findings::{Findings, Judge};
 use crate::kind::Kind;
@@ -45,6 +47,32 @@ pub struct Evidence {
     pub read_skew: SearchExtent,
     /// What became of each acknowledged message.
     pub accounts: Accounts,
+}
+
+impl Evidence {
+    /// The ruling on any message that is missing at the end of the history.
+    #[must_use]
+    pub fn ruling(&self, facts: &Facts, key: KeyId, number: u32) -> Option<Ruling> {
+        let message = &facts.key(key).messages[number as usize];
+        if !message.acknowledged() && !message.read() {
+            return self.claims.ruling(key, number);
+        }
+        let excuses = Excuses::new(facts, &self.watermarks, self.accounts.recovery_limit);
+        let mut removal = excuses.final_removal(key, &self.passes);
+        accounts::ruling(facts, &self.claims, key, number, || {
+            removal.of(number)?.dismissal
+        })
+    }
+
+    /// Whether a message is `unseen`, and nothing excuses that.
+    #[must_use]
+    pub fn is_unseen(&self, key: KeyId, number: u32) -> bool {
+        let ruling = self.claims.ruling(key, number);
+        matches!(
+            ruling,
+            Some(Ruling::NotJudged(Lack::Read | Lack::ReadBelowLogStart))
+        )
+    }
 }
 
 /// Runs every analysis of the dialect.

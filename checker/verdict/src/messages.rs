@@ -8,9 +8,8 @@ use checker_history::History;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use crate::phrase::{grouped, phrase};
+use crate::phrase::{grouped, joined, phrase};
 use crate::reasons::plural;
-use crate::sentence::joined;
 
 /// The most groups of missing messages that a verdict lists.
 pub(crate) const MISSING_LISTED: usize = 200;

@@ -36,6 +36,15 @@ pub(crate) fn grouped(number: u64) -> String {
     text
 }
 
+/// `a, b and c`
+pub(crate) fn joined(parts: &[String]) -> String {
+    match parts {
+        [] => "nothing".to_owned(),
+        [one] => one.clone(),
+        [init @ .., last] => format!("{} and {last}", init.join(", ")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

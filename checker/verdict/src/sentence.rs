@@ -5,7 +5,7 @@ use checker_analysis::{Findings, Kind};
 use checker_base::text::capitalised;
 
 use crate::faults::Fault;
-use crate::phrase::{grouped, phrase};
+use crate::phrase::{grouped, joined, phrase};
 use crate::reasons::plural;
 use crate::{Conclusion, Counts, Criterion, Messages};
 
@@ -235,14 +235,6 @@ fn allowed(summary: &Summary) -> Vec<String> {
         }
     }
     parts
-}
-
-pub(crate) fn joined(parts: &[String]) -> String {
-    match parts {
-        [] => "nothing".to_owned(),
-        [one] => one.clone(),
-        [init @ .., last] => format!("{} and {last}", init.join(", ")),
-    }
 }
 
 #[cfg(test)]

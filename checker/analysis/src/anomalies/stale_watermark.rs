@@ -10,7 +10,8 @@ use checker_history::{Acks, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::reach::{End, Reached, uncovered};
+use crate::evidence::reach::Reached;
+use crate::evidence::uncovered::{End, uncovered};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;

@@ -10,8 +10,9 @@ use checker_history::RunKind;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::reach::{End, Reached, uncovered, uncovered_reads};
+use crate::evidence::reach::Reached;
 use crate::evidence::read_witnesses::who_read;
+use crate::evidence::uncovered::{End, uncovered, uncovered_reads};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;

@@ -23,4 +23,5 @@ pub mod settings;
 pub mod terms;
 pub mod timeouts;
 pub mod topics;
+pub(crate) mod uncovered;
 pub mod watermarks;

@@ -5,13 +5,10 @@
 //! was known to exist when a consumer polled. Records make up most of a history, so they are
 //! scanned only once.
 
-use checker_history::{Function, History, Op, OpId, Outcome, Record, RunKind, Sample};
+use checker_history::{Function, History, Op, OpId, Outcome, Record, RunKind};
 
-use super::random_reads::Read;
 use super::watermarks::{Frontiers, Watermarks};
-use crate::definition::Context;
 use crate::facts::{Dialect, Facts};
-use crate::findings::{About, Details, Finding};
 use crate::realtime_lag::{self, Reach, RealtimeLag, WorstLag};
 
 /// Calls `visit` for each operation that carries messages, in order.
@@ -99,103 +96,5 @@ impl Reached {
                 known.advance(run.key, op.completed.seq, offset, id);
             }
         }
-    }
-}
-
-/// A response in which the high watermark or the last stable offset does not cover an offset that
-/// was known before the request.
-pub(crate) struct Uncovered<'w> {
-    pub sample: &'w Sample,
-    /// The response's position among those of its key.
-    pub position: usize,
-    pub offset: i64,
-    pub known_by: OpId,
-}
-
-/// The end of the log at one isolation level.
-pub(crate) type End = fn(&Sample) -> Option<i64>;
-
-/// Finds all such responses, key by key.
-pub(crate) fn uncovered<'w>(
-    watermarks: &'w Watermarks,
-    known: &Frontiers,
-    end: End,
-) -> impl Iterator<Item = Uncovered<'w>> {
-    watermarks.iter().flat_map(move |(key, responses)| {
-        let all = responses.answers.iter().enumerate();
-        all.filter_map(move |(position, response)| {
-            let sample = &response.sample;
-            let (offset, known_by) = known.before(key, response.invoked)?;
-            (end(sample)? <= offset).then_some(Uncovered {
-                sample,
-                position,
-                offset,
-                known_by,
-            })
-        })
-    })
-}
-
-/// The same for the highest record that each of these fetches and searches returned, up to the
-/// first response that covers it.
-pub(crate) fn uncovered_reads<'w>(
-    context: &Context<'w>,
-    reads: impl Iterator<Item = &'w Read>,
-    end: End,
-) -> impl Iterator<Item = Uncovered<'w>> {
-    let (history, watermarks) = (context.facts.history, context.watermarks);
-    let returned = reads.filter_map(|read| Some((read, read.highest_record()?)));
-    returned.flat_map(move |(read, offset)| {
-        let (all, ended) = (
-            &watermarks.of(read.key).answers,
-            history.op(read.op).completed.seq,
-        );
-        let later = all.iter().enumerate();
-        let later = later.skip(all.partition_point(|it| it.completed < ended));
-        let later = later.filter(move |(_, it)| it.invoked > ended && end(&it.sample).is_some());
-        let low = later.take_while(move |(_, it)| end(&it.sample) <= Some(offset));
-        low.map(move |(position, response)| Uncovered {
-            sample: &response.sample,
-            position,
-            offset,
-            known_by: read.op,
-        })
-    })
-}
-
-impl Uncovered<'_> {
-    /// What its ruling depends on.
-    pub fn about(&self, context: &Context, end: End) -> About {
-        let (key, log) = (self.sample.key, context.facts.key(self.sample.key));
-        let about = (context.excuses).of_low_response(key, self.position, self.offset, end);
-        // A crash explains it only if it took the record.
-        let index = log
-            .log
-            .index_of(self.offset)
-            .filter(|it| !log.log.has_conflict(*it));
-        let writer = index.and_then(|index| log.at_index(index).writer());
-        let sent = writer.map_or(0, |it| context.facts.history.op(it).invoked.seq);
-        about.between(sent, about.missed)
-    }
-
-    /// The details of a finding; `role` is the field name for the operation that knew the offset.
-    pub fn details<'h>(&self, history: &'h History, role: &str) -> Details<'h> {
-        let (mut details, known_by) = (Details::new(history), history.op(self.known_by));
-        if !known_by.function.is_data() {
-            details = details.json("request", history.function_name(known_by));
-        }
-        details
-            .key(self.sample.key)
-            .json("offset", self.offset)
-            .json("epoch", self.sample.epoch)
-            .json("asked", self.sample.asked)
-            .op(role, Some(self.known_by))
-            .op("op", Some(self.sample.op))
-    }
-
-    /// The finding for a high watermark.
-    pub fn finding(&self, history: &History, role: &str) -> Finding {
-        let details = self.details(history, role);
-        (details.json("high-watermark", self.sample.high_watermark)).finish()
     }
 }

@@ -5,7 +5,7 @@
 
 use checker_history::{Acks, Function, History, NemesisStep, Op, OpId, Outcome, RunKind, Sample};
 
-use super::{Event, Reason};
+use super::{Event, Excuse, Reason};
 use crate::evidence::faults::Effect;
 use crate::evidence::retention::{Period, Retention};
 use crate::evidence::settings::elects_uncleanly;
@@ -13,7 +13,7 @@ use crate::findings::About;
 use crate::lookup::{Claim, claim};
 
 /// One reason, and what it is to excuse.
-pub(super) struct Case<'h> {
+struct Case<'h> {
     history: &'h History,
     about: &'h About,
     reason: &'h Reason,
@@ -26,7 +26,32 @@ pub(crate) fn confirm(history: &History, about: &About, reason: &Reason) -> Clai
         about,
         reason,
     };
-    (reason.excuse.definition().confirm)(&case)
+    match reason.excuse {
+        Excuse::RetentionByAge => retention_by_age(&case),
+        Excuse::RetentionByClock => retention_by_clock(&case),
+        Excuse::RetentionBySize => retention_by_size(&case),
+        Excuse::Request => request(&case),
+        Excuse::Compaction => compaction(&case),
+        Excuse::TombstoneExpiry => tombstone(&case),
+        Excuse::Rebalance => rebalance(&case),
+        Excuse::LateOffsetCommit => late_commit(&case),
+        Excuse::DeposedLeader => deposed_leader(&case),
+        Excuse::MetadataReplay | Excuse::Unsynced | Excuse::OnlyCopy | Excuse::LogStartInCrash => {
+            crash(&case)
+        }
+        Excuse::StableLogStart => stable_log_start(&case),
+        Excuse::Fencing => transaction_in_span(&case),
+        Excuse::TimeoutByClock | Excuse::MoveOfOnlyReplica => fault_in_span(&case),
+        Excuse::Unreplicated => unreplicated(&case),
+        Excuse::NoAcknowledgement => no_acknowledgement(&case),
+        Excuse::UncleanElection => unclean_election(&case),
+        Excuse::LateAbort | Excuse::LateCommit => late_end_txn(&case),
+        Excuse::ReadUncommitted => read_uncommitted(&case),
+        Excuse::NotIdempotent => not_idempotent(&case),
+        Excuse::EpochBump => epoch_bump(&case),
+        Excuse::ForgottenProducer => forgotten_producer(&case),
+        Excuse::LogStartOfNewLeader => election(&case),
+    }
 }
 
 impl<'h> Case<'h> {
@@ -112,7 +137,7 @@ impl<'h> Case<'h> {
     }
 }
 
-pub(super) fn retention_by_age(case: &Case) -> Claim {
+fn retention_by_age(case: &Case) -> Claim {
     let sent = case.op(0).filter(|op| op.invoked.seq > 0);
     let times = sent.map(|op| op.invoked.time).zip(case.time_missed());
     let is_old = |limits: &Retention| match (limits.least_age(), times) {
@@ -122,7 +147,7 @@ pub(super) fn retention_by_age(case: &Case) -> Claim {
     claim(case.is_due(is_old)?, "the record was old enough")
 }
 
-pub(super) fn retention_by_clock(case: &Case) -> Claim {
+fn retention_by_clock(case: &Case) -> Claim {
     claim(
         case.is_due(|it| it.time.is_some())?,
         "retention.ms is limited",
@@ -130,14 +155,14 @@ pub(super) fn retention_by_clock(case: &Case) -> Claim {
     case.began_in_time(2)
 }
 
-pub(super) fn retention_by_size(case: &Case) -> Claim {
+fn retention_by_size(case: &Case) -> Claim {
     claim(
         case.is_due(|it| it.bytes.is_some())?,
         "retention.bytes is limited",
     )
 }
 
-pub(super) fn request(case: &Case) -> Claim {
+fn request(case: &Case) -> Claim {
     case.shows_deletion(1)?;
     let op = case.op(0).ok_or("it names a request")?;
     claim(
@@ -159,7 +184,7 @@ pub(super) fn request(case: &Case) -> Claim {
     claim(op.outcome != Outcome::Fail, "it did not fail")
 }
 
-pub(super) fn compaction(case: &Case) -> Claim {
+fn compaction(case: &Case) -> Claim {
     let history = case.history;
     claim(history.compacts(), "the topic is compacted")?;
     let Some(later) = case.op(0) else {
@@ -188,19 +213,19 @@ pub(super) fn compaction(case: &Case) -> Claim {
     claim(has_key, "it sent another record with that key")
 }
 
-pub(super) fn tombstone(case: &Case) -> Claim {
+fn tombstone(case: &Case) -> Claim {
     let writer = case.op(0).ok_or("it names the send")?;
     let mut keyed = case.history.keyed(writer).into_iter();
     let is_tombstone = keyed.any(|it| it.key == case.about.key && it.is_tombstone);
     claim(is_tombstone, "it sent a tombstone")
 }
 
-pub(super) fn rebalance(case: &Case) -> Claim {
+fn rebalance(case: &Case) -> Claim {
     let is_in_time = |op: &Op| op.completed.seq <= case.about.missed;
     claim(case.op(0).is_none_or(is_in_time), "it came before the poll")
 }
 
-pub(super) fn late_commit(case: &Case) -> Claim {
+fn late_commit(case: &Case) -> Claim {
     let (history, op) = (case.history, case.op(0).ok_or("it names a commit")?);
     let is_commit = matches!(op.function, Function::CommitOffsets | Function::Txn);
     claim(is_commit, "it committed offsets")?;
@@ -225,7 +250,7 @@ fn may_be_in_transit(history: &History, op: &Op) -> bool {
     is_unanswered || has_counts || history.nemesis.iter().any(resends)
 }
 
-pub(super) fn late_end_txn(case: &Case) -> Claim {
+fn late_end_txn(case: &Case) -> Claim {
     let (history, sender) = (case.history, case.op(0).ok_or("it names a transaction")?);
     claim(sender.transactional, "it is a transaction")?;
     claim(
@@ -244,7 +269,7 @@ pub(super) fn late_end_txn(case: &Case) -> Claim {
     )
 }
 
-pub(super) fn deposed_leader(case: &Case) -> Claim {
+fn deposed_leader(case: &Case) -> Claim {
     let response = case.sample(0).ok_or("it names a response")?;
     let Some(later) = case.sample(1) else {
         return Ok(());
@@ -253,20 +278,20 @@ pub(super) fn deposed_leader(case: &Case) -> Claim {
     claim(is_later, "the other leader has a higher epoch")
 }
 
-pub(super) fn stable_log_start(case: &Case) -> Claim {
+fn stable_log_start(case: &Case) -> Claim {
     let response = case.sample(0).ok_or("it names a response")?;
     let mut samples = case.history.samples.iter();
     let is_start = samples.any(|it| it.key == response.key && it.log_start == response.last_stable);
     claim(is_start, "the log started at that last stable offset")
 }
 
-pub(super) fn transaction_in_span(case: &Case) -> Claim {
+fn transaction_in_span(case: &Case) -> Claim {
     let op = case.op(0).ok_or("it names a transaction")?;
     claim(op.transactional, "it is a transaction")?;
     claim(op.invoked.seq <= case.about.missed, "it began before that")
 }
 
-pub(super) fn fault_in_span(case: &Case) -> Claim {
+fn fault_in_span(case: &Case) -> Claim {
     case.began_in_time(0)?;
     let Some(first) = case.step(0) else {
         return Ok(());
@@ -281,7 +306,7 @@ pub(super) fn fault_in_span(case: &Case) -> Claim {
     claim(!steps.any(was_over), "the fault was not over before it")
 }
 
-pub(super) fn crash(case: &Case) -> Claim {
+fn crash(case: &Case) -> Claim {
     let effect = case.step(0).map(|it| Effect::of_name(&it.fault));
     claim(
         effect.is_none_or(|it| it >= Effect::Shutdown),
@@ -290,14 +315,14 @@ pub(super) fn crash(case: &Case) -> Claim {
     fault_in_span(case)
 }
 
-pub(super) fn election(case: &Case) -> Claim {
+fn election(case: &Case) -> Claim {
     let new = case.sample(1).ok_or("it names the new leader")?;
     let old_epoch = case.sample(0).map_or(Some(0), |it| it.epoch);
     let is_later = new.epoch > old_epoch || new.epoch.is_none();
     claim(is_later, "the new leader has a higher epoch")
 }
 
-pub(super) fn unreplicated(case: &Case) -> Claim {
+fn unreplicated(case: &Case) -> Claim {
     claim(!case.about.was_read, "no consumer polled it")?;
     let covered = case.sample(0).and_then(|it| it.high_watermark);
     let is_above = case.about.offset.is_none_or(|it| Some(it) >= covered);
@@ -305,7 +330,7 @@ pub(super) fn unreplicated(case: &Case) -> Claim {
     election(case)
 }
 
-pub(super) fn unclean_election(case: &Case) -> Claim {
+fn unclean_election(case: &Case) -> Claim {
     claim(
         elects_uncleanly(case.history),
         "unclean elections are enabled",
@@ -313,18 +338,18 @@ pub(super) fn unclean_election(case: &Case) -> Claim {
     case.sample(1).map_or(Ok(()), |_| election(case))
 }
 
-pub(super) fn no_acknowledgement(case: &Case) -> Claim {
+fn no_acknowledgement(case: &Case) -> Claim {
     claim(!case.about.was_read, "no consumer polled it")
 }
 
-pub(super) fn read_uncommitted(case: &Case) -> Claim {
+fn read_uncommitted(case: &Case) -> Claim {
     claim(
         case.history.reads_uncommitted(),
         "consumers used read_uncommitted",
     )
 }
 
-pub(super) fn not_idempotent(case: &Case) -> Claim {
+fn not_idempotent(case: &Case) -> Claim {
     let is_on = case
         .history
         .config
@@ -334,13 +359,13 @@ pub(super) fn not_idempotent(case: &Case) -> Claim {
     claim(!(is_on && needs_all), "the producers were not idempotent")
 }
 
-pub(super) fn epoch_bump(case: &Case) -> Claim {
+fn epoch_bump(case: &Case) -> Claim {
     case.is_send(0)?;
     let is_bumped = case.op(0).is_some_and(|op| case.history.renewed(op));
     claim(is_bumped, "its producer bumped its epoch")
 }
 
-pub(super) fn forgotten_producer(case: &Case) -> Claim {
+fn forgotten_producer(case: &Case) -> Claim {
     case.shows_deletion(0)?;
     let new = case.sample(1).ok_or("it names the new leader")?;
     let samples = case.history.samples.iter();
@@ -355,7 +380,6 @@ mod tests {
     use checker_history::script::script;
 
     use super::*;
-    use crate::excuses::Excuse;
 
     #[test]
     fn a_request_explains_only_its_own_partition_offsets_and_time() {

@@ -1,8 +1,5 @@
 //! Every excuse, with its rule in Kafka. `docs/excuses.md` is generated from this list.
 
-use super::confirm::{self, Case};
-use crate::lookup::Claim;
-
 /// The definition of an excuse.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -25,8 +22,6 @@ pub struct Definition {
     pub inside: &'static str,
     /// A similar history that it does not excuse.
     pub outside: &'static str,
-    /// Confirms a reason against the raw history.
-    pub(super) confirm: fn(&Case) -> Claim,
 }
 
 macro_rules! excuses {
@@ -66,7 +61,6 @@ excuses! {
         events: &["{} sent the record", "{} showed the deletion"],
         inside: "hard-cases/retention-by-age",
         outside: "hard-cases/retention-too-young",
-        confirm: confirm::retention_by_age,
     };
 
     RetentionByClock = Definition {
@@ -83,7 +77,6 @@ excuses! {
         events: &["{} sent the record", "{} showed the deletion", "{} changed the clock"],
         inside: "hard-cases/clock-jump-expires-records",
         outside: "hard-cases/deleted-before-the-clock-fault",
-        confirm: confirm::retention_by_clock,
     };
 
     RetentionBySize = Definition {
@@ -98,7 +91,6 @@ excuses! {
         events: &["{} sent the record", "{} showed the deletion"],
         inside: "hard-cases/retention-by-size",
         outside: "hard-cases/retention-leaves-too-little",
-        confirm: confirm::retention_by_size,
     };
 
     Request = Definition {
@@ -113,7 +105,6 @@ excuses! {
         events: &["{} was the request", "{} showed the deletion"],
         inside: "hard-cases/deleted-as-requested",
         outside: "hard-cases/deleted-beyond-the-request",
-        confirm: confirm::request,
     };
 
     Compaction = Definition {
@@ -127,7 +118,6 @@ excuses! {
         events: &["{} sent a later record with its key"],
         inside: "hard-cases/compacted-by-its-key",
         outside: "hard-cases/compacted-by-another-key",
-        confirm: confirm::compaction,
     };
 
     TombstoneExpiry = Definition {
@@ -141,7 +131,6 @@ excuses! {
         events: &["{} sent the record"],
         inside: "hard-cases/tombstone-expired",
         outside: "hard-cases/tombstone-gone-before-the-clock-fault",
-        confirm: confirm::tombstone,
     };
 
     Rebalance = Definition {
@@ -156,7 +145,6 @@ excuses! {
         events: &["{} shows the rebalance or the subscription"],
         inside: "hard-cases/resumed-at-the-committed-offset",
         outside: "hard-cases/resumed-below-the-committed-offset",
-        confirm: confirm::rebalance,
     };
 
     LateOffsetCommit = Definition {
@@ -173,7 +161,6 @@ excuses! {
         events: &["{} left the request in transit"],
         inside: "trials/excuses/late-offset-commit",
         outside: "hard-cases/one-late-commit-lands-three-times",
-        confirm: confirm::late_commit,
     };
 
     DeposedLeader = Definition {
@@ -188,7 +175,6 @@ excuses! {
         events: &["{} was its response", "{} showed a later leader"],
         inside: "hard-cases/stale-from-a-deposed-leader",
         outside: "hard-cases/stale-watermark-of-the-only-broker",
-        confirm: confirm::deposed_leader,
     };
 
     MetadataReplay = Definition {
@@ -202,7 +188,6 @@ excuses! {
         events: &["{} restarted it"],
         inside: "hard-cases/epoch-stop",
         outside: "hard-cases/epoch-forgotten-for-good",
-        confirm: confirm::crash,
     };
 
     StableLogStart = Definition {
@@ -216,7 +201,6 @@ excuses! {
         events: &["{} reported it"],
         inside: "hard-cases/lso-falls-with-the-log-start",
         outside: "hard-cases/lso-falls-below-a-stable-record",
-        confirm: confirm::stable_log_start,
     };
 
     Fencing = Definition {
@@ -231,7 +215,6 @@ excuses! {
         events: &["{} may have caused that"],
         inside: "hard-cases/fenced-near-the-timeout",
         outside: "hard-cases/fenced-long-before-the-timeout",
-        confirm: confirm::transaction_in_span,
     };
 
     TimeoutByClock = Definition {
@@ -247,7 +230,6 @@ excuses! {
         events: &["{} changed a clock"],
         inside: "hard-cases/fenced-during-a-clock-fault",
         outside: "hard-cases/fenced-before-a-clock-fault",
-        confirm: confirm::fault_in_span,
     };
 
     Unreplicated = Definition {
@@ -263,7 +245,6 @@ excuses! {
         events: &["{} showed the old leader", "{} showed the new one"],
         inside: "hard-cases/acks1-lost-before-its-commit",
         outside: "hard-cases/acks1-lost-after-the-last-election",
-        confirm: confirm::unreplicated,
     };
 
     Unsynced = Definition {
@@ -278,7 +259,6 @@ excuses! {
         events: &["{} hit the leader"],
         inside: "hard-cases/acks1-one-replica-lost-with-power",
         outside: "hard-cases/acks1-another-broker-killed",
-        confirm: confirm::crash,
     };
 
     MoveOfOnlyReplica = Definition {
@@ -292,7 +272,6 @@ excuses! {
         events: &["{} moved the partition", "{} showed the new one"],
         inside: "hard-cases/acks1-one-replica-lost-in-its-move",
         outside: "hard-cases/acks1-lost-between-two-moves",
-        confirm: confirm::fault_in_span,
     };
 
     NoAcknowledgement = Definition {
@@ -305,7 +284,6 @@ excuses! {
         events: &[],
         inside: "hard-cases/acks0-skips-what-was-lost",
         outside: "hard-cases/acks0-polled-and-replaced",
-        confirm: confirm::no_acknowledgement,
     };
 
     OnlyCopy = Definition {
@@ -321,7 +299,6 @@ excuses! {
         events: &["{} hit that broker"],
         inside: "hard-cases/one-copy-lost-with-power",
         outside: "hard-cases/one-copy-offset-lost-before-the-crash",
-        confirm: confirm::crash,
     };
 
     UncleanElection = Definition {
@@ -337,7 +314,6 @@ excuses! {
         events: &["{} showed the old leader", "{} showed the new one"],
         inside: "hard-cases/one-copy-lost-in-an-unclean-election",
         outside: "hard-cases/one-copy-lost-in-a-stop",
-        confirm: confirm::unclean_election,
     };
 
     LateAbort = Definition {
@@ -353,7 +329,6 @@ excuses! {
         events: &["{} left the request in transit", "{} is the transaction that it ended"],
         inside: "trials/excuses/v1-late-abort-tears-next",
         outside: "hard-cases/late-abort-hides-only-the-tail",
-        confirm: confirm::late_end_txn,
     };
 
     LateCommit = Definition {
@@ -368,7 +343,6 @@ excuses! {
         events: &["{} left the request in transit", "{} is the transaction that it ended"],
         inside: "trials/excuses/v1-late-commit-shows-next",
         outside: "trials/excuses/v1-retried-abort-visible",
-        confirm: confirm::late_end_txn,
     };
 
     ReadUncommitted = Definition {
@@ -382,7 +356,6 @@ excuses! {
         events: &[],
         inside: "hard-cases/ru-aborted-group",
         outside: "hard-cases/g1a-plain-send-read-uncommitted",
-        confirm: confirm::read_uncommitted,
     };
 
     NotIdempotent = Definition {
@@ -395,7 +368,6 @@ excuses! {
         events: &[],
         inside: "hard-cases/duplicate-without-idempotence",
         outside: "hard-cases/duplicate-within-an-epoch",
-        confirm: confirm::not_idempotent,
     };
 
     EpochBump = Definition {
@@ -408,7 +380,6 @@ excuses! {
         events: &["{} was that send"],
         inside: "hard-cases/duplicate-after-an-epoch-bump",
         outside: "hard-cases/duplicate-within-an-epoch",
-        confirm: confirm::epoch_bump,
     };
 
     ForgottenProducer = Definition {
@@ -429,7 +400,6 @@ excuses! {
         ],
         inside: "hard-cases/duplicate-on-a-returning-follower",
         outside: "hard-cases/duplicate-long-after-a-move",
-        confirm: confirm::forgotten_producer,
     };
 
     LogStartInCrash = Definition {
@@ -443,7 +413,6 @@ excuses! {
         events: &["{} hit it"],
         inside: "hard-cases/fault-named-kill-partition-leader",
         outside: "hard-cases/deleted-back-after-stop",
-        confirm: confirm::crash,
     };
 
     LogStartOfNewLeader = Definition {
@@ -458,6 +427,5 @@ excuses! {
         events: &["{} showed the old leader", "{} showed the new one"],
         inside: "hard-cases/deleted-back-on-another-leader",
         outside: "hard-cases/delete-records-ignored",
-        confirm: confirm::election,
     };
 }

@@ -21,74 +21,22 @@ mod messages;
 mod producers;
 pub(crate) mod removal;
 pub(crate) mod replication;
+mod ruling;
 mod skips;
 
 use std::sync::OnceLock;
-
-use checker_history::OpId;
 
 pub(crate) use confirm::confirm;
 pub use definitions::{Definition, Excuse};
 pub use describe::Description;
 pub use lack::Lack;
+pub(crate) use ruling::Event;
+pub use ruling::{Reason, Ruling};
 
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::Facts;
 use removal::Deletions;
 use replication::Timeline;
-
-/// An event of the history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
-    Op(OpId),
-    /// The operation whose invocation is this event.
-    Invocation(u32),
-    /// A fault, by the position of its first step in the history's list.
-    Fault(u32),
-    /// A phase, by its position in the history's list.
-    Phase(u32),
-}
-
-impl From<OpId> for Event {
-    fn from(op: OpId) -> Event {
-        Event::Op(op)
-    }
-}
-
-/// An excuse, and the events on which it rests in one case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reason {
-    /// The excuse.
-    pub excuse: Excuse,
-    /// One for each of the definition's `events`, if the history has it.
-    events: [Option<Event>; 3],
-}
-
-impl Excuse {
-    /// A reason with these events, in the order of the definition's.
-    pub(crate) fn because<const N: usize>(self, given: [Option<Event>; N]) -> Reason {
-        let mut events = [None; 3];
-        events[..N].copy_from_slice(&given);
-        Reason {
-            excuse: self,
-            events,
-        }
-    }
-}
-
-/// What is decided about a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Ruling {
-    /// It violates the profile.
-    Forbidden,
-    /// The profile promises nothing against it.
-    Allowed,
-    /// A rule of Kafka allows it.
-    Excused(Reason),
-    /// The history does not show whether one does.
-    NotJudged(Lack),
-}
 
 /// Looks for reasons in one history. It computes nothing until a check has seen something.
 pub(crate) struct Excuses<'h> {

@@ -202,7 +202,7 @@ impl Joined<'_> {
             true => (!keys.is_empty()).then(|| format!("Later the same happened {more}.")),
             false => Some(format!(
                 "The same happened {more}, on {}.",
-                crate::sentence::joined(&names)
+                crate::phrase::joined(&names)
             )),
         }
     }

@@ -1,0 +1,59 @@
+//! What is decided about a finding, and on which events that rests.
+
+use checker_history::OpId;
+
+use super::definitions::Excuse;
+use super::lack::Lack;
+
+/// An event of the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    Op(OpId),
+    /// The operation whose invocation is this event.
+    Invocation(u32),
+    /// A fault, by the position of its first step in the history's list.
+    Fault(u32),
+    /// A phase, by its position in the history's list.
+    Phase(u32),
+}
+
+impl From<OpId> for Event {
+    fn from(op: OpId) -> Event {
+        Event::Op(op)
+    }
+}
+
+/// An excuse, and the events on which it rests in one case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reason {
+    /// The excuse.
+    pub excuse: Excuse,
+    /// One for each of the definition's `events`, if the history has it.
+    pub(super) events: [Option<Event>; 3],
+}
+
+impl Excuse {
+    /// A reason with these events, in the order of the definition's.
+    pub(crate) fn because<const N: usize>(self, given: [Option<Event>; N]) -> Reason {
+        let mut events = [None; 3];
+        events[..N].copy_from_slice(&given);
+        Reason {
+            excuse: self,
+            events,
+        }
+    }
+}
+
+/// What is decided about a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Ruling {
+    /// It violates the profile.
+    Forbidden,
+    /// The profile promises nothing against it.
+    Allowed,
+    /// A rule of Kafka allows it.
+    Excused(Reason),
+    /// The history does not show whether one does.
+    NotJudged(Lack),
+}
