@@ -44,7 +44,7 @@ fn a_partition_that_was_created_on_one_broker_survives_its_lost_disk() {
     world.ok(Command::CreatePartitions {
         topic: TOPIC,
         count: 2,
-        replicas: None,
+        replicas: Some(vec![[1, 2, 3].map(BrokerId).to_vec()]),
     });
     world.register(1, LogClaim::Lost);
     world.unfence(2);

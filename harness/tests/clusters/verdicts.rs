@@ -126,7 +126,7 @@ fn the_history_states_the_settings_in_force_and_inherited_retention_is_no_loss()
     let output =
         broker.run("--seed 1 --time 3 --messages 3000 --batch 100 --size 200 --partitions 1");
     assert_exit(&output, 0, "replication was not tested");
-    assert_exit(&output, 0, "retention deleted");
+    assert_exit(&output, 0, "removed by retention");
     assert_exit(&output, 0, "not checked: ");
     let config = &stored(&broker.out(), "run.json")["config"];
     let stated = ["brokers", "replication-factor", "min-isr", "durability"].map(|it| &config[it]);

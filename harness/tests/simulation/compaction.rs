@@ -26,8 +26,15 @@ fn a_compacted_topic_survives_a_kill_with_and_without_transactions() {
         assert_eq!(verdict.verdict, Conclusion::Valid, "{}", verdict.sentence);
         assert!(!verdict.not_checked.contains_key("resurrected-key"));
         let sentence = &verdict.sentence;
-        assert!(sentence.contains("compaction removed"), "{sentence}");
-        assert!(!sentence.contains(" 0 tombstones"), "{sentence}");
+        assert!(sentence.contains("removed by compaction"), "{sentence}");
+        let mut reasons = verdict
+            .explained
+            .iter()
+            .map(|it| it.reason.excuse.as_deref());
+        assert!(
+            reasons.any(|it| it == Some("tombstone-expiry")),
+            "{sentence}"
+        );
     }
 }
 

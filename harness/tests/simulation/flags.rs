@@ -83,7 +83,7 @@ fn with_faults(flags: &str) -> (Option<i32>, String, String) {
 fn records_that_were_deleted_on_request_are_not_lost_and_all_others_would_be() {
     let (code, said, history) = with_faults("--delete-records --nemesis kill --seed 1");
     assert!(
-        code == Some(0) && said.contains("DeleteRecords deleted"),
+        code == Some(0) && said.contains("removed by DeleteRecords"),
         "{said}"
     );
     let lines = history

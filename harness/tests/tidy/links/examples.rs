@@ -81,6 +81,10 @@ fn run_checker(words: &[String], dir: &Path) -> Result<i32> {
             let verdict = checker::check_path(&place(&it.path), &it.by.options())?;
             return Ok(verdict.verdict.exit_code());
         }
+        Checker::Explain(it) if it.finding == "missing" => {
+            let verdict = checker::api::check_path(&place(&it.path), &Default::default())?;
+            ensure!(!verdict.missing.is_empty(), "no message is missing");
+        }
         Checker::Explain(it) => {
             explain::explain_path(&place(&it.path), &it.by.options(), &it.finding.parse()?)?;
         }
