@@ -19,14 +19,11 @@ const EARLIEST: i64 = -2;
 /// How many responses of each partition are remembered for the requests that follow them.
 const REMEMBERED: usize = 4;
 
-/// What a ListOffsets request asks for.
-pub struct Timestamps {
-    by_partition: BTreeMap<PartitionKey, i64>,
-    is_read_committed: bool,
-}
+/// The requested timestamp of each partition.
+pub type Timestamps = BTreeMap<PartitionKey, i64>;
 
-/// Extracts the timestamps from a ListOffsets request.
-pub fn timestamps(head: RequestHead, frame: &Bytes) -> Option<Timestamps> {
+/// Extracts the timestamps from a ListOffsets request, and whether it is read_committed.
+pub fn timestamps(head: RequestHead, frame: &Bytes) -> Option<(Timestamps, bool)> {
     let at = head.body_at(frame)?;
     let request: ListOffsetsRequest = decode(head.version, &frame.slice(at..))?;
     let is_read_committed = request.isolation_level != 0;
@@ -41,10 +38,7 @@ pub fn timestamps(head: RequestHead, frame: &Bytes) -> Option<Timestamps> {
             )
         })
     });
-    Some(Timestamps {
-        by_partition: all.collect(),
-        is_read_committed,
-    })
+    Some((all.collect(), is_read_committed))
 }
 
 /// How stale the latest offset is.
@@ -92,7 +86,7 @@ impl Ends {
     pub fn rewrite(
         &mut self,
         head: RequestHead,
-        timestamps: &Timestamps,
+        (timestamps, is_read_committed): (&Timestamps, bool),
         encoded: &Bytes,
         (lagging, moving): (bool, bool),
         rng: &mut impl Rng,
@@ -104,14 +98,14 @@ impl Ends {
         for topic in &mut response.topics {
             for reported in &mut topic.partitions {
                 let key = (topic.name.to_string(), reported.partition_index);
-                let requested = timestamps.by_partition.get(&key).copied();
+                let requested = timestamps.get(&key).copied();
                 if reported.error_code != 0 {
                     continue;
                 }
                 reported.offset = match requested {
                     Some(LATEST) => {
                         let mut stale = self.stale(key.clone(), reported.offset, Instant::now());
-                        if timestamps.is_read_committed {
+                        if is_read_committed {
                             self.remember(key, head.correlation, stale);
                         } else {
                             stale = self.high_watermark(key, head.correlation, stale);

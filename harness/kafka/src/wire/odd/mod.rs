@@ -61,8 +61,10 @@ struct State {
 
 /// What has to be remembered of a request until its response arrives.
 pub enum RequestInfo {
-    /// ListOffsets.
+    /// ListOffsets with read_uncommitted.
     Offsets(ends::Timestamps),
+    /// ListOffsets with read_committed.
+    StableOffsets(ends::Timestamps),
     /// Produce.
     Batches(Vec<(PartitionKey, crate::kafka::Sequence)>),
     /// Metadata.
@@ -139,7 +141,10 @@ impl Odd {
     pub fn on_request(&self, head: RequestHead, frame: &Bytes) -> Option<RequestInfo> {
         match head.api()? {
             ApiKey::ListOffsets if self.is(Oddity::LaggingEnds) || self.is(Oddity::MovingStart) => {
-                ends::timestamps(head, frame).map(RequestInfo::Offsets)
+                Some(match ends::timestamps(head, frame)? {
+                    (timestamps, true) => RequestInfo::StableOffsets(timestamps),
+                    (timestamps, false) => RequestInfo::Offsets(timestamps),
+                })
             }
             ApiKey::Produce if self.is(Oddity::DuplicateWithoutOffset) => {
                 stored::batches(head, frame).map(RequestInfo::Batches)
@@ -204,11 +209,13 @@ impl Odd {
             stored,
             past,
         } = state;
+        let is_read_committed = matches!(info, Some(RequestInfo::StableOffsets(_)));
         let changed = match info {
-            Some(RequestInfo::Offsets(timestamps)) => {
+            Some(RequestInfo::Offsets(timestamps) | RequestInfo::StableOffsets(timestamps)) => {
+                let request = (&timestamps, is_read_committed);
                 let lagging = self.is(Oddity::LaggingEnds);
                 let moving = self.is(Oddity::MovingStart);
-                ends.rewrite(head, &timestamps, response, (lagging, moving), rng)
+                ends.rewrite(head, request, response, (lagging, moving), rng)
             }
             Some(RequestInfo::Batches(batches)) => stored.rewrite(head, &batches, response),
             Some(RequestInfo::Metadata(cache_key)) => {
