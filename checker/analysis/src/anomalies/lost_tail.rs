@@ -13,6 +13,8 @@
 //! leaders: the logs have lost the epoch, and their highest epoch counts. Earlier reads of the
 //! message do not matter, which distinguishes a lost tail from a slow one. If acknowledgements do
 //! not wait for the high watermark, it may lag behind writes made during and after that full read.
+//! It may lag behind any of them if the cluster did not recover, because it stands still while the
+//! ISR is below `min.insync.replicas` (KIP-966).
 
 use checker_history::{Acks, KeyId, OpId, Outcome};
 use serde_json::Value as Json;
@@ -21,6 +23,7 @@ use super::lost_write;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::losses::ProvenLosses;
+use crate::evidence::observed;
 use crate::evidence::watermarks::{ListOffsetsResponse, Watermarks};
 use crate::facts::NONE;
 use crate::findings::{Details, Finding, Findings};
@@ -73,6 +76,8 @@ fn find(
     findings: &mut Findings,
 ) {
     let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
+    let has_not_recovered = observed::failed_recoveries(facts.history).next().is_some();
+    let may_be_uncommitted = facts.acks != Acks::All && has_not_recovered;
     for key in &facts.keys {
         let final_end = final_end(key.key, full_reads, watermarks);
         let Some(((response, end), full_read)) = final_end.zip(last_full_read(key.key, full_reads))
@@ -91,6 +96,10 @@ fn find(
                 Acks::Leader | Acks::Nobody => full_read.invoked,
             };
             if offset < end || full_reads.proven_at(key.key, number) > latest {
+                continue;
+            }
+            let was_covered = watermarks.of(key.key).highest_watermark > Some(offset);
+            if may_be_uncommitted && !was_covered && !message.read() {
                 continue;
             }
             // A read that gave up below the reported end never asked for what lies beyond it.
