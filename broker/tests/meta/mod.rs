@@ -39,12 +39,29 @@ async fn create(handle: &MetadataHandle, name: &str, replication_factor: i16) {
                 let there = handle.image().topic_by_name(name).is_some();
                 assert!(there, "an answered proposal is applied here");
             }
-            Err(ProposeError::Unknown(why)) => undecided.push(why),
+            Err(ProposeError::Unknown(why)) => {
+                undecided.push(why);
+                wait_while_topics_appear(handle, name).await;
+            }
             Err(ProposeError::Rejected(Rejected::TopicExists(_))) if !undecided.is_empty() => {
                 let there = || handle.image().topic_by_name(name).is_some();
                 wait_for("the topic is known here", there).await;
             }
             other => panic!("{name}: {other:?} after {undecided:?}"),
+        }
+    }
+}
+
+/// A proposal without a response may still be in the leader's queue. On a slow machine, repeating
+/// it at once makes that queue grow faster than it is committed.
+async fn wait_while_topics_appear(handle: &MetadataHandle, awaited: &str) {
+    const LONGEST_GAP: Duration = Duration::from_secs(2);
+    let mut images = handle.watch_image();
+    while handle.image().topic_by_name(awaited).is_none() {
+        let known = handle.image().topics.len();
+        let another = images.wait_for(|image| image.topics.len() > known);
+        if !matches!(tokio::time::timeout(LONGEST_GAP, another).await, Ok(Ok(_))) {
+            return;
         }
     }
 }
