@@ -65,7 +65,7 @@ fn find(context: &Context, findings: &mut Findings) {
         );
         let first = records.partition_point(|it| it.max_timestamp < time || it.offset < start);
         let mut due = records[first..].iter().filter(|it| it.timestamp >= time);
-        if let Some(record) = due.find(|it| context.is_retained(search, it)) {
+        if let Some(record) = due.find(|it| context.is_retained(search, it.offset, it.value)) {
             let about = context.about_read(search, record.offset);
             findings.add(Kind::SearchSkip, about, || {
                 let details = context

@@ -53,9 +53,9 @@ fn find(context: &Context, findings: &mut Findings) {
         } else {
             Some(result.at)
         };
-        if let Some(record) =
-            found.filter(|it| Some(it.timestamp) < least && context.is_retained(search, it))
-        {
+        if let Some(record) = found.filter(|it| {
+            Some(it.timestamp) < least && context.is_retained(search, it.offset, it.value)
+        }) {
             let about = context.about_read(search, record.offset);
             findings.add(Kind::SearchTooEarly, about, || {
                 let details = context

@@ -7,10 +7,10 @@
 use std::ops::Range;
 
 use checker_history::random_reads::{FETCH_AT, RandomRead};
-use checker_history::{Acks, KeyId, Op, OpId};
+use checker_history::{Acks, KeyId, Op, OpId, Value};
 use serde_json::Value as Json;
 
-use super::random_reads::{Fetched, Read};
+use super::random_reads::Read;
 use super::watermarks::ListOffsetsResponse;
 use crate::definition::Context;
 use crate::excuses::removal::Removal;
@@ -102,11 +102,11 @@ impl<'h> Context<'h> {
             .filter_map(move |it| Some((it, self.uncompacted_at(key, &removal, it)?)))
     }
 
-    /// Whether a fetched record is such a witness.
-    pub(crate) fn is_retained(&self, read: &Read, record: &Fetched) -> bool {
+    /// Whether the record with this offset and value is such a witness.
+    pub(crate) fn is_retained(&self, read: &Read, offset: i64, value: Value) -> bool {
         let removal = self.removal_for(read);
-        let witness = self.uncompacted_at(read.key, &removal, record.offset);
-        record.offset >= removal.bound() && witness.is_some_and(|it| it.value == record.value)
+        let witness = self.uncompacted_at(read.key, &removal, offset);
+        offset >= removal.bound() && witness.is_some_and(|message| message.value == value)
     }
 
     /// The same as [`Self::serving_epoch`], or else that broker's epoch in its next response.
