@@ -5,7 +5,7 @@
 use checker_history::{History, KeyId, Moment, Outcome};
 use serde_json::Value as Json;
 
-use super::faults::Faults;
+use super::faults::{ClockError, Faults};
 use super::settings::{changes, clock_rates, number};
 use crate::facts::{Facts, KeyFacts, NONE, idempotent};
 
@@ -17,6 +17,8 @@ pub const UNKNOWN: &str = "unknown";
 const CLOCK_SKEW: (i64, i64) = (1_000_000_000, 60_000_000_000);
 /// The maximum overhead of a record in bytes, when it is alone in its batch.
 const RECORD_OVERHEAD: i64 = 200;
+/// Kafka's default of `retention.ms`, seven days, in ns.
+const DEFAULT_RETENTION: i64 = 7 * 24 * 3_600 * 1_000_000_000;
 /// Kafka's default of `max.message.bytes`.
 const MAX_MESSAGE_BYTES: i64 = 1_048_588;
 
@@ -100,6 +102,17 @@ pub fn is_unknown(history: &History) -> bool {
         && settings.is_some_and(|all| all.values().any(|value| value == UNKNOWN))
 }
 
+/// The limit of a topic whose settings name no `retention.ms`. If no broker's clock can have reached
+/// it, the topic counts as unlimited, so that judging a deletion needs no times.
+fn default_retention(history: &History) -> Option<i64> {
+    let span = history.time_span().map_or(0, |(first, last)| last - first);
+    let (_, fastest_rate) = clock_rates(history);
+    let by_fastest_clock = (span as f64 * fastest_rate) as i64;
+    let clock_error = ClockError::sum(Faults::of(history).of_clocks(0, u32::MAX));
+    let greatest_age = by_fastest_clock.saturating_add(clock_error);
+    (greatest_age >= DEFAULT_RETENTION - CLOCK_SKEW.1).then_some(DEFAULT_RETENTION)
+}
+
 impl Retention {
     /// Returns `None` if the history does not have the settings.
     pub fn of(history: &History) -> Option<Self> {
@@ -109,7 +122,7 @@ impl Retention {
             return None;
         }
         // Some(None) is unlimited, and None a value that is not understood.
-        let limit = |units: &[(&str, i64)]| {
+        let limit = |units: &[(&str, i64)], default: fn(&History) -> Option<i64>| {
             let in_topic = |&(name, unit): &(&str, i64)| Some((topic.get(name)?, unit));
             let in_broker = |&(name, unit): &(&str, i64)| {
                 let value = broker.get(format!("log.{name}")).or(broker.get(name));
@@ -118,26 +131,28 @@ impl Retention {
             let set = units.iter().filter_map(in_topic);
             let mut set = set.chain(units.iter().filter_map(in_broker));
             let Some((value, unit)) = set.find(|(value, _)| !value.is_null()) else {
-                return Some(None);
+                return Some(default(history));
             };
             let number = number(value)?;
             Some((number >= 0).then(|| number.saturating_mul(unit)))
         };
-        let retention = |units: &[(&str, i64)]| match history.only_compacts() {
+        let retention = |units: &[(&str, i64)], default| match history.only_compacts() {
             true => Some(None),
-            false => limit(units),
+            false => limit(units, default),
         };
         let sent = history.config.get("size").and_then(|size| size[1].as_i64());
         // Other applications' records in an existing topic may be of any size.
         let sent = history.config.get("topic").map_or(sent, |_| Some(i64::MAX));
-        let accepted = limit(&[("max.message.bytes", 1), ("message.max.bytes", 1)]).flatten();
+        let accepted = [("max.message.bytes", 1), ("message.max.bytes", 1)];
+        let accepted = limit(&accepted, |_| None).flatten();
+        let time_units = [
+            ("retention.ms", 1_000_000),
+            ("retention.minutes", 60_000_000_000),
+            ("retention.hours", 3_600_000_000_000),
+        ];
         Some(Self {
-            time: retention(&[
-                ("retention.ms", 1_000_000),
-                ("retention.minutes", 60_000_000_000),
-                ("retention.hours", 3_600_000_000_000),
-            ])?,
-            bytes: retention(&[("retention.bytes", 1)])?,
+            time: retention(&time_units, default_retention)?,
+            bytes: retention(&[("retention.bytes", 1)], |_| None)?,
             payload: sent.or(accepted).unwrap_or(MAX_MESSAGE_BYTES).max(0),
             clock_rate: clock_rates(history).1,
             began: history.time_span().map_or(0, |(first, _)| first),

@@ -82,7 +82,7 @@ impl Excuses<'_> {
             !had_it && !it.keeps_broker && is_not_later && it.overlaps(from, to)
         });
         let has_one_replica = self.facts.history.replication_factor() == Some(1)
-            && timeline.move_of(key, 0, to).is_none();
+            && timeline.move_of(key, from, to).is_none();
         match takeovers.next().filter(|_| !has_one_replica) {
             Some(election) if election.new.is_some() => {
                 about.because(Excuse::LogStartOfNewLeader.because(election.events()))

@@ -13,12 +13,14 @@ impl<'h> Excuses<'h> {
         let (history, key) = (self.facts.history, self.facts.key(jump.key));
         // Either end may be what replaced a lost record, and so may what follows the first.
         let indices = [jump.from.1, jump.to.1, jump.to.1.min(jump.from.1 + 1)];
-        let sent = indices.map(|index| {
-            let writer = key.at_index(index).writer();
-            let writer = writer.filter(|_| !key.log.has_conflict(index));
-            writer.map_or(0, |it| history.op(it).invoked.seq)
-        });
-        let sent = sent.into_iter().min().unwrap_or(0);
+        let messages = indices
+            .into_iter()
+            .flat_map(|index| key.log.messages_at(index));
+        let sent_at = |number: u32| {
+            let writer = key.messages[number as usize].writer();
+            writer.map_or(0, |writer| history.op(writer).invoked.seq)
+        };
+        let sent = messages.map(sent_at).min().unwrap_or(0);
         About::from(jump.key).between(sent, history.op(jump.to_op).completed.seq)
     }
 

@@ -125,6 +125,14 @@ impl Log {
         found.is_ok()
     }
 
+    /// The numbers of all messages that were seen at the offset with this index.
+    pub(crate) fn messages_at(&self, index: u32) -> impl Iterator<Item = u32> {
+        let first_conflict = self.conflicts.partition_point(|&(at, _)| at < index);
+        let later = self.conflicts[first_conflict..].iter();
+        let rivals = later.take_while(move |&&(at, _)| at == index);
+        std::iter::once(self.order[index as usize]).chain(rivals.map(|&(_, message)| message))
+    }
+
     /// The index of an offset at which something was seen.
     #[must_use]
     #[inline]

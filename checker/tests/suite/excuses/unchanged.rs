@@ -21,7 +21,7 @@ fn judgement(verdict: &Verdict) -> String {
 }
 
 /// `change` returns false for a history to which it does not apply.
-fn assert_same_verdicts(change: fn(&mut Sample, &mut ChaCha8Rng) -> bool) {
+fn assert_same_verdicts(change: impl Fn(&mut Sample, &mut ChaCha8Rng) -> bool) {
     let (mut changed, mut different) = (0, Vec::new());
     for (mut sample, seed) in handwritten().into_iter().chain(generated()).zip(0..) {
         let before = judgement(&sample.check());
@@ -93,22 +93,24 @@ fn fault(name: &str, mut value: Json) -> Vec<Json> {
 
 #[test]
 fn faults_that_are_over_before_the_first_send_do_not_matter() {
-    assert_same_verdicts(|sample, rng| {
-        let names = [
-            "kill",
-            "lose-unsynced",
-            "clock",
-            "reassign",
-            "partition",
-            "unheard-of",
-        ];
-        let name = names.choose(rng).expect("not empty");
-        // In a history that says nothing about faults, the first one rules out any others.
-        let applies = records_faults(sample);
-        let targets = json!({"targets": [rng.random_range(1..4)]});
-        sample.prepend(fault(name, targets), 60 * SECOND);
-        applies
-    });
+    for name in [
+        "kill",
+        "lose-unsynced",
+        "clock",
+        "reassign",
+        "partition",
+        "unheard-of",
+    ] {
+        assert_same_verdicts(|sample, rng| {
+            // In a history that says nothing about faults, the first one rules out any others.
+            let applies = records_faults(sample);
+            // Most handwritten histories begin with broker 1 as the leader.
+            let targets = json!({"targets": [1, rng.random_range(1..4)]});
+            sample.name += &format!(" after {name}");
+            sample.prepend(fault(name, targets), 60 * SECOND);
+            applies
+        });
+    }
 }
 
 #[test]

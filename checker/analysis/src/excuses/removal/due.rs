@@ -8,7 +8,7 @@ use crate::evidence::retention::{LogEnds, Retention};
 use crate::evidence::settings::{elects_uncleanly, uses_append_time};
 use crate::excuses::{Event, Excuse, Excuses, Lack, Ruling};
 use crate::facts::compaction::END;
-use crate::facts::{Facts, NONE};
+use crate::facts::{Facts, Message, NONE};
 
 /// The records that one rule lets a broker delete.
 pub(super) struct Due {
@@ -62,6 +62,8 @@ pub(super) struct Sends {
     /// By index in the log, the send that began last among the records up to there, or [`NONE`].
     /// Only records count that are certainly in every later leader's log.
     latest: Vec<u32>,
+    /// The log was empty before this event.
+    first: u32,
     /// For `retention.bytes`.
     ends: std::sync::OnceLock<LogEnds>,
 }
@@ -85,7 +87,16 @@ impl Sends {
             }
             latest
         });
+        let sent_at = |message: &Message| match message.writer() {
+            Some(writer) if message.sends == 1 => history.op(writer).invoked.seq,
+            _ => 0,
+        };
+        let may_have_older_records = history.config.contains_key("topic")
+            || history.partial
+            || history.has_late_invocations();
+        let first = log.messages.iter().map(sent_at).min();
         Self {
+            first: first.filter(|_| !may_have_older_records).unwrap_or(0),
             latest: all.collect(),
             ends: std::sync::OnceLock::new(),
         }
@@ -112,7 +123,7 @@ impl Excuses<'_> {
         } else if let Some(sent_by) = limits.expired_if_sent_by(now) {
             all.insert(0, self.sent_by(Excuse::RetentionByAge, key, sent_by));
             let timeline = self.timeline();
-            let faults = timeline.faults.of_clocks(0, at.seq);
+            let faults = timeline.faults.of_clocks(self.sends(key).first, at.seq);
             // A follower deletes by its own clock too, which shows when it becomes the leader.
             let hits_leader = |it: &&Fault| {
                 timeline
