@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use checker_analysis::Kind;
 use checker_analysis::consume_counts::ConsumeCounts;
-use checker_analysis::profile::{PROTOCOL, Profile};
+use checker_analysis::profile::Profile;
 use checker_base::text::{plural, visible};
 use checker_explain::{Explanation, Operation, Trace};
 use checker_verdict::{Evidence, Incident, Missing, Verdict};
@@ -92,7 +92,7 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
         let clause = |name: &&str| verdict.clauses.get(*name).map_or("", String::as_str);
         let names = by_severity(&verdict.allowed).into_iter();
         let (protocols, others): (Vec<_>, Vec<_>) =
-            names.partition(|name| clause(name).starts_with(PROTOCOL));
+            names.partition(|name| verdict.permitted_by_protocol.contains(*name));
         for (title, names) in [
             ("allowed", others),
             ("permitted by the protocol before KIP-890", protocols),

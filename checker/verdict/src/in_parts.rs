@@ -279,6 +279,7 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
         sum.worst_realtime_lag = part.worst_realtime_lag;
     }
     sum.clauses.extend(part.clauses);
+    sum.permitted_by_protocol.extend(part.permitted_by_protocol);
     sum.not_checked
         .retain(|name, _| part.not_checked.contains_key(name));
     for cause in part.info_txn_causes {

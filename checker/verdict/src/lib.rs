@@ -30,7 +30,7 @@ mod transactions;
 mod unfinished;
 mod vacuity;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker_analysis::Kind;
 use checker_base::text::capitalised;
@@ -312,6 +312,9 @@ pub struct Verdict {
     /// For each type in `anomalies`, the clause of the profile that it violates.
     #[serde(default)]
     pub clauses: BTreeMap<String, String>,
+    /// The types in `allowed` that only the flaw of transactions before KIP-890 allows.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub permitted_by_protocol: BTreeSet<String>,
     /// What the run had to exercise, and whether it did.
     #[serde(default)]
     pub criteria: Vec<Criterion>,

@@ -1,0 +1,184 @@
+//! The notes of a verdict: what a reader should know, although it changes no conclusion.
+
+use checker_analysis::excuses::Excuse;
+use checker_analysis::profile::{self, Allowed, AppliedProfile, Profile};
+use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
+use checker_analysis::{Evidence, Findings, Kind};
+use checker_base::text::plural;
+use checker_history::observation::NOTE;
+use checker_history::{History, Process, RunKind};
+
+use super::Case;
+use crate::missing_results::fix_hint;
+use crate::{Counts, hints, reasons, settings};
+
+/// Operations that are not parsed, yet not reported as unknown: one is for human readers, and of
+/// the other only its occurrence matters.
+const NOTED: [&str; 2] = ["recovered", "delete-records"];
+
+/// The note for a history whose last line is incomplete.
+const CUT_OFF: &str = "The history is truncated: its last line is incomplete.";
+
+/// All notes, in the order in which they are shown.
+pub(super) fn all(case: &Case, testbed_failures: &[String]) -> Vec<String> {
+    let history = case.history();
+    let mut notes = on_history(history);
+    notes.extend_from_slice(testbed_failures);
+    notes.extend(observed_notes(history));
+    if !case.is_judged_like_jepsen() {
+        notes.extend(without_epochs(case.evidence));
+    }
+    notes.extend(fix_hint(history));
+    notes.extend(skipped_searches(case.evidence));
+    notes.extend(of_lists(history, &case.counts));
+    notes.extend(fitting_profile(history, case.profile, case.findings));
+    notes.extend(hints::hints(history, case.findings));
+    notes.extend(excused_duplicates(case.findings));
+    if !case.is_judged_like_jepsen() {
+        notes.extend(missing_process_note(history));
+    }
+    notes
+}
+
+/// The notes on how the history was read.
+pub(crate) fn on_history(history: &History) -> Vec<String> {
+    let mut notes = settings::ignored(history);
+    notes.extend(history.remarks.iter().cloned());
+    if history.truncated {
+        notes.push(CUT_OFF.to_owned());
+    }
+    if let Some(name) = history.excerpt_for() {
+        notes.push(match Kind::named(name) {
+            Some(_) => format!(
+                "This is an excerpt of a longer history that shows `{name}`. Nothing else was \
+                 checked."
+            ),
+            None => format!(
+                "This excerpt claims to show `{name}`, which is not an anomaly type, so everything \
+                 was checked."
+            ),
+        });
+    }
+    if history.renumbered {
+        notes.push(
+            "Several events have the same index, so operations are numbered by their position in \
+             the history, from 0."
+                .to_owned(),
+        );
+    }
+    let unknown = history.unknown_functions.iter();
+    for (name, count) in unknown.filter(|(name, _)| !NOTED.contains(&name.as_str())) {
+        notes.push(format!(
+            "{} ignored: the operation `{name}` is unknown.",
+            plural(*count, "event was", "events were")
+        ));
+    }
+    notes
+}
+
+/// Notes recorded by the test bed, and a note on throttling.
+fn observed_notes(history: &History) -> impl Iterator<Item = String> {
+    let throttling = reasons::throttling(history).map(|text| format!("Throttling: {text}."));
+    let noted = history.observed(NOTE).map(|one| one.message().to_owned());
+    noted.chain(throttling)
+}
+
+/// A note on high watermarks left unchecked because brokers report no leader epochs.
+fn without_epochs(evidence: &Evidence) -> Option<String> {
+    let partitions = evidence.watermarks.iter();
+    let responses = partitions
+        .flat_map(|(_, responses)| &responses.answers)
+        .filter(|response| response.sample.epoch.is_none() && !response.is_of_follower());
+    let mut all = 0;
+    let mut unattributed = 0;
+    for response in responses {
+        all += 1;
+        unattributed += u64::from(response.term.is_none());
+    }
+    (unattributed > 0).then(|| {
+        format!(
+            "{unattributed} of {} without a leader epoch may have come from a deposed leader, so \
+             their high watermarks were not checked.",
+            plural(all, "ListOffsets response", "ListOffsets responses")
+        )
+    })
+}
+
+/// A note on cycle searches that were limited or skipped because of a bound.
+fn skipped_searches(evidence: &Evidence) -> Option<String> {
+    let how = match evidence.read_skew {
+        Looked::Throughout => return None,
+        Looked::Within => "were searched for up to a limit, so there may be more, or shorter ones",
+        Looked::Not => &format!(
+            "were not searched for, because there are more than {OPERATIONS_MAX} operations"
+        ),
+    };
+    Some(format!(
+        "rw cycles on polls, which the profile allows, {how} (--strict-reads always searches)."
+    ))
+}
+
+/// A note for a history that has only list-append operations, which were not checked.
+fn of_lists(history: &History, counts: &Counts) -> Option<String> {
+    let nothing = counts.acknowledged == 0 && counts.polled == 0;
+    let lists = |kind| matches!(kind, RunKind::Append | RunKind::Read | RunKind::ReadUnknown);
+    let mut ops = history.ops().iter().filter(|_| nothing);
+    let any = ops.any(|op| history.runs(op).iter().any(|run| lists(run.kind)));
+    any.then(|| {
+        "The history has list operations, which were not checked: use `--model list-append`."
+            .to_owned()
+    })
+}
+
+/// Suggests a profile that fits the run's settings and may allow the forbidden findings.
+fn fitting_profile(
+    history: &History,
+    applied: &AppliedProfile,
+    findings: &Findings,
+) -> Option<String> {
+    if applied.profile.name != "safe" {
+        return None;
+    }
+    let may_allow_any = |profile: &str, condition: Allowed| {
+        Profile::named(profile).is_ok_and(|profile| {
+            let mut forbidden = findings.forbidden();
+            forbidden.any(|(kind, _)| profile.clause(kind).allowed == condition)
+        })
+    };
+    let may_have_one_copy = history.min_isr().is_some_and(|min_isr| min_isr < 2);
+    let suggestion = if may_have_one_copy && may_allow_any("one-copy", Allowed::LeaderChanged) {
+        "min.insync.replicas is 1, so the lost messages may have been on only one broker. \
+         `--profile one-copy` allows losses that a failed disk explains."
+    } else if profile::before_kip_890(history) && may_allow_any("txn", Allowed::BeforeKip890) {
+        "transaction-version is below 2, where a late EndTxn request may tear transactions. \
+         `--profile txn` reports those cases separately."
+    } else {
+        return None;
+    };
+    Some(suggestion.to_owned())
+}
+
+/// A note on why an idempotent producer's message may be duplicated.
+fn excused_duplicates(findings: &Findings) -> Option<String> {
+    let duplicates = findings
+        .excused()
+        .filter(|&(excuse, kind, _)| kind == Kind::Duplicate && excuse != Excuse::NotIdempotent);
+    let sentences = Vec::from_iter(duplicates.map(|(excuse, _, case)| {
+        let messages = plural(case.total, "message is", "messages are");
+        format!("{messages} duplicated: {}.", excuse.definition().because)
+    }));
+    (!sentences.is_empty()).then(|| sentences.join(" "))
+}
+
+/// A note on operations without a `process`, if there are any.
+fn missing_process_note(history: &History) -> Option<String> {
+    let unknown = history.process_of(Process::Unknown)?;
+    let ops = history.ops().iter();
+    let ops = ops.filter(|op| op.process == unknown && op.function.is_data());
+    let count = Some(ops.count() as u64).filter(|&count| count > 0)?;
+    Some(format!(
+        "{} missing a `process`, so the order in which each client saw messages was not checked \
+         there.",
+        plural(count, "operation is", "operations are")
+    ))
+}
