@@ -55,6 +55,17 @@ impl Status {
     }
 }
 
+/// A way to fail that calls for more than a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Defect {
+    /// A response cannot be decoded.
+    MalformedResponse,
+    /// ListOffsets succeeds, but the latest offset is not the end of the log.
+    WrongLatestOffset,
+}
+
 /// The result of one case.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
@@ -77,6 +88,9 @@ pub struct CaseResult {
     /// Why it did not pass.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// What kind of failure `message` describes, if it is a known one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub defect: Option<Defect>,
     /// What Apache Kafka returns instead.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expected: String,

@@ -9,5 +9,5 @@ mod client;
 mod runner;
 
 pub use cases::{Case, all, check_pattern, matches};
-pub use client::{Cluster, MALFORMED};
+pub use client::Cluster;
 pub use runner::{Listener, run};

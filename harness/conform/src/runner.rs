@@ -225,7 +225,9 @@ fn conclude(suite: &Suite, (case, version): Instance, problem: Option<Problem>) 
     if problem.status <= Status::Differs {
         (result.exchanges, result.expected) = (problem.exchanges, problem.expected);
     }
-    (result.status, result.message) = (problem.status, problem.message);
+    result.status = problem.status;
+    result.message = problem.message;
+    result.defect = problem.defect;
     result
 }
 

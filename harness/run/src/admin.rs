@@ -45,9 +45,18 @@ impl TopicAdmin {
 }
 
 fn classified(error: RequestError) -> AdminError {
-    match is_permanent(&error) {
-        true => AdminError::Refused(error.to_string()),
-        false => AdminError::Indeterminate(error.to_string()),
+    const FORBIDDEN: [&str; 3] = [
+        "CLUSTER_AUTHORIZATION_FAILED",
+        "TOPIC_AUTHORIZATION_FAILED",
+        "POLICY_VIOLATION",
+    ];
+    let lacks_api = matches!(error, RequestError::Unsupported { .. });
+    if lacks_api || FORBIDDEN.contains(&error.code()) {
+        AdminError::Unsupported(error.to_string())
+    } else if is_permanent(&error) {
+        AdminError::Refused(error.to_string())
+    } else {
+        AdminError::Indeterminate(error.to_string())
     }
 }
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use checker_history::conformance::CaseResult;
+use checker_history::conformance::{CaseResult, Defect};
 use checker_history::observation::MALFORMED_RESPONSE;
 use harness_conform::Listener;
 use harness_workload::clients::crash;
@@ -62,7 +62,7 @@ struct Examiner<'a>(&'a Session<'a>);
 impl Listener for Examiner<'_> {
     /// A fault may still explain any other failure.
     fn record(&mut self, case: CaseResult) {
-        if case.message.contains(harness_conform::MALFORMED) {
+        if case.defect == Some(Defect::MalformedResponse) {
             self.0.recorder.observe(MALFORMED_RESPONSE, &case.message);
         }
     }

@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use harness_base::history::{Event, Kind, Process, Value};
-use harness_kafka::kafka::{ClusterView, newest};
+use harness_kafka::kafka::{ClusterView, PartitionView, newest};
 use harness_workload::clients::beside;
 use harness_workload::traffic::plan::Plan;
 use harness_workload::traffic::throttling::Api;
@@ -34,6 +34,23 @@ pub struct Recovered {
     pub missing: String,
     /// Partitions that every broker reported as unknown for the whole time limit.
     pub unknown: BTreeSet<i32>,
+}
+
+/// What keeps a cluster from being whole.
+#[derive(Default)]
+struct Shortfall {
+    what: String,
+    /// The partition whose ISR is incomplete, if that is what it is about.
+    partition: Option<PartitionView>,
+}
+
+impl From<String> for Shortfall {
+    fn from(what: String) -> Self {
+        Self {
+            what,
+            partition: None,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +88,8 @@ pub async fn wait(
     shutdown: &ShutdownSignal,
 ) -> Recovered {
     let began = Instant::now();
-    let mut missing = String::new();
+    let mut shortfall = Shortfall::default();
+    let mut only_writes_fail = false;
     let mut whole = false;
     // The time since which each partition has been unknown to every broker.
     let mut unknown_since: BTreeMap<i32, Instant> = BTreeMap::new();
@@ -100,35 +118,42 @@ pub async fn wait(
         if limit.covers_reassignments && testbed.silent(&views).is_empty() {
             lacking = reassignment(clients, testbed, &views).await.or(lacking);
         }
-        missing = match lacking {
-            Some(missing) => missing,
+        only_writes_fail = lacking.is_none();
+        shortfall = match lacking {
+            Some(shortfall) => shortfall,
             None if probe(clients, plan).await => {
                 whole = true;
                 break;
             }
-            None => NOT_ACKNOWLEDGED.to_owned(),
+            None => NOT_ACKNOWLEDGED.to_owned().into(),
         };
         if began.elapsed() >= EAGER
             && let Some((_, what)) = testbed.exited().await
         {
-            missing = what;
+            shortfall = what.into();
+            only_writes_fail = false;
             break;
         }
         tokio::time::sleep(testbed.pause() * 2).await;
     }
     unknown_since.retain(|_, since| limit.is_full && since.elapsed() >= limit.time);
     let unknown: BTreeSet<i32> = unknown_since.into_keys().collect();
+    if whole {
+        shortfall = Shortfall::default();
+    } else if !unknown.is_empty() {
+        shortfall = no_longer_exist(clients, &unknown).into();
+    }
+    let is_throttled = only_writes_fail
+        && !whole
+        && unknown.is_empty()
+        && clients.throttling.until(Api::Produce, began).is_some();
     let recovered = Recovered {
         whole,
         after: began.elapsed(),
-        missing: match (whole, unknown.is_empty()) {
-            (true, _) => String::new(),
-            (false, true) => missing,
-            (false, false) => no_longer_exist(clients, &unknown),
-        },
+        missing: shortfall.what,
         unknown,
     };
-    record(clients, &recovered, began);
+    record(clients, &recovered, shortfall.partition, is_throttled);
     recovered
 }
 
@@ -156,25 +181,28 @@ fn what_is_missing(
     clients: &Clients,
     testbed: &Testbed,
     views: &BTreeMap<i32, ClusterView>,
-) -> Option<String> {
+) -> Option<Shortfall> {
     let silent = testbed.silent(views);
     if !silent.is_empty() {
-        return Some(format!("brokers {silent:?} do not respond"));
+        return Some(format!("brokers {silent:?} do not respond").into());
     }
     let newest = newest(views);
     if newest.len() != usize::try_from(clients.partitions).unwrap_or(0) {
         let (listed, all) = (newest.len(), clients.partitions);
-        return Some(format!("Metadata lists {listed} of {all} partitions"));
+        return Some(format!("Metadata lists {listed} of {all} partitions").into());
     }
     for (partition, view) in &newest {
         if view.leader.is_none() {
-            return Some(format!("partition {partition} has no leader"));
+            return Some(format!("partition {partition} has no leader").into());
         }
         if view.isr.len() != view.replicas.len() {
-            let (isr, replicas) = (&view.isr, &view.replicas);
-            return Some(format!(
-                "partition {partition} is under-replicated: replicas {replicas:?}, ISR {isr:?}"
-            ));
+            return Some(Shortfall {
+                what: format!(
+                    "partition {partition} is under-replicated: replicas {:?}, ISR {:?}",
+                    view.replicas, view.isr
+                ),
+                partition: Some(view.clone()),
+            });
         }
     }
     None
@@ -185,15 +213,15 @@ async fn reassignment(
     clients: &Clients,
     testbed: &Testbed,
     views: &BTreeMap<i32, ClusterView>,
-) -> Option<String> {
+) -> Option<Shortfall> {
     let listed = (testbed.direct).reassignments(&clients.topic, clients.partitions, WITHIN * 2);
     let partition = listed.await.ok()?.pop_first()?;
     let view = newest(views).remove(&partition)?;
-    let (isr, replicas) = (view.isr, view.replicas);
-    Some(format!(
-        "the reassignment of partition {partition} has not finished: replicas {replicas:?}, ISR \
-         {isr:?}"
-    ))
+    let what = format!(
+        "the reassignment of partition {partition} has not finished: replicas {:?}, ISR {:?}",
+        view.replicas, view.isr
+    );
+    Some(what.into())
 }
 
 /// Probes several times with a short timeout, because one long probe could not be interrupted.
@@ -216,7 +244,12 @@ async fn probe(clients: &Clients, plan: &mut Plan) -> bool {
     false
 }
 
-fn record(clients: &Clients, recovered: &Recovered, began: Instant) {
+fn record(
+    clients: &Clients,
+    recovered: &Recovered,
+    partition: Option<PartitionView>,
+    is_throttled: bool,
+) {
     let kind = if recovered.whole {
         Kind::Ok
     } else {
@@ -231,9 +264,11 @@ fn record(clients: &Clients, recovered: &Recovered, began: Instant) {
         let keys = recovered.unknown.iter().map(|one| clients.key(*one));
         value["unknown-partitions"] = keys.collect();
     }
-    if recovered.missing == NOT_ACKNOWLEDGED
-        && clients.throttling.until(Api::Produce, began).is_some()
-    {
+    if let Some(partition) = partition {
+        value["replicas"] = json!(partition.replicas);
+        value["isr"] = json!(partition.isr);
+    }
+    if is_throttled {
         value["throttled"] = json!(true);
     }
     let event = Event::new(Process::Sampler, kind, RECOVERED, Value::Json(value));

@@ -25,6 +25,8 @@ use super::{RuleStatus, connections};
 pub const SEEN: &str = "requests seen";
 /// The same for those that it did affect.
 pub const HIT: &str = "requests affected";
+/// The code with which a proxy's refusal ends if an HTTP fault is aimed at another protocol.
+pub const NOT_HTTP: &str = "(NOT_HTTP)";
 
 const SOCKET: &[u8] = b"nemesis-agent.proxy";
 const LINE_BYTES_MAX: u64 = 64 << 10;

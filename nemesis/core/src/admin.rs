@@ -14,6 +14,8 @@ use crate::replica::PartitionState;
 pub enum AdminError {
     /// The cluster has refused it, and would do so again.
     Refused(String),
+    /// The cluster refuses every such request: it lacks the API, or forbids it to this user.
+    Unsupported(String),
     /// It may have taken effect, or may still do so.
     Indeterminate(String),
 }

@@ -174,6 +174,9 @@ pub struct ExecutedFault {
     pub verified_ms: Option<u64>,
     /// The reason why it was skipped, if it was.
     pub skipped: Option<String>,
+    /// It was skipped because its targets can never have a fault of this kind.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unsupported: bool,
     /// The measurements of each step.
     pub measured: Value,
 }
@@ -401,7 +404,7 @@ impl FaultTask {
             Ok(skipped) => (skipped, None),
             Err(error) => (None, Some(error)),
         };
-        (Some(self.executed(resolved.targets, skipped)), error)
+        (Some(self.applied(resolved, skipped)), error)
     }
 
     fn mark(&self, mark: Progress) {
@@ -611,6 +614,14 @@ impl FaultTask {
         self.executor.observer.step(&step);
     }
 
+    /// The record of a fault whose effect was applied, whether or not it found anything to act on.
+    fn applied(&self, resolved: Resolved, skipped: Option<String>) -> ExecutedFault {
+        ExecutedFault {
+            unsupported: resolved.effect.is_unsupported(),
+            ..self.executed(resolved.targets, skipped)
+        }
+    }
+
     fn executed(&self, targets: Vec<NodeId>, skipped: Option<String>) -> ExecutedFault {
         let at = |kind| self.times_ms.get(&kind).copied();
         ExecutedFault {
@@ -621,6 +632,7 @@ impl FaultTask {
             healed_ms: at(StepKind::Healed),
             verified_ms: at(StepKind::Verified),
             skipped,
+            unsupported: false,
             measured: Value::Object(self.measured.clone()),
         }
     }

@@ -1,6 +1,8 @@
 //! Shared code for the anomalies that are each based on one observation by the test bed
 //! ([`checker_history::observation`]).
 
+mod released_messages;
+
 use checker_history::observation::{Observation, RECOVERED};
 use checker_history::{History, KeyId, Outcome};
 use serde_json::Value as Json;
@@ -21,8 +23,16 @@ pub fn finding(history: &History, observation: &Observation) -> Finding {
     let mut details = Details::new(history)
         .op("op", Some(observation.id))
         .json("message", observation.message());
-    for field in ["broker", "assertion"] {
-        if let Some(value) = observation.value.get(field) {
+    let implied = released_messages::fields(observation.message());
+    for field in [
+        "broker",
+        "assertion",
+        "partition",
+        "retry",
+        "replicas",
+        "isr",
+    ] {
+        if let Some(value) = observation.value.get(field).or(implied.get(field)) {
             details = details.json(field, value.clone());
         }
     }
@@ -62,9 +72,7 @@ pub fn unknown_partitions(history: &History, recovery: &Observation) -> Vec<KeyI
         let names = names.as_array().into_iter().flatten();
         return names.filter_map(|name| keys.find(name.as_str()?)).collect();
     }
-    // Histories from earlier versions of the harness have this only in the message text.
-    let known = recovery.message().strip_prefix("only partitions [");
-    let known = known.and_then(|rest| rest.strip_suffix("] are known"));
+    let known = released_messages::known_partitions(recovery.message());
     let limit = history.config.get("recovery-limit-seconds");
     let waited = recovery.value["seconds"].as_f64() >= limit.and_then(Json::as_f64);
     let Some((known, topic)) = known

@@ -5,7 +5,7 @@ mod excused;
 mod figures;
 mod findings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker_base::text::{capitalised, clip, in_words};
 use checker_history::History;
@@ -64,6 +64,18 @@ pub struct Digest {
     /// The user's reasons for accepting its findings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,
+    /// The anomalies that its hunt knew of, and did not count as findings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known: Vec<String>,
+    /// The kinds of the faults of a run with findings.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub fault_kinds: BTreeSet<String>,
+    /// The published bugs that its incidents name as their likely causes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub tickets: BTreeSet<String>,
+    /// The conformance cases that make it invalid.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_cases: Vec<String>,
     /// It is a vacuous or unknown run of a hunt. A drawn plan need not be conclusive, so this
     /// verdict fails no job.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -103,6 +115,11 @@ impl Digest {
             .iter()
             .chain(bad.iter().flat_map(|verdict| &verdict.notes));
         let notes = notes.chain(unmet.clone().map(|criterion| &criterion.says));
+        let has_findings = bad.is_some_and(|verdict| !verdict.anomalies.is_empty());
+        let with_findings = history.iter().filter(|_| has_findings);
+        let faults = with_findings.flat_map(|history| &history.nemesis);
+        let cases = bad.iter().flat_map(|verdict| &verdict.cases);
+        let failed_cases = cases.filter(|case| case.is_failure());
         Digest {
             schema: SCHEMA,
             name: name.to_owned(),
@@ -122,6 +139,12 @@ impl Digest {
             findings: verdict.map_or_else(Vec::new, |verdict| findings::of(verdict, history)),
             excused: verdict.map(|it| it.excused.clone()).unwrap_or_default(),
             accepted: Vec::new(),
+            known: Vec::new(),
+            fault_kinds: faults.map(|step| step.fault.clone()).collect(),
+            tickets: incidents
+                .filter_map(|incident| incident.ticket.clone())
+                .collect(),
+            failed_cases: failed_cases.map(|case| case.name.clone()).collect(),
             tolerated: false,
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
             notes: notes.take(NOTES).map(|note| clip(note, 600)).collect(),
@@ -130,6 +153,12 @@ impl Digest {
                 .filter(|_| verdict.is_none_or(|it| it.cases.is_empty()))
                 .map(Figures::of),
         }
+    }
+
+    /// Whether it counts as valid only because its hunt knew all its findings.
+    #[must_use]
+    pub fn has_only_known_findings(&self) -> bool {
+        self.verdict == Conclusion::Valid && !self.known.is_empty()
     }
 
     /// The incidents as plain text.

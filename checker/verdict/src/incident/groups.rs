@@ -252,7 +252,7 @@ pub(super) fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
     for (kind, number, finding, details) in listed {
         let key = finding
             .key
-            .or_else(|| key_in_message(facts.history, kind, &details));
+            .or_else(|| key_of_observation(facts.history, kind, &details));
         let message = key.and_then(|key| message_of(facts, key, finding));
         let ids = Vec::from_iter(points_at(&details).into_iter().filter_map(|it| ops[&it]));
         let named = ids.iter().map(|it| facts.history.op(*it));
@@ -396,14 +396,16 @@ fn message_of(facts: &Facts, key: KeyId, finding: &Finding) -> Option<u32> {
     number.or_else(at_offset).filter(|number| *number != NONE)
 }
 
-/// These observations have no field for their partition, but their message begins with it.
-fn key_in_message(history: &History, kind: Kind, details: &Json) -> Option<KeyId> {
-    let begins_with_key = matches!(kind, Kind::SequenceRefused | Kind::LateDelivery);
-    let message = details["message"].as_str().filter(|_| begins_with_key)?;
-    let (name, keys) = (message.split_once(": ")?.0, history.keys());
-    let numbered = || {
-        let suffix = format!("-{}", name.strip_prefix("partition ")?);
-        keys.iter().find(|key| keys.name(*key).ends_with(&suffix))
-    };
-    keys.find(name).or_else(numbered)
+/// These observations give the number of their partition, or begin their message with its key.
+fn key_of_observation(history: &History, kind: Kind, details: &Json) -> Option<KeyId> {
+    if !matches!(kind, Kind::SequenceRefused | Kind::LateDelivery) {
+        return None;
+    }
+    let keys = history.keys();
+    if let Some(partition) = details["partition"].as_i64() {
+        let suffix = format!("-{partition}");
+        return keys.iter().find(|key| keys.name(*key).ends_with(&suffix));
+    }
+    let (name, _) = details["message"].as_str()?.split_once(": ")?;
+    keys.find(name)
 }

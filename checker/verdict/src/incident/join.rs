@@ -163,6 +163,7 @@ impl Joined<'_> {
             headline: self.headline(place.as_deref(), !sources.faults.is_empty()),
             story: steps.into_iter().map(step).collect(),
             likely_cause: first.diagnosis.likely.clone(),
+            ticket: first.diagnosis.ticket.clone(),
             preconditions: first.diagnosis.preconditions.clone(),
             undecided: first.diagnosis.undecided.clone(),
             key: first.group.key.map(name),

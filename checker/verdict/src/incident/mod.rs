@@ -42,7 +42,10 @@ pub struct Incident {
     pub story: Vec<Step>,
     /// An explanation whose preconditions the history shows, without proving it; or empty.
     pub likely_cause: String,
-    /// Those preconditions.
+    /// The published bug of Apache Kafka that the likely cause describes, such as `KAFKA-15591`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ticket: Option<String>,
+    /// The preconditions of the likely cause.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preconditions: Vec<String>,
     /// Without a likely cause: the candidates, and what would tell them apart.

@@ -218,6 +218,8 @@ fn kafka_17754_is_not_named_where_it_is_ruled_out() {
         let verdict = crate::check(&history, &Default::default()).expect("a verdict");
         let cause = &verdict.incidents[0].likely_cause;
         assert_eq!(cause.contains("KAFKA-17754"), is_named, "{config}: {cause}");
+        let ticket = verdict.incidents[0].ticket.as_deref();
+        assert_eq!(ticket, is_named.then_some("KAFKA-17754"), "{config}");
     }
 }
 

@@ -5,9 +5,8 @@ use std::rc::Rc;
 
 use bytes::{BufMut as _, Bytes};
 use checker_base::text::clip;
-use checker_history::conformance::{Exchange, Status};
+use checker_history::conformance::{Defect, Exchange, Status};
 use harness_kafka::kafka::{Conn, RequestError, name_of};
-use harness_kafka::schema::OVER_THE_LIMIT;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ResponseHeader};
 use kafka_protocol::protocol::Decodable as _;
@@ -23,9 +22,6 @@ const CHARACTERS_KEPT: usize = 600;
 const ELEMENTS_KEPT: usize = 8;
 /// The errors that say nothing about the broker's conformance.
 const LACKING_RIGHT: &str = "_AUTHORIZATION_FAILED";
-
-/// Part of the message about a response that cannot be decoded.
-pub const MALFORMED: &str = "malformed response";
 
 pub struct Connection {
     conn: Conn,
@@ -151,7 +147,9 @@ impl Pending {
             response.api == ApiKey::ApiVersions,
         );
         let malformed = |why: String| {
-            response.failure(format!("{MALFORMED}: {why}"), "the fields of that version")
+            let what = format!("malformed response: {why}");
+            let problem = response.failure(what, "the fields of that version");
+            problem.showing(Defect::MalformedResponse)
         };
         if let Some(got) = frame.first_chunk() {
             response.equal(
@@ -167,13 +165,18 @@ impl Pending {
         let is_refusal = is_api_versions
             && frame.starts_with(&ResponseError::UnsupportedVersion.code().to_be_bytes());
         let decoded = schema.decode(if is_refusal { 0 } else { response.version }, &frame);
-        let trailing;
-        (response.value, trailing) = decoded.map_err(|it| match it.to_string() {
-            why if why.contains(OVER_THE_LIMIT) => {
-                response.failure(why, "").merely(Status::Skipped)
+        let (value, trailing) = decoded.map_err(|error| {
+            if error.is_over_limit {
+                return response.failure(error, "").merely(Status::Skipped);
             }
-            why => malformed(why),
+            // The bytes differ from case to case, although the flaw is the same.
+            let flaw = malformed(format!("{} {}", error.field, error.why));
+            Problem {
+                signature: flaw.signature,
+                ..malformed(error.to_string())
+            }
         })?;
+        response.value = value;
         normalise(&mut response.value);
         record(&response.value);
         response.tolerate(response.equal(

@@ -1,5 +1,6 @@
 //! Writes records, and reads them as a consumer does.
 
+use checker_history::conformance::Defect;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -390,7 +391,13 @@ impl Client {
             let got = response.get("old_style_offsets")[0]
                 .as_i64()
                 .unwrap_or(response.number("offset"));
-            response.equal(what, got, offset).map(|()| response)
+            match response.equal(what, got, offset) {
+                Ok(()) => Ok(response),
+                Err(problem) if timestamp == LATEST => {
+                    Err(problem.showing(Defect::WrongLatestOffset))
+                }
+                Err(problem) => Err(problem),
+            }
         })
         .await
     }

@@ -26,7 +26,6 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use connection::Connection;
-pub use connection::MALFORMED;
 pub use groups::{Member, assignment, subscription};
 pub use log::*;
 pub use problem::{Outcome, Problem};
@@ -396,8 +395,8 @@ pub async fn eventually<T>(mut check: impl AsyncFnMut() -> Outcome<T>) -> Outcom
     let began = Instant::now();
     loop {
         match check().await {
-            Err(it) if it.is_disconnect || it.message.contains(MALFORMED) => return Err(it),
-            Err(it) if it.status == Status::Fails && pause(began).await => {}
+            Err(problem) if problem.is_final() => return Err(problem),
+            Err(problem) if problem.status == Status::Fails && pause(began).await => {}
             ended => return ended,
         }
     }

@@ -3,7 +3,7 @@
 use std::panic::Location;
 
 use checker_base::text::{clip, visible};
-use checker_history::conformance::{Exchange, Status};
+use checker_history::conformance::{Defect, Exchange, Status};
 use kafka_protocol::messages::ApiKey;
 
 pub type Outcome<T = ()> = Result<T, Problem>;
@@ -24,18 +24,18 @@ pub struct Problem {
     pub may_be_transient: bool,
     /// The broker closed the connection instead of responding.
     pub is_disconnect: bool,
+    pub defect: Option<Defect>,
 }
 
 impl Problem {
     #[track_caller]
     pub fn new(status: Status, message: impl AsRef<str>) -> Self {
         let message = visible(&clip(message.as_ref(), 400));
-        let words = message.split(", at byte").next().unwrap_or_default();
         Self {
             signature: format!(
                 "{} {}",
                 Location::caller(),
-                words.replace(char::is_numeric, "")
+                message.replace(char::is_numeric, "")
             ),
             status,
             message,
@@ -45,11 +45,25 @@ impl Problem {
             exchanges: Vec::new(),
             may_be_transient: false,
             is_disconnect: false,
+            defect: None,
         }
     }
 
     pub fn unsupported(why: impl AsRef<str>) -> Self {
         Self::new(Status::Unsupported, why)
+    }
+
+    /// Says what kind of failure it is.
+    pub fn showing(self, defect: Defect) -> Self {
+        Self {
+            defect: Some(defect),
+            ..self
+        }
+    }
+
+    /// Whether the same check would fail however often it were repeated.
+    pub fn is_final(&self) -> bool {
+        self.is_disconnect || self.defect == Some(Defect::MalformedResponse)
     }
 
     /// Turns a failure into `status`.

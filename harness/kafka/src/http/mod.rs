@@ -21,6 +21,7 @@ use hyper::client::conn::http1::{Connection, SendRequest};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use nemesis_core::WireStatus;
+use nemesis_core::agent::intercept::NOT_HTTP;
 use nemesis_core::http::{HttpEffect, HttpFault, METHODS};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -313,10 +314,9 @@ pub async fn check_protocol(service: SocketAddr) -> Result<(), String> {
     };
     match timeout(CHECK_WITHIN, exchange).await {
         Ok(_) if start == *b"HTTP/1." => Ok(()),
-        Ok(_) => Err(format!("port {port} {NOT_HTTP}")),
+        Ok(_) => Err(format!(
+            "port {port} does not speak HTTP/1 in plaintext {NOT_HTTP}"
+        )),
         Err(_) => Err(format!("port {port} did not respond to an HTTP request")),
     }
 }
-
-/// Part of the reason why a fault is skipped on a service that can never have it.
-pub const NOT_HTTP: &str = "does not speak HTTP/1 in plaintext";

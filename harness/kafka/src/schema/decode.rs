@@ -20,6 +20,8 @@ pub struct Malformed {
     pub position: usize,
     /// Those from that position on, in hexadecimal.
     pub bytes: String,
+    /// The message may be correct, but is larger than the harness decodes.
+    pub is_over_limit: bool,
 }
 
 impl Malformed {
@@ -139,10 +141,11 @@ impl<'a> Decoder<'a> {
             self.elements += length;
         }
         if self.elements > ELEMENTS_MAX {
-            return Err(self.error(format!(
-                "{} of {ELEMENTS_MAX} elements",
-                super::OVER_THE_LIMIT
-            )));
+            let why = format!("exceeds the harness's limit of {ELEMENTS_MAX} elements");
+            return Err(Malformed {
+                is_over_limit: true,
+                ..self.error(why)
+            });
         }
         let mut elements = Vec::new();
         for index in 0..length {
@@ -239,6 +242,7 @@ impl<'a> Decoder<'a> {
             why: why.into(),
             position: self.began,
             bytes,
+            is_over_limit: false,
         }
     }
 }

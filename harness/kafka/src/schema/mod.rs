@@ -15,9 +15,6 @@ use std::sync::LazyLock;
 
 pub use decode::Malformed;
 
-/// Part of the error for a message that may be right, but is too large to decode.
-pub const OVER_THE_LIMIT: &str = "exceeds the harness's limit";
-
 /// The definition of a request or a response, in all its versions.
 pub struct Message {
     pub name: &'static str,

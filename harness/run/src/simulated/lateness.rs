@@ -53,11 +53,11 @@ async fn watch(clients: Clients, within: Duration) {
                         "partition {partition}: offset {seen} was acknowledged, but no consumer \
                          received it for {within:?}, although no fault was active"
                     );
-                    clients
-                        .settings
-                        .manners
-                        .breaches
-                        .note("late-delivery", what);
+                    clients.settings.manners.breaches.note_with(
+                        "late-delivery",
+                        what,
+                        serde_json::json!({"partition": partition}),
+                    );
                     return;
                 }
                 Some(_) => {}

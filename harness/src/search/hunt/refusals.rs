@@ -57,12 +57,7 @@ pub(super) fn of(ran: &Ran) -> Option<Refusal> {
 pub(super) fn of_http(ran: &Ran) -> Option<String> {
     let executed = ran.outcome.summary.executed.iter().flatten();
     let mut reasons = executed.filter_map(|it| it.skipped.as_ref());
-    reasons
-        .find(|why| {
-            why.split("; ")
-                .all(|it| it.contains(harness_kafka::http::NOT_HTTP))
-        })
-        .cloned()
+    reasons.next().cloned()
 }
 
 /// Why a run has shown that this cluster accepts no reassignment.

@@ -89,8 +89,14 @@ impl ProtocolViolations {
     }
 
     pub fn note(&self, name: &'static str, what: String) {
+        self.note_with(name, what, serde_json::json!({}));
+    }
+
+    /// Like [`Self::note`], with further fields for the observation.
+    #[doc(hidden)]
+    pub fn note_with(&self, name: &'static str, what: String, fields: serde_json::Value) {
         if let Some(recorder) = &self.recorder {
-            recorder.observe(name, &what);
+            recorder.observe_with(name, &what, fields);
         }
         self.list().push(ProtocolViolation { name, what });
     }

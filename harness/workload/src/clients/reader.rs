@@ -33,8 +33,9 @@ use harness_base::record::{Format, Record};
 
 /// Records taken from librdkafka at once.
 const BATCH: usize = 1000;
-/// Ends the error of a record that does not carry the run's identity.
-pub(crate) const FOREIGN: &str = ", without this run's identity";
+/// The code that ends the error of a record without the run's identity. The released type of that
+/// error is a string.
+pub(crate) const FOREIGN: &str = "(FOREIGN_RECORD)";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
@@ -95,17 +96,14 @@ impl Received {
         let (record, partition) = (message.record(), message.partition());
         let payload = format.payload_of(&record).unwrap_or_default();
         self.bytes += payload.len() as u64;
-        let foreign = if payload::is_of_run(payload, run) {
-            ""
-        } else {
-            FOREIGN
+        let explained = |why| match payload::is_of_run(payload, run) {
+            true => why,
+            false => format!("{why}, without this run's identity {FOREIGN}"),
         };
         self.records.push(Polled {
             partition,
             offset: message.offset(),
-            value: format
-                .identify(&record, run, partition)
-                .map_err(|why| format!("{why}{foreign}")),
+            value: format.identify(&record, run, partition).map_err(explained),
         });
     }
 

@@ -62,6 +62,11 @@ pub(crate) trait Effect: Send + Sync {
         false
     }
 
+    /// Whether applying it has shown that its targets can never have a fault of this kind.
+    fn is_unsupported(&self) -> bool {
+        false
+    }
+
     /// Whether it shows only in traffic that may be rare, or caused by a nested fault. It then
     /// lasts for its full time before it is skipped, and [`Effect::verify_active`] must not wait.
     fn waits_for_traffic(&self) -> bool {

@@ -129,7 +129,7 @@ async fn steps(
                 task.measured.extend(states.clone());
                 resolved.about.extend(states);
                 let error = task.finish(&context, &resolved).await.err();
-                (Some(task.executed(resolved.targets, skipped)), error)
+                (Some(task.applied(resolved, skipped)), error)
             }
         });
     }

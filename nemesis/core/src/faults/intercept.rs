@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use crate::agent::AgentCommand;
-use crate::agent::intercept::{HIT, Intercept, SEEN};
+use crate::agent::intercept::{HIT, Intercept, NOT_HTTP, SEEN};
 use crate::cluster::ClusterError;
 use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::{Listener, NodeId};
@@ -131,6 +131,12 @@ impl Effect for InterceptEffect {
         // Such as etcd, whose port speaks HTTP, but whose clients do not.
         let is_idle = state.counts.get(&node).is_some_and(|(seen, _)| *seen == 0);
         state.refused.contains_key(&node) || is_idle && node.0 >= Service::FIRST_NODE
+    }
+
+    fn is_unsupported(&self) -> bool {
+        let refused = &self.state().refused;
+        let have_all_refused = !refused.is_empty() && refused.len() == self.nodes.len();
+        have_all_refused && refused.values().all(|error| error.contains(NOT_HTTP))
     }
 
     fn waits_for_traffic(&self) -> bool {

@@ -117,6 +117,7 @@ impl Behavior for Reassign {
             before: state.replicas,
             asked,
             may_have_begun: AtomicBool::new(false),
+            is_unsupported: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
         }))
     }
@@ -161,6 +162,7 @@ struct ReassignEffect {
     asked: Assignments,
     /// The first request was not refused.
     may_have_begun: AtomicBool,
+    is_unsupported: AtomicBool,
     /// The cluster has responded to the request that ends the fault.
     has_ended: AtomicBool,
 }
@@ -254,7 +256,8 @@ impl ReassignEffect {
             if state.is_some_and(|state| state.leader == Some(node)) {
                 return true;
             }
-            if let Err(AdminError::Refused(_)) = admin.elect_preferred(self.partition).await {
+            let elected = admin.elect_preferred(self.partition).await;
+            if let Err(AdminError::Refused(_) | AdminError::Unsupported(_)) = elected {
                 break;
             }
             sleep(POLL_INTERVAL).await;
@@ -270,16 +273,28 @@ impl Effect for ReassignEffect {
         Vec::new()
     }
 
+    fn is_unsupported(&self) -> bool {
+        self.is_unsupported.load(Ordering::Relaxed)
+    }
+
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let (admin, began) = (admin(context), Instant::now());
+        let admin = admin(context);
+        let began = Instant::now();
         loop {
             let result = admin.reassign(self.partition, Some(&self.asked.during));
             let result = result.await;
-            let is_refused = matches!(result, Err(AdminError::Refused(_)));
+            let is_refused = matches!(
+                result,
+                Err(AdminError::Refused(_) | AdminError::Unsupported(_))
+            );
             self.may_have_begun.fetch_or(!is_refused, Ordering::Relaxed);
             match result {
                 Ok(()) => return Ok(()),
                 Err(AdminError::Refused(why)) => return Err(Failure::NoTarget(why)),
+                Err(AdminError::Unsupported(why)) => {
+                    self.is_unsupported.store(true, Ordering::Relaxed);
+                    return Err(Failure::NoTarget(why));
+                }
                 Err(AdminError::Indeterminate(why)) if began.elapsed() > VISIBLE_WITHIN => {
                     return Err(Failure::NoTarget(format!("it was not acknowledged: {why}")));
                 }

@@ -442,7 +442,7 @@ pub const BACK_TO_START: Condition = Condition(
     },
 );
 pub const RETRIED: Condition = Condition("the batch had been sent before", |it| {
-    message_has(it, "in a retry")
+    it.lead.details["retry"] == true
 });
 pub const FIRST_ATTEMPT: Condition =
     Condition("the client did not report the batch as a retry", |it| {
@@ -462,17 +462,14 @@ pub const BOTH_POLLED: Condition = Condition("one consumer polled both copies", 
         .is_some_and(|message| polls_twice(it, message))
 });
 pub const UNDER_REPLICATED: Condition = Condition("a partition stayed under-replicated", |it| {
-    message_has(it, "under-replicated")
+    let listed = |field| brokers_listed(it, field);
+    listed("isr").is_some() && listed("isr") < listed("replicas")
 });
 pub const TOO_MANY_REPLICAS: Condition = Condition(
     "Metadata lists more replicas than there are brokers",
     |it| {
-        let listed = it.lead.details["message"]
-            .as_str()
-            .and_then(|text| text.split_once("replicas [")?.1.split_once(']'));
-        listed
-            .zip(it.setting("brokers").as_u64())
-            .is_some_and(|(ids, all)| ids.0.split(',').count() as u64 > all)
+        let brokers = it.setting("brokers").as_u64();
+        brokers.is_some() && brokers_listed(it, "replicas") > brokers
     },
 );
 pub const LOG_UNREADABLE: Condition = Condition("its error says that its log is corrupt", |it| {
@@ -644,10 +641,10 @@ pub const ONLY_BROKER_FAULTS: Condition = Condition(
     },
 );
 
-fn message_has(it: &Circumstances, part: &str) -> bool {
-    it.lead.details["message"]
-        .as_str()
-        .is_some_and(|text| text.contains(part))
+/// The length of a list of brokers in the leading finding.
+fn brokers_listed(circumstances: &Circumstances, field: &str) -> Option<u64> {
+    let brokers = circumstances.lead.details[field].as_array()?;
+    Some(brokers.len() as u64)
 }
 
 fn is_truncated(it: &Circumstances) -> bool {

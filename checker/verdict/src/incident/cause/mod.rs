@@ -28,12 +28,15 @@ struct Rule {
     says: &'static str,
     /// Whether it names one cause, or else candidates.
     decides: bool,
+    /// The published bug of Apache Kafka that it describes.
+    ticket: Option<&'static str>,
 }
 
 /// The fields of an [`Incident`](super::Incident) that concern its cause.
 #[derive(Default)]
 pub(super) struct Diagnosis {
     pub likely: String,
+    pub ticket: Option<String>,
     pub preconditions: Vec<String>,
     pub undecided: String,
 }
@@ -64,6 +67,7 @@ impl<'a> Circumstances<'a> {
         match rules::ALL.iter().copied().flatten().find(applies) {
             Some(rule) if rule.decides => Diagnosis {
                 likely: filled(rule.says),
+                ticket: rule.ticket.map(str::to_owned),
                 preconditions: rule.conditions.iter().map(|it| filled(it.0)).collect(),
                 undecided: String::new(),
             },

@@ -28,6 +28,16 @@ const fn cause(
         conditions,
         says,
         decides: true,
+        ticket: None,
+    }
+}
+
+impl Rule {
+    const fn published_as(self, ticket: &'static str) -> Self {
+        Self {
+            ticket: Some(ticket),
+            ..self
+        }
     }
 }
 
@@ -103,7 +113,8 @@ const RECORDS: &[Rule] = &[
         &[NO_OFFSET, IDEMPOTENT, SEND_MET_FAULT],
         "The broker stored a later batch of the producer before an earlier one, and the client \
          concluded that both were stored (KAFKA-15591).",
-    ),
+    )
+    .published_as("KAFKA-15591"),
     candidates(
         REWRITE,
         &[NO_OFFSET],
@@ -198,7 +209,8 @@ const RECORDS: &[Rule] = &[
         ],
         "The leader lost unsynced writes with its power, and went on leading in the same epoch \
          (KAFKA-18106).",
-    ),
+    )
+    .published_as("KAFKA-18106"),
     cause(
         REWRITE,
         &[OTHER_LEADER, UNCLEAN_ELECTIONS, NEW_WAS_CUT_OFF],
@@ -456,7 +468,8 @@ const TRANSACTIONS: &[Rule] = &[
         &[LATE_END_TXN],
         "A late EndTxn request ended the producer's next transaction, which the broker cannot \
          tell apart before KIP-890 (KAFKA-17754).",
-    ),
+    )
+    .published_as("KAFKA-17754"),
     candidates(
         &[G1a],
         &[PLAIN_SEND],
@@ -632,7 +645,8 @@ const RECOVERY: &[Rule] = &[
         &[COMPACTED],
         "The cleaner removed the last batch of the log, so no Fetch response moves a consumer \
          past its offsets (KAFKA-17076).",
-    ),
+    )
+    .published_as("KAFKA-17076"),
     cause(
         &[NotWhole],
         &[TOO_MANY_REPLICAS],

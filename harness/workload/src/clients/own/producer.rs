@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::classify::{self, Meaning};
 use super::fetching::WITH_TOPIC_IDS;
 use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
-use super::sending::{Chunk, Completed, Layer, Sending};
+use super::sending::{Chunk, Completed, Layer, RefusedSequence, Sending};
 use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing};
 use harness_base::payload::Identity;
 use harness_base::seed::mix;
@@ -168,24 +168,26 @@ impl OwnProducer {
 
     /// Reports the refusals that came from a partition's current leader. A deposed one lacks what
     /// its successor has stored, and is right to find a gap.
-    async fn report(&self, refusals: &BTreeMap<i32, (i32, &str)>, metadata: &mut ClusterMetadata) {
+    async fn report(
+        &self,
+        refusals: &BTreeMap<i32, RefusedSequence>,
+        metadata: &mut ClusterMetadata,
+    ) {
         if !refusals.is_empty() {
             metadata.refresh_from_all().await;
         }
-        for (partition, (broker, when)) in refusals {
-            if metadata
-                .leader(*partition)
-                .is_some_and(|it| it.id == *broker)
-            {
-                let what = format!(
-                    "partition {partition}: the broker rejected a valid producer sequence \
-                     number{when}"
-                );
-                self.settings
-                    .manners
-                    .breaches
-                    .note("sequence-refused", what);
+        for (partition, refusal) in refusals {
+            let leader = metadata.leader(*partition);
+            if leader.is_none_or(|leader| leader.id != refusal.broker) {
+                continue;
             }
+            let when = if refusal.is_retry { " in a retry" } else { "" };
+            let what = format!(
+                "partition {partition}: the broker rejected a valid producer sequence number{when}"
+            );
+            let fields = serde_json::json!({"partition": partition, "retry": refusal.is_retry});
+            let violations = &self.settings.manners.breaches;
+            violations.note_with("sequence-refused", what, fields);
         }
     }
 

@@ -28,6 +28,12 @@ pub(super) struct Chunk {
     pub last_error: Option<Code>,
 }
 
+/// A broker has refused a batch for its sequence number, without good reason.
+pub(super) struct RefusedSequence {
+    pub broker: i32,
+    pub is_retry: bool,
+}
+
 /// The state of a send: the remaining chunks, and the outcomes so far.
 pub(super) struct Sending {
     /// By partition, in order.
@@ -35,9 +41,8 @@ pub(super) struct Sending {
     pub outcomes: Vec<Option<(DeliveryOutcome, Instant)>>,
     /// Brokers with requests in flight.
     pub busy: Vec<i32>,
-    /// By partition, the broker that refused a batch for its sequence number without good reason,
-    /// and the circumstances.
-    pub refusals: BTreeMap<i32, (i32, &'static str)>,
+    /// By partition.
+    pub refusals: BTreeMap<i32, RefusedSequence>,
     pub is_transactional: bool,
 }
 
@@ -167,10 +172,8 @@ impl Sending {
                 let is_retry = self.queues[&partition]
                     .front()
                     .is_some_and(|it| it.last_error.is_some());
-                self.refusals.insert(
-                    partition,
-                    (broker, if is_retry { " in a retry" } else { "" }),
-                );
+                let refusal = RefusedSequence { broker, is_retry };
+                self.refusals.insert(partition, refusal);
             }
         }
         self.failed(partition, at, meaning, code)
