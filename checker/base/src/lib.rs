@@ -1,6 +1,7 @@
 //! Utilities for every crate of the checker: options, errors, text formatting, threads and memory.
 //! Nothing here depends on histories.
 
+pub mod duration;
 pub mod error;
 pub mod marks;
 pub mod memory;

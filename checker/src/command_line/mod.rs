@@ -161,9 +161,9 @@ pub struct By {
     /// Forbids rw cycles on polls.
     #[arg(long)]
     pub strict_reads: bool,
-    /// How long the cluster may take to recover after the last fault [default: the run's own limit,
-    /// or 30].
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = seconds)]
+    /// How long the cluster may take to recover after the last fault, such as 90s or 2m [default:
+    /// the run's own limit, or 30s].
+    #[arg(long, value_name = "DURATION", allow_negative_numbers = true, value_parser = seconds)]
     pub recovery_limit: Option<f64>,
     /// list-append: a consistency model that must hold (repeatable).
     #[arg(long = "consistency-model", value_name = "M")]
@@ -349,14 +349,8 @@ fn gib(text: &str) -> Result<u64, String> {
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
-    let seconds: f64 = text
-        .parse()
-        .map_err(|_| "give a number of seconds".to_owned())?;
-    if Duration::try_from_secs_f64(seconds).is_ok() {
-        Ok(seconds)
-    } else {
-        Err("give a number of seconds that is not negative".to_owned())
-    }
+    let duration = checker_base::duration::Unit::Seconds.parse(text)?;
+    Ok(duration.as_secs_f64())
 }
 
 impl By {

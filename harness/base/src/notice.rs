@@ -10,11 +10,18 @@ use crate::threads::lock;
 #[macro_export]
 macro_rules! notice {
     ($($text:tt)*) => {
-        $crate::notice::emit(&format!($($text)*))
+        $crate::notice::emit($crate::notice::Notice::Message(&format!($($text)*)))
     };
 }
 
-pub type Sink = Arc<dyn Fn(&str) + Send + Sync>;
+#[derive(Clone, Copy, Debug)]
+pub enum Notice<'a> {
+    Message(&'a str),
+    /// The online checker has found this anomaly.
+    Alarm(&'a str),
+}
+
+pub type Sink = Arc<dyn Fn(Notice<'_>) + Send + Sync>;
 
 static OF_PROCESS: Mutex<Option<Sink>> = Mutex::new(None);
 thread_local! {
@@ -53,11 +60,13 @@ fn set(scope: Scope, sink: Option<Sink>) {
     }
 }
 
-#[doc(hidden)]
-pub fn emit(text: &str) {
+pub fn emit(notice: Notice<'_>) {
     let of_process = || OF_PROCESS.lock().ok()?.clone();
     match OF_THREAD.with_borrow(Clone::clone).or_else(of_process) {
-        Some(sink) => sink(text),
-        None => to_stderr!("{text}"),
+        Some(sink) => sink(notice),
+        None => match notice {
+            Notice::Message(text) => to_stderr!("{text}"),
+            Notice::Alarm(anomaly) => to_stderr!("ALARM {anomaly}"),
+        },
     }
 }

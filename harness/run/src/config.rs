@@ -1,5 +1,5 @@
-//! The configuration of a run, with every default resolved. Unless a comment says otherwise, a
-//! field is the value of the flag of that name.
+//! The configuration of a run, with every default resolved. Its settings are stored in
+//! `workload.flags`. Unless a comment says otherwise, a field is a view of the flag of that name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 use harness_workload::workloads::WorkloadSpec;
 use nemesis_core::{Chain, FaultKind};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::driver::OpenDriver;
 
@@ -35,7 +35,9 @@ harness_base::flags! {
         .in_hunts(InHunts::Anywhere)
         .shrunk(Shrink::Keep)
         // On a real cluster they take longer than the faults do.
-        .drawn(|draw, rng| draw.switch(&NO_RESTART, !draw.is_simulated && rng.percent(85)));
+        .drawn("on or off", |draw, rng| {
+            draw.switch(&NO_RESTART, !draw.is_simulated && rng.percent(85));
+        });
 }
 
 harness_base::flags! {
@@ -83,9 +85,9 @@ pub struct AcceptedCases {
 
 /// Everything that decides a run, apart from its faults.
 ///
-/// Its serialised form holds no secret. Like a stored run, it names the file of the clients'
-/// credentials, and takes the secrets of brokers and topics from the environment when it is read.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// Its serialised form holds no secret: like a stored run, it names the file of the clients'
+/// credentials.
+#[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct Config {
@@ -130,7 +132,7 @@ pub struct Branch {
 }
 
 /// The cluster under test.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct ClusterConfig {
@@ -142,13 +144,13 @@ pub struct ClusterConfig {
     pub target_file: Option<PathBuf>,
     pub image: Option<String>,
     pub broker_binary: Option<PathBuf>,
-    #[serde(with = "masked")]
+    #[serde(serialize_with = "without_secrets")]
     pub broker_config: Vec<Setting>,
     /// See [`TargetCluster::spellings`].
     #[serde(skip)]
     pub broker_config_spellings: BTreeMap<Setting, String>,
     pub durability: DurabilityName,
-    #[serde(with = "by_name")]
+    #[serde(serialize_with = "by_name")]
     pub seeded_bug: Option<SeededBug>,
     pub odd: Vec<Oddity>,
     pub bootstrap: Option<String>,
@@ -163,7 +165,7 @@ pub struct ClusterConfig {
 }
 
 /// The run's topics.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct TopicConfig {
@@ -171,7 +173,7 @@ pub struct TopicConfig {
     pub replication_factor: i16,
     pub min_insync_replicas: i32,
     /// `--topic-config`.
-    #[serde(with = "masked")]
+    #[serde(serialize_with = "without_secrets")]
     pub settings: Vec<Setting>,
 }
 
@@ -358,38 +360,11 @@ impl Config {
     }
 }
 
-/// Settings without their secrets.
-mod masked {
-    use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
-
-    use super::{Setting, concealed};
-
-    pub fn serialize<S: Serializer>(all: &[Setting], to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(all.iter().map(|(k, v)| (k, concealed::value(k, v))))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Setting>, D::Error> {
-        let mut all = Vec::deserialize(from)?;
-        concealed::recover(&mut all).map_err(D::Error::custom)?;
-        Ok(all)
-    }
+fn without_secrets<S: Serializer>(settings: &[Setting], serializer: S) -> Result<S::Ok, S::Error> {
+    let concealed = (settings.iter()).map(|(name, value)| (name, concealed::value(name, value)));
+    serializer.collect_seq(concealed)
 }
 
-/// A seeded bug as its name.
-mod by_name {
-    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer, de::Error as _};
-
-    use super::SeededBug;
-
-    pub fn serialize<S: Serializer>(bug: &Option<SeededBug>, to: S) -> Result<S::Ok, S::Error> {
-        bug.map(SeededBug::name).serialize(to)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<SeededBug>, D::Error> {
-        let find = |name: String| {
-            let unknown = || D::Error::custom(format!("unknown seeded bug `{name}`"));
-            SeededBug::by_name(&name).ok_or_else(unknown)
-        };
-        Option::deserialize(from)?.map(find).transpose()
-    }
+fn by_name<S: Serializer>(bug: &Option<SeededBug>, serializer: S) -> Result<S::Ok, S::Error> {
+    bug.map(SeededBug::name).serialize(serializer)
 }

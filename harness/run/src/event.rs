@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use harness_base::folder::Folder;
+use harness_base::notice::{Notice, Sink};
 use harness_cluster::artifacts::Artifacts;
 use harness_workload::sampler::Ends;
 use harness_workload::traffic::Clients;
@@ -14,6 +15,14 @@ use crate::shutdown::Shutdown;
 
 /// Receives the events of a run, from any of its threads. It should return quickly.
 pub type Observer = Arc<dyn Fn(Event<'_>) + Send + Sync>;
+
+/// Passes notices on as events.
+pub(crate) fn sink_for(observer: Observer) -> Sink {
+    Arc::new(move |notice| match notice {
+        Notice::Message(text) => observer(Event::Notice(text)),
+        Notice::Alarm(anomaly) => observer(Event::Alarm(anomaly)),
+    })
+}
 
 /// Something that happened in a run.
 #[derive(Clone, Copy)]
@@ -54,6 +63,8 @@ pub enum Event<'a> {
     Irregular(&'a str),
     /// A message from a driver, a client or the online checker.
     Notice(&'a str),
+    /// The online checker has found this anomaly.
+    Alarm(&'a str),
     /// The history is complete, and is being checked. These failures of the test bed are in it.
     Checking(&'a [String]),
 }

@@ -68,8 +68,7 @@ pub use source::ManagedRuntime;
 /// # Errors
 /// The test bed failed before there was a history. [`Outcome::failed`] records that.
 pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::Result<Outcome> {
-    let forward = observer.clone();
-    let notices = std::sync::Arc::new(move |text: &str| forward(Event::Notice(text)));
+    let notices = event::sink_for(observer.clone());
     if config.is_simulated() {
         let _redirection = notice::redirect(Scope::Thread, notices);
         simulated::run(config, schedule, observer)

@@ -25,7 +25,7 @@ use rand::SeedableRng as _;
 use serde_json::{Value as Json, json};
 
 use crate::config::{Config, MAX_VERSIONS};
-use crate::event::{Event, Observer};
+use crate::event::Observer;
 use crate::outcome::Outcome;
 use crate::real::{self, RealCluster};
 use crate::sharing::Sharing;
@@ -156,8 +156,8 @@ impl ReusedCluster {
     /// Several such runs at once, which all have the brokers and the faults of the first.
     pub fn run_together(&mut self, all: &[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>> {
         let (config, schedule) = all.first().context("no run")?;
-        let (forward, observer) = (self.observer.clone(), self.observer.clone());
-        let notices = std::sync::Arc::new(move |text: &str| forward(Event::Notice(text)));
+        let observer = self.observer.clone();
+        let notices = crate::event::sink_for(observer.clone());
         let _redirection = notice::redirect(Scope::Process, notices);
         // An application's topics, groups and transactional ids have the same names in each run.
         let is_reusable = config.workload.command().is_none() || config.is_external();
@@ -216,7 +216,7 @@ impl ReusedCluster {
         }
         let (config, cluster) = (&config, &config.cluster);
         // Limits on versions need proxies.
-        let limits = config.workload.flags.0.get(MAX_VERSIONS.name);
+        let limits = config.workload.flags.recorded().get(MAX_VERSIONS.name);
         let settings = json!([
             cluster.brokers,
             cluster.durability,

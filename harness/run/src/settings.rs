@@ -114,7 +114,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     for (name, _, value) in optional.into_iter().filter(|(_, is_set, _)| *is_set) {
         all[name] = value;
     }
-    for (name, value) in &spec.flags.0 {
+    for (name, value) in spec.flags.recorded() {
         all[name] = value.clone();
     }
     if spec.transactions {

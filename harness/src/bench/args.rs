@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use checker_base::duration::Limits;
 use clap::Args;
-use harness_base::flag::parse_seconds;
 
 use crate::options::{
     Broker, Choice, ClientArgs, DurabilityName, RunOptions, RuntimeName, Setting, Target,
     check_bootstrap, flags, parse_setting, read_broker_config,
 };
+
+/// The values of `--seconds`.
+pub(crate) const CASE_DURATIONS: Limits = Limits::seconds(1, 86_400).plausible_up_to_seconds(900);
 
 /// What is measured, and where.
 #[derive(Clone, Debug, Args)]
@@ -53,8 +56,9 @@ pub struct BenchArgs {
         default_value = "replicated,fsync"
     )]
     pub durability: Vec<DurabilityName>,
-    /// Seconds that each case is measured, after a warm-up.
-    #[arg(long, default_value = "8", value_name = "SECONDS", value_parser = parse_seconds)]
+    /// How long each case is measured, after a warm-up.
+    #[arg(long, default_value = "8s", value_name = "DURATION",
+        value_parser = |text: &str| CASE_DURATIONS.parse(text))]
     pub seconds: Duration,
     /// Payload sizes in bytes.
     #[arg(

@@ -192,12 +192,26 @@ fields! {
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
     SimArgs(options) {
         ambush: Option<Ambush> = AMBUSH,
-        request_timeout: Option<u64> = REQUEST_TIMEOUT,
         pipeline: Option<u16> = PIPELINE,
         offset_reset: Option<OffsetReset> = OFFSET_RESET,
-        fetch_wait: Option<u64> = FETCH_WAIT,
         seek_by_time: bool = SEEK_BY_TIME,
         zombies: bool = ZOMBIES,
+    }
+    request_timeout: Option<u64> = options.get(&flags::REQUEST_TIMEOUT).map(milliseconds),
+    fetch_wait: Option<u64> = options.get(&flags::FETCH_WAIT).map(milliseconds),
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    duration.as_millis() as u64
+}
+
+impl SimArgs {
+    fn write_with_durations(&self, settings: &mut Settings) {
+        self.write(settings);
+        let request_timeout = self.request_timeout.map(Duration::from_millis);
+        settings.derive(&flags::REQUEST_TIMEOUT, request_timeout);
+        let fetch_wait = self.fetch_wait.map(Duration::from_millis);
+        settings.derive(&flags::FETCH_WAIT, fetch_wait);
     }
 }
 
@@ -287,7 +301,7 @@ impl RunArgs {
         self.write(&mut options);
         self.target.write(&mut options);
         self.ci.write(&mut options);
-        self.sim.write(&mut options);
+        self.sim.write_with_durations(&mut options);
         let clients = self.clients.clone();
         options.derive(&flags::CLIENT_CONFIG_FILE, clients.client_config_file);
         options.derive(&flags::CLIENT_CONFIG, clients.client_config);
@@ -453,7 +467,7 @@ fn setting_flags(flag: &str, settings: &[Setting]) -> Vec<String> {
 impl SimArgs {
     fn options(&self) -> RunOptions {
         let mut options = RunOptions::default();
-        self.write(&mut options);
+        self.write_with_durations(&mut options);
         options
     }
 

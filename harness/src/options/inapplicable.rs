@@ -20,10 +20,9 @@ impl RunOptions {
         let large_batch = self.get(&flags::WORKLOAD) == Workload::LargeBatch;
         let chosen =
             ![RuntimeName::Auto, RuntimeName::External].contains(&self.get(&flags::RUNTIME));
-        let values = self.recorded_by_name();
-        let comparison = values.text(&harness_run::COMPARE_REPLICAS);
+        let comparison = self.text(&harness_run::COMPARE_REPLICAS);
         let has_command = self.protocols().command().is_some();
-        let has_pipeline = has_command && values.text(&GUARANTEE).is_some();
+        let has_pipeline = has_command && self.text(&GUARANTEE).is_some();
         let needs_own_records = OF_MAIN_PHASE.contains(&flag) || flag == "random-records";
         Some(match flag {
             "max-versions" if self.runtime() == RuntimeName::Sim => {

@@ -1,5 +1,6 @@
 //! The flags that choose the client library and its protocols, and what they exclude.
 
+use harness_base::flag::Flags;
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::workloads::{CLIENT_LIBRARY, DELETE_RECORDS, WorkloadSpec};
 
@@ -10,8 +11,9 @@ impl RunOptions {
     pub(crate) fn protocols(&self) -> WorkloadSpec {
         let mut spec = WorkloadSpec::default();
         spec.transactions = self.get(&flags::TRANSACTIONS);
-        (spec.members, spec.sub_via) = (self.members(), self.get(&flags::SUB_VIA));
-        spec.flags = self.recorded_by_name();
+        spec.members = self.members();
+        spec.sub_via = self.get(&flags::SUB_VIA);
+        spec.flags = Flags::new(self.settings.clone(), std::iter::empty());
         spec
     }
 

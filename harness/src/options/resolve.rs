@@ -1,7 +1,5 @@
 //! Resolves the flags into the [`Config`] of a run. Nothing below the command line sees a flag.
 
-use std::time::Duration;
-
 use harness_base::flag::{AnyFlag, Definition, Flags, Registry, Scope, Section};
 use harness_run::Config;
 use harness_workload::clients::ClientOptions;
@@ -9,7 +7,8 @@ use harness_workload::clients::ClientOptions;
 use super::RunOptions;
 use super::flags::{self, *};
 
-/// The flags for which a [`Config`] has a field. It records all others by name.
+/// The flags that a history records in fields of their own, or not at all. It has every other flag
+/// under its name.
 #[rustfmt::skip]
 static NOT_BY_NAME: Registry = &[
     &NEMESIS, &OVERLAP, &SCHEDULE, &CUT_CLIENTS, &DOWNGRADE, &RECOVERY_LIMIT, &AMBUSH, &WORKLOAD,
@@ -27,24 +26,34 @@ pub(super) fn is_recorded_by_name(flag: &Definition) -> bool {
 }
 
 impl RunOptions {
-    pub(super) fn recorded_by_name(&self) -> Flags {
-        let (mut recorded, all) = (Flags::default(), flags::ALL.iter());
-        for flag in all.filter(|flag| is_recorded_by_name(flag)) {
-            (self.in_force(flag).into_iter()).for_each(|it| recorded.insert(it));
-        }
-        recorded
+    /// All settings, with the defaults that depend on other flags.
+    fn resolved_flags(&self) -> Flags {
+        let mut settings = self.settings.clone();
+        settings.derive(&RUNTIME, self.runtime());
+        settings.derive(&DURABILITY, Some(self.durability()));
+        settings.derive(&PARTITIONS, Some(self.partitions()));
+        settings.derive(&REPLICATION_FACTOR, Some(self.replication_factor()));
+        settings.derive(&MIN_INSYNC_REPLICAS, Some(self.min_insync_replicas()));
+        settings.derive(&MESSAGES, Some(self.messages()));
+        settings.derive(&RATE, Some(self.rate()));
+        settings.derive(&MEMBERS, Some(self.members()));
+        settings.derive(&NO_IDEMPOTENCE, !self.idempotence());
+        let definitions = flags::ALL.iter().map(|flag| -> &Definition { flag });
+        Flags::new(
+            settings,
+            definitions.filter(|flag| is_recorded_by_name(flag)),
+        )
     }
 
     /// The options of the harness's own client.
     pub fn client_options(&self) -> ClientOptions {
         let usual = ClientOptions::default();
-        let millis = |asked: Option<u64>, usual| asked.map_or(usual, Duration::from_millis);
         ClientOptions {
-            answer_within: millis(self.get(&REQUEST_TIMEOUT), usual.answer_within),
+            answer_within: self.get(&REQUEST_TIMEOUT).unwrap_or(usual.answer_within),
             pipeline: self.get(&PIPELINE).map_or(usual.pipeline, usize::from),
             reset: self.get(&OFFSET_RESET).unwrap_or(usual.reset),
             seeks_by_time: self.get(&SEEK_BY_TIME),
-            fetch_wait: millis(self.get(&FETCH_WAIT), usual.fetch_wait),
+            fetch_wait: self.get(&FETCH_WAIT).unwrap_or(usual.fetch_wait),
             ..usual
         }
     }
@@ -52,8 +61,14 @@ impl RunOptions {
     /// Those of `flags` that are set, as on a command line.
     fn spelled_out(&self, flags: impl Iterator<Item = &'static dyn AnyFlag>) -> String {
         let settings = flags.flat_map(|flag| self.in_force(flag));
-        let set = settings.filter(|it| it.text != "false");
-        Vec::from_iter(set.map(|it| it.to_string().replacen('=', " ", 1))).join(" ")
+        let mut words = Vec::new();
+        for setting in settings.filter(|setting| setting.text != "false") {
+            words.push(format!("--{}", setting.flag.name));
+            if !setting.flag.is_switch() {
+                words.push(setting.canonical_text());
+            }
+        }
+        words.join(" ")
     }
 
     /// The flags that only a simulation takes.
@@ -163,7 +178,7 @@ impl RunOptions {
         spec.repeat = self.get(&REPEAT);
         spec.delivery_timeout = self.get(&DELIVERY_TIMEOUT);
         spec.recovery_limit = self.get(&RECOVERY_LIMIT);
-        spec.flags = self.recorded_by_name();
+        spec.flags = self.resolved_flags();
         self.resolve_compaction(&mut config);
         self.resolve_programs(&mut config);
         self.leave_to_existing_topic(&mut config);

@@ -28,7 +28,11 @@ pub fn brief() -> Observer {
 }
 
 fn print_brief(event: Event<'_>) {
-    brief_line(event).inspect(|line| to_stderr!("{line}"));
+    if let Event::Alarm(anomaly) = event {
+        to_stderr!("ALARM {anomaly}");
+    } else if let Some(line) = brief_line(event) {
+        to_stderr!("{line}");
+    }
 }
 
 fn brief_line(event: Event<'_>) -> Option<&str> {
@@ -140,6 +144,7 @@ impl Console {
                  check"
             )),
             Event::BrokerFailed(text) | Event::Irregular(text) => self.board.say(text),
+            Event::Alarm(anomaly) => self.board.raise_alarm(&secrets::hidden(anomaly)),
             // An aborted run has not looked at the cluster.
             Event::NotRecovered("") => {}
             Event::NotRecovered(missing) => self.board.say(&format!("not recovered: {missing}")),

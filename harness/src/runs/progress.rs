@@ -43,6 +43,8 @@ struct Shown {
     scheduled: Vec<(u32, u64, String)>,
     /// Ids of the faults that have ended.
     over: BTreeSet<u32>,
+    /// The lines that were printed for alarms.
+    alarms: Vec<String>,
     clients: Option<Clients>,
     high_watermarks: Ends,
     wanted: u64,
@@ -70,6 +72,7 @@ impl Progress {
             faults: Vec::new(),
             scheduled: schedule.faults.iter().map(words).collect(),
             over: BTreeSet::new(),
+            alarms: Vec::new(),
             clients: None,
             high_watermarks: Ends::default(),
             wanted,
@@ -88,11 +91,20 @@ impl Progress {
 
     /// Prints a lasting line, with the time since the run began.
     pub fn say(&self, text: &str) {
+        let line = self.stamped(text);
+        to_stderr!("{line}");
+    }
+
+    pub fn raise_alarm(&self, anomaly: &str) {
+        let line = harness_base::output::for_the_log(self.stamped(&format!("ALARM {anomaly}")));
+        self.lock().alarms.push(line.clone());
+        to_stderr!("{line}");
+    }
+
+    fn stamped(&self, text: &str) -> String {
         let mut shown = self.lock();
         shown.last_line = Instant::now();
-        let seconds = shown.began.elapsed().as_secs_f64();
-        drop(shown);
-        to_stderr!("{}", wording::stamped(seconds, text));
+        wording::stamped(shown.began.elapsed().as_secs_f64(), text)
     }
 
     /// Returns whether the phase is a new one.
@@ -145,6 +157,7 @@ impl Progress {
             phase: wording::phase(&shown.phase).title.to_owned(),
             done: status.done,
             counts: status.counts,
+            alarms: shown.alarms.clone(),
             over: (shown.over.len(), shown.scheduled.len()),
             ..View::default()
         };

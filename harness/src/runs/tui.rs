@@ -21,8 +21,6 @@ use harness_base::{interrupt, output};
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 /// Maximum lines of standard error that are buffered until the terminal is restored.
 const KEPT_MAX: usize = 10_000;
-/// What follows the time in the line of an alarm.
-const ALARM: &str = " s] ALARM ";
 
 /// The last known state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,6 +66,8 @@ pub struct View {
     pub over: (usize, usize),
     /// Captured standard error.
     pub lines: Vec<String>,
+    /// Those of its lines that are alarms.
+    pub alarms: Vec<String>,
 }
 
 /// The screen while the view is shown. An interrupted harness restores it from another thread.
@@ -297,7 +297,8 @@ fn faults(view: &View) -> Vec<Row> {
 
 /// A title, and at most `room` lines: alarms first, then the newest other output.
 fn captured(view: &View, room: usize) -> (String, Vec<Row>) {
-    let (alarms, others): (Vec<_>, Vec<_>) = view.lines.iter().partition(|it| it.contains(ALARM));
+    let is_alarm = |line: &&String| view.alarms.contains(line);
+    let (alarms, others): (Vec<_>, Vec<_>) = view.lines.iter().partition(is_alarm);
     let shown = alarms.len().min(room.saturating_sub(1).max(1));
     let newest = &others[others.len().saturating_sub(room.saturating_sub(shown))..];
     let lines = alarms[..shown]
@@ -345,6 +346,7 @@ mod tests {
                 words: "fault 3 (network partition) on broker 1".to_owned(),
             }],
             over: (2, 5),
+            alarms: vec!["[ 11.0 s] ALARM lost-write: x".to_owned()],
             lines: vec![
                 "runtime docker".to_owned(),
                 "[ 11.0 s] ALARM lost-write: x".to_owned(),

@@ -194,8 +194,11 @@ impl Reader<'_, '_> {
         let meant = quoted.first().or(strings.first());
         let value = meant.and_then(|meant| self.value(meant, strings.first().copied()));
         let (at, value) = value.unwrap_or_else(|| (self.whole.clone(), String::new()));
+        let is_about_request = value
+            .parse::<Request>()
+            .is_err_and(|error| error.to_string() == message);
         let requests = Request::ALL.iter().map(|request| request.name());
-        let requests = requests.filter(|_| message.starts_with("unknown Kafka request"));
+        let requests = requests.filter(|_| is_about_request);
         let others = quoted.iter().skip(1).copied().chain(requests);
         let mut kinds = FaultKind::every().map(FaultKind::name);
         let near = match nearest(&value, others) {

@@ -118,36 +118,21 @@ impl Accepted {
 
     /// The reason why this anomaly is accepted in this run under the hunt's flags, if it is.
     pub fn reason(&self, anomaly: &str, ran: &Ran, given: &Settings) -> Option<&str> {
-        let plan = &ran.trial.plan;
-        let kinds = plan.kinds();
-        let has_setting = |wanted: &Spanned<String>| {
-            let (name, value) = name_and_value(wanted.get_ref());
-            let all = plan.settings.iter().chain(given.iter());
-            let set = Vec::from_iter(all.filter(|it| it.flag.name == name));
-            match (value, ran.outcome.summary.settings.get(name)) {
-                (None, _) => !set.is_empty(),
-                (Some(value), _) if !set.is_empty() => set.iter().any(|it| it.text == value),
-                (Some(value), Some(in_force)) if in_words(in_force) == value => true,
-                (Some(_), _) => flags::named(name).is_some_and(|it| {
-                    ran.args.in_force(it).is_empty() && it.default_text() == value
-                }),
-            }
-        };
+        let kinds = ran.trial.plan.kinds();
+        let has_fault =
+            |name: &Spanned<String>| kinds.iter().any(|kind| kind.name() == name.get_ref());
         let holds = |entry: &&Entry| {
+            let is_for_cases = anomaly == NONCONFORMANCE && !entry.cases.is_empty();
+            let mut settings = entry.settings.iter();
+            let mut signature = entry.signature.iter();
             entry.has(anomaly)
-                && (anomaly != NONCONFORMANCE || entry.cases.is_empty())
-                && (entry.faults.iter())
-                    .all(|it| kinds.iter().any(|kind| kind.name() == it.get_ref()))
-                && entry.settings.iter().all(has_setting)
-                && entry
-                    .signature
-                    .iter()
-                    .all(|it| has_signature(&ran.outcome.verdict, anomaly, it))
+                && !is_for_cases
+                && entry.faults.iter().all(has_fault)
+                && settings.all(|setting| has_setting(ran, given, setting.get_ref()))
+                && signature.all(|text| has_signature(&ran.outcome.verdict, anomaly, text))
         };
-        self.0
-            .iter()
-            .find(holds)
-            .map(|entry| entry.reason.get_ref().as_str())
+        let entry = self.0.iter().find(holds)?;
+        Some(entry.reason.get_ref())
     }
 
     /// The entries that accept conformance cases.
@@ -174,6 +159,28 @@ impl Accepted {
     pub fn reasons(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|entry| entry.reason.get_ref().as_str())
     }
+}
+
+/// Whether a run had a setting of an entry: by its plan, by the hunt's flags, or by default.
+fn has_setting(ran: &Ran, given: &Settings, wanted: &str) -> bool {
+    let (name, value) = name_and_value(wanted);
+    let Some(flag) = flags::named(name) else {
+        return false;
+    };
+    let all = ran.trial.plan.settings.iter().chain(given.iter());
+    let set = Vec::from_iter(all.filter(|setting| setting.is(flag)));
+    let Some(value) = value.map(|text| flag.canonical(text)) else {
+        return !set.is_empty();
+    };
+    if !set.is_empty() {
+        return set.iter().any(|setting| setting.canonical_text() == value);
+    }
+    let recorded = ran.outcome.summary.settings.get(name);
+    if recorded.is_some_and(|recorded| in_words(recorded) == value) {
+        return true;
+    }
+    let default = flag.default_text().map(|text| flag.canonical(text));
+    ran.args.in_force(flag).is_empty() && default == Some(value)
 }
 
 /// Splits `acks=1` or `--transactions`.

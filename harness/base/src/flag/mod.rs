@@ -14,8 +14,10 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use checker_base::duration::{Limits, Unit};
 use clap::builder::{EnumValueParser, RangedI64ValueParser, ValueParser};
 use clap::{Arg, ArgAction, ValueEnum};
 
@@ -40,6 +42,7 @@ pub struct Flag<T, R = T> {
     parse: fn(&str) -> Result<T, String>,
     show: Option<fn(&T) -> String>,
     parser: fn(&Self) -> ValueParser,
+    parsed_default: OnceLock<Option<T>>,
     read: PhantomData<fn() -> R>,
 }
 
@@ -61,6 +64,8 @@ pub struct Definition {
     pub in_hunts: InHunts,
     pub needs: &'static [Need],
     pub draw: Option<fn(&mut Draw<'_>, &mut Rng)>,
+    /// The values that a hunt draws, for its help; `None` if it draws none.
+    pub drawn_range: Option<&'static str>,
     pub is_per_cluster: bool,
     pub stream: u32,
     pub shrink: Shrink,
@@ -69,6 +74,7 @@ pub struct Definition {
     syntax: Syntax,
     default: Option<&'static str>,
     is_repeated: bool,
+    is_recorded_as_text: bool,
     customize: fn(Arg) -> Arg,
 }
 
@@ -77,6 +83,7 @@ enum Syntax {
     Switch,
     /// With its least and its greatest value.
     Number(i64, i64),
+    Duration(Limits),
     Text,
 }
 
@@ -107,6 +114,7 @@ pub enum Scope {
 /// Where a user can set a flag for `hunt`, which then does not draw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InHunts {
+    /// A hunt refuses it.
     Nowhere,
     /// Its value in a file or the environment is meant for single runs.
     CommandLine,
@@ -142,9 +150,30 @@ impl Flag<bool> {
 }
 
 impl<R: Arity<Duration>> Flag<Duration, R> {
+    /// A duration with a unit, or a number of the unit that `limits` name.
     #[must_use]
-    pub const fn seconds(name: &'static str) -> Self {
-        Self::text(name, "SECONDS", parse_seconds).shown(|time| time.as_secs_f64().to_string())
+    pub const fn duration(name: &'static str, limits: Limits) -> Self {
+        let mut flag = match limits.unit() {
+            Unit::Milliseconds => {
+                Self::text(name, "DURATION", |text| Unit::Milliseconds.parse(text))
+                    .shown(|duration| Unit::Milliseconds.bare(*duration))
+            }
+            _ => Self::text(name, "DURATION", |text| Unit::Seconds.parse(text))
+                .shown(|duration| Unit::Seconds.bare(*duration)),
+        };
+        flag.definition.syntax = Syntax::Duration(limits);
+        flag.parser = |flag| match flag.syntax {
+            Syntax::Duration(limits) => ValueParser::new(move |text: &str| limits.parse(text)),
+            _ => flag.parse.into(),
+        };
+        flag
+    }
+
+    /// Histories have always had its number as a string.
+    #[must_use]
+    pub const fn recorded_as_text(mut self) -> Self {
+        self.definition.is_recorded_as_text = true;
+        self
     }
 }
 
@@ -173,6 +202,7 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
             in_hunts: InHunts::Nowhere,
             needs: &[],
             draw: None,
+            drawn_range: None,
             is_per_cluster: false,
             stream: 0,
             shrink: Shrink::Remove,
@@ -181,6 +211,7 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
             syntax: Syntax::Text,
             default: None,
             is_repeated: R::IS_REPEATED,
+            is_recorded_as_text: false,
             customize: |arg| arg,
         };
         Self {
@@ -188,6 +219,7 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
             parse,
             show: None,
             parser: |flag| flag.parse.into(),
+            parsed_default: OnceLock::new(),
             read: PhantomData,
         }
     }
@@ -283,22 +315,33 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
     }
 
     /// How a hunt draws it for each run, unless the user gives it. The function sees the flags
-    /// before it in the list.
+    /// before it in the list. `range` tells users what it draws, such as `1 to 9` or `all, 1 or 0`.
     #[must_use]
-    pub const fn drawn(mut self, draw: fn(&mut Draw<'_>, &mut Rng)) -> Self {
+    pub const fn drawn(mut self, range: &'static str, draw: fn(&mut Draw<'_>, &mut Rng)) -> Self {
         self.definition.draw = Some(draw);
-        if matches!(self.definition.in_hunts, InHunts::Nowhere) {
-            self.definition.in_hunts = InHunts::CommandLine;
-        }
-        self
+        self.drawn_elsewhere(range)
     }
 
     /// Like [`Flag::drawn`], for a setting that needs a cluster of its own. Consecutive seeds share
     /// it.
     #[must_use]
-    pub const fn drawn_per_cluster(mut self, draw: fn(&mut Draw<'_>, &mut Rng)) -> Self {
+    pub const fn drawn_per_cluster(
+        mut self,
+        range: &'static str,
+        draw: fn(&mut Draw<'_>, &mut Rng),
+    ) -> Self {
         self.definition.is_per_cluster = true;
-        self.drawn(draw).in_stream(1)
+        self.drawn(range, draw).in_stream(1)
+    }
+
+    /// A hunt draws it together with another flag, or with the faults.
+    #[must_use]
+    pub const fn drawn_elsewhere(mut self, range: &'static str) -> Self {
+        self.definition.drawn_range = Some(range);
+        if matches!(self.definition.in_hunts, InHunts::Nowhere) {
+            self.definition.in_hunts = InHunts::CommandLine;
+        }
+        self
     }
 
     /// The random numbers that it is drawn from. With a number that no other flag has, it leaves
@@ -322,8 +365,10 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
         self
     }
 
-    fn default_value(&self) -> Option<T> {
-        self.default.and_then(|text| (self.parse)(text).ok())
+    fn default_value(&self) -> Option<&T> {
+        let parse = |text| (self.parse)(text).expect("the default of a flag is a valid value");
+        let default = self.parsed_default.get_or_init(|| self.default.map(parse));
+        default.as_ref()
     }
 }
 
@@ -345,6 +390,23 @@ impl Definition {
     #[must_use]
     pub fn is_switch(&self) -> bool {
         self.syntax == Syntax::Switch
+    }
+
+    /// The durations that it takes, if it takes one.
+    #[must_use]
+    pub fn duration_limits(&self) -> Option<Limits> {
+        match self.syntax {
+            Syntax::Duration(limits) => Some(limits),
+            _ => None,
+        }
+    }
+
+    /// A value in the one spelling that histories have: a duration is a number without a unit.
+    #[must_use]
+    pub fn canonical(&self, text: &str) -> String {
+        let unit = self.duration_limits().map(|limits| limits.unit());
+        let bare = unit.and_then(|unit| Some(unit.bare(unit.parse(text).ok()?)));
+        bare.unwrap_or_else(|| text.to_owned())
     }
 }
 
@@ -376,17 +438,9 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> AnyFlag for Flag<T, R> {
     }
 
     fn setting(&'static self, text: &str) -> Result<Setting, String> {
+        if let Some(limits) = self.duration_limits() {
+            limits.parse(text)?;
+        }
         Ok(Setting::new(self, text.to_owned(), (self.parse)(text)?))
-    }
-}
-
-/// Parses a number of seconds, with or without the suffix `s`.
-pub fn parse_seconds(text: &str) -> Result<Duration, String> {
-    let number = text.strip_suffix('s').unwrap_or(text);
-    match number.parse::<f64>() {
-        Ok(seconds) if (1.0..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
-        _ => Err(format!(
-            "`{text}` is not a number of seconds from 1 to 86400"
-        )),
     }
 }

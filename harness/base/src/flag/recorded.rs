@@ -1,51 +1,79 @@
-//! The values of flags as a run's configuration and its history hold them.
+//! The settings of a run's configuration, and their form in its history.
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde::Serialize;
+use serde_json::{Number, Value as Json};
 
-use super::{Arity, Flag, Optional, Setting, Syntax};
+use super::{Arity, Definition, Flag, Optional, Setting, Settings, Syntax};
 
-/// The flags that differ from their defaults. Leaving out defaults means that a new flag changes
-/// neither existing histories nor the setup of existing runs.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// The typed store of all settings of a run. Its public field is a view that is only written out:
+/// see [`Flags::recorded`].
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(transparent)]
 #[non_exhaustive]
-pub struct Flags(pub BTreeMap<String, Json>);
+pub struct Flags(pub BTreeMap<String, Json>, #[serde(skip)] Settings);
 
 impl Flags {
-    pub fn insert(&mut self, Setting { flag, text, .. }: &Setting) {
-        let json = |text: &str| match flag.syntax {
-            Syntax::Switch => Json::from(text == "true"),
-            Syntax::Number(..) => text.parse::<i64>().ok().into(),
-            Syntax::Text => text.into(),
-        };
-        let (name, value) = (flag.name.to_owned(), json(text));
-        match self.0.remove(&name) {
-            Some(Json::Array(earlier)) => {
-                self.0.insert(name, [earlier, vec![value]].concat().into())
-            }
-            _ if flag.is_repeated => self.0.insert(name, vec![value].into()),
-            _ if flag.default.map(json).as_ref() == Some(&value) => None,
-            _ => self.0.insert(name, value),
-        };
+    /// `recorded` are the flags that the history has under their own names.
+    #[must_use]
+    pub fn new<'a>(settings: Settings, recorded: impl Iterator<Item = &'a Definition>) -> Self {
+        let mut view = BTreeMap::new();
+        for setting in recorded.flat_map(|flag| settings.in_force(flag)) {
+            record(&mut view, setting);
+        }
+        Self(view, settings)
+    }
+
+    /// Adds a setting that the history has under its own name.
+    pub fn insert(&mut self, setting: &Setting) {
+        record(&mut self.0, setting);
+        self.1.insert(setting.clone());
     }
 
     /// The value of a flag, or its default.
     #[must_use]
     pub fn get<T: Clone + Send + Sync + 'static, R: Arity<T>>(&self, flag: &Flag<T, R>) -> R {
-        let recorded = match self.0.get(flag.name) {
-            Some(Json::Array(values)) => values.iter().collect(),
-            value => Vec::from_iter(value),
-        };
-        let text = |it: &Json| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
-        let values = recorded.into_iter().flat_map(|it| (flag.parse)(&text(it)));
-        R::of(flag.default_value().into_iter().chain(values).collect())
+        self.1.get(flag)
     }
 
     /// [`Flags::get`] without a copy.
     #[must_use]
     pub fn text(&self, flag: &Optional<String>) -> Option<&str> {
-        self.0.get(flag.name).and_then(Json::as_str)
+        self.1.text(flag)
+    }
+
+    /// The flags that the history has under their own names. Leaving out those at their defaults
+    /// means that a new flag changes neither existing histories nor the setup of existing runs.
+    #[must_use]
+    pub fn recorded(&self) -> &BTreeMap<String, Json> {
+        &self.0
+    }
+}
+
+fn record(view: &mut BTreeMap<String, Json>, setting: &Setting) {
+    let flag = setting.flag;
+    let name = flag.name.to_owned();
+    let value = as_json(flag, &setting.text);
+    let default = flag.default.map(|text| as_json(flag, text));
+    if flag.is_repeated {
+        let values = view.entry(name).or_insert(Json::Array(Vec::new()));
+        if let Json::Array(values) = values {
+            values.push(value);
+        }
+    } else if default.as_ref() == Some(&value) {
+        view.remove(&name);
+    } else {
+        view.insert(name, value);
+    }
+}
+
+fn as_json(flag: &Definition, text: &str) -> Json {
+    let text = flag.canonical(text);
+    match flag.syntax {
+        Syntax::Switch => Json::from(text == "true"),
+        Syntax::Number(..) => text.parse::<i64>().ok().into(),
+        Syntax::Duration(_) if !flag.is_recorded_as_text => text.parse::<Number>().ok().into(),
+        Syntax::Duration(_) | Syntax::Text => text.into(),
     }
 }

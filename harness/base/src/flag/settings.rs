@@ -8,7 +8,7 @@ use std::sync::Arc;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
-use super::{AnyFlag, Definition, Flag};
+use super::{AnyFlag, Definition, Flag, Optional};
 
 /// What a flag with values of type `T` is read as.
 pub trait Arity<T>: Sized + 'static {
@@ -76,6 +76,12 @@ impl Setting {
         Self::new(flag, text, value)
     }
 
+    /// See [`Definition::canonical`].
+    #[must_use]
+    pub fn canonical_text(&self) -> String {
+        self.flag.canonical(&self.text)
+    }
+
     #[must_use]
     pub fn is(&self, flag: &Definition) -> bool {
         self.flag.name == flag.name
@@ -139,9 +145,16 @@ impl Settings {
         let values = self.in_force(flag).into_iter();
         let mut values = Vec::from_iter(values.filter_map(|it| it.value.downcast_ref().cloned()));
         if values.is_empty() {
-            values.extend(flag.default_value());
+            values.extend(flag.default_value().cloned());
         }
         R::of(values)
+    }
+
+    /// [`Settings::get`] without a copy.
+    #[must_use]
+    pub fn text(&self, flag: &Optional<String>) -> Option<&str> {
+        let setting = self.in_force(flag).pop()?;
+        setting.value.downcast_ref().map(String::as_str)
     }
 
     /// The derived values of a flag, or else the given ones.

@@ -89,7 +89,7 @@ impl OnlineChecker {
         let sentence = format!("{name}: {what}");
         if self.printed.insert((name, key.clone())) {
             match self.printed.len() {
-                ..=PRINTED_MAX => notice!("ALARM {sentence}"),
+                ..=PRINTED_MAX => crate::notice::emit(crate::notice::Notice::Alarm(&sentence)),
                 _ if !self.quiet => {
                     self.quiet = true;
                     notice!("further alarms are not printed; the verdict lists all anomalies");

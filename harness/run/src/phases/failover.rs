@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use checker_base::duration::Limits;
 use harness_base::flag::{Flag, Theme};
 use harness_workload::clients::Acks;
 use nemesis_core::{Action, Replica, Shape, Step, StepKind, Target};
@@ -12,16 +13,18 @@ use tokio::time::Instant;
 
 use crate::config::Config;
 
+const FAILOVER_LIMITS: Limits = Limits::seconds(0, 86_400).plausible_up_to_seconds(900);
+
 harness_base::flags! {
     Faults;
 
-    /// Seconds within which writes must be acknowledged again while a fault takes down one broker;
+    /// The time within which writes must be acknowledged again while a fault takes down one broker;
     /// 0 turns the check off.
-    FAILOVER_LIMIT: Flag<u64> = Flag::number("failover-limit", "N", 0, 86_400)
+    FAILOVER_LIMIT: Flag<Duration> = Flag::duration("failover-limit", FAILOVER_LIMITS)
         .default("0")
-        .drawn(|draw, _| {
+        .drawn("four failovers and 12s, in a long outage", |draw, _| {
             if draw.theme == Theme::Outage {
-                draw.set(&FAILOVER_LIMIT, draw.speed.failover_limit());
+                draw.set(&FAILOVER_LIMIT, Duration::from_secs(draw.speed.failover_limit()));
             }
         });
 }
@@ -47,11 +50,12 @@ impl FailoverWatch {
         let replicas = number("replication-factor").unwrap_or(0);
         // Of two brokers, one is no majority for the metadata quorum.
         let can_lose_one = replicas >= 3 && number("min-isr").is_some_and(|min| min < replicas);
-        let seconds = spec.flags.get(&FAILOVER_LIMIT);
+        let limit = spec.flags.get(&FAILOVER_LIMIT);
         // A transaction also waits for its coordinator, which has timeouts of its own.
-        let applies = seconds > 0 && can_lose_one && spec.acks != Acks::Zero && !spec.transactions;
+        let applies =
+            !limit.is_zero() && can_lose_one && spec.acks != Acks::Zero && !spec.transactions;
         Self {
-            limit: applies.then(|| Duration::from_secs(seconds)),
+            limit: applies.then_some(limit),
             has_one_partition: number("partitions") == Some(1),
             ..Self::default()
         }

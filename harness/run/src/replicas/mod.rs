@@ -35,7 +35,7 @@ harness_base::flags! {
             .in_hunts(InHunts::Anywhere)
             .shrunk(Shrink::Keep)
             .needs(&[Need::OwnTopic])
-            .drawn(|draw, rng| {
+            .drawn("auto or off", |draw, rng| {
                 // On a real cluster it takes longer than the faults do.
                 if !draw.is_simulated && rng.percent(70) {
                     draw.set(&COMPARE_REPLICAS, "off".to_owned());

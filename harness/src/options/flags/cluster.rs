@@ -35,7 +35,7 @@ harness_base::flags! {
     DURABILITY: Optional<DurabilityName> = Flag::choice("durability", "DURABILITY")
         .in_hunts(InHunts::Anywhere)
         .needs(&[Need::ReferenceBroker])
-        .drawn_per_cluster(|draw, rng| {
+        .drawn_per_cluster("fsync or replicated", |draw, rng| {
             if rng.percent(50) {
                 draw.set(&DURABILITY, DurabilityName::Replicated);
             }
@@ -46,7 +46,7 @@ harness_base::flags! {
         .default("3")
         .brief("Number of brokers")
         .in_hunts(InHunts::Anywhere)
-        .drawn_per_cluster(|draw, rng| {
+        .drawn_per_cluster("1 to 5, in a simulation", |draw, rng| {
             if draw.is_simulated && draw.theme == Theme::Reassignment {
                 draw.set(&BROKERS, rng.pick(&[3, 4, 4, 5]));
             } else if draw.is_simulated && rng.percent(16) {
@@ -61,7 +61,7 @@ harness_base::flags! {
     BROKER_CONFIG: Repeated<Setting> = pairs("broker-config")
         .brief("A setting for every broker; may be repeated")
         .in_hunts(InHunts::Anywhere)
-        .drawn_per_cluster(|draw, rng| {
+        .drawn_per_cluster("the brokers' timers", |draw, rng| {
             // Independent timers, so that every order in which they can expire occurs.
             for timer in draw.timers {
                 if rng.percent(70) {
@@ -85,7 +85,7 @@ harness_base::flags! {
     /// The topic's replication factor [default: 3, or the number of brokers if that is lower].
     REPLICATION_FACTOR: Optional<i16> = Flag::number("replication-factor", "N", 1, 9)
         .needs(&[Need::CreateTopics, Need::OwnTopic])
-        .drawn(|draw, rng| {
+        .drawn("1 to 3", |draw, rng| {
             let unusual = u32::from(draw.theme != Theme::Outage);
             let syncs = draw.is_simulated && !draw.plan.is_given(&DURABILITY);
             let brokers = draw.plan.is_given(&BROKERS).then(|| draw.plan.get(&BROKERS));
@@ -118,14 +118,14 @@ harness_base::flags! {
 
     /// The topic's min.insync.replicas [default: 2, or the replication factor if that is lower].
     MIN_INSYNC_REPLICAS: Optional<i32> = Flag::number("min-insync-replicas", "N", 1, 9)
-        .in_hunts(InHunts::CommandLine)
-        .needs(&[Need::CreateTopics, Need::OwnTopic]);
+        .needs(&[Need::CreateTopics, Need::OwnTopic])
+        .drawn_elsewhere("1 to 3");
 
     /// A setting for every topic of the run, such as `retention.ms=600000`. May be repeated.
     TOPIC_CONFIG: Repeated<Setting> = pairs("topic-config")
         .in_hunts(InHunts::Anywhere)
         .needs(&[Need::CreateTopics, Need::OwnTopic])
-        .drawn(|draw, rng| {
+        .drawn("settings that roll, expire and rewrite segments", |draw, rng| {
             for (name, value) in topic_settings::draw(draw, rng) {
                 draw.set(&TOPIC_CONFIG, (name.to_owned(), value));
             }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use checker_base::duration::Limits;
 use checker_base::suggest::nearest;
 use clap::ValueEnum;
 use harness_base::flag::{Flag, InHunts, Optional, Shrink, Theme};
@@ -10,6 +11,8 @@ use harness_cluster::runtime::sim::Ambush;
 use nemesis_core::wire::Request;
 
 use crate::options::values::{NEMESES, NemesisList};
+
+const RECOVERY_LIMITS: Limits = Limits::seconds(1, 86_400).plausible_up_to_seconds(3_600);
 
 harness_base::flags! {
     Faults;
@@ -54,12 +57,12 @@ harness_base::flags! {
     /// After --nemesis upgrade has reached every broker, take each back to the first release.
     DOWNGRADE: Flag<bool> = Flag::switch("downgrade");
 
-    /// Seconds that the cluster has to recover after the last fault.
-    RECOVERY_LIMIT: Flag<Duration> = Flag::seconds("recovery-limit")
-        .default("30")
+    /// The time that the cluster has to recover after the last fault.
+    RECOVERY_LIMIT: Flag<Duration> = Flag::duration("recovery-limit", RECOVERY_LIMITS)
+        .default("30s")
         .in_hunts(InHunts::Anywhere)
         .shrunk(Shrink::Keep)
-        .drawn(|draw, _| {
+        .drawn("ten failovers and at least 60s; 30s in a simulation", |draw, _| {
             // Chains leave more to repair than single faults do, and only a failure waits for ten
             // failovers.
             if !draw.is_simulated {
@@ -75,7 +78,7 @@ harness_base::flags! {
     /// Repeat a scripted scenario, whose faults wait for events such as an election, to hit moments
     /// that a timed schedule misses.
     AMBUSH: Optional<Ambush> = Flag::choice("ambush", "NAME")
-        .drawn(|draw, rng| {
+        .drawn("full-disk or none", |draw, rng| {
             let percent = match draw.theme {
                 Theme::Calm => 25,
                 Theme::Replication | Theme::Mixed => 8,

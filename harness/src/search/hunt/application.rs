@@ -26,7 +26,7 @@ pub(super) fn of(args: &RunOptions) -> Option<Application> {
 /// The kinds to draw, of those that the cluster must survive.
 pub(super) fn kinds(args: &RunOptions, of_cluster: &[FaultKind]) -> Vec<FaultKind> {
     // A command that is expected to end, such as a test suite, would begin again and forget.
-    let is_service = args.is_given(&flags::GUARANTEE) || args.get(&flags::EXIT_WITHIN) == 0;
+    let is_service = args.is_given(&flags::GUARANTEE) || args.get(&flags::EXIT_WITHIN).is_zero();
     let is_drawn = |it: &FaultKind| of_cluster.contains(it) || it.is_of_application() && is_service;
     KINDS.into_iter().filter(is_drawn).collect()
 }

@@ -31,7 +31,7 @@ harness_base::flags! {
     /// are used and checked afterwards.
     ADMINISTER: Flag<bool> = Flag::switch("administer")
         .needs(&[Need::CreateTopics, Need::OwnTopic, Need::OwnClient, Need::NoOddity])
-        .drawn(|draw, rng| draw.switch(&ADMINISTER, rng.percent(15)))
+        .drawn("on or off", |draw, rng| draw.switch(&ADMINISTER, rng.percent(15)))
         .in_stream(17);
 }
 

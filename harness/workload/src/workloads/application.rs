@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
+use checker_base::duration::Limits;
 use checker_history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_kafka::secure::claim::Names;
@@ -57,12 +58,13 @@ harness_base::flags! {
     INPUT_RATE: Flag<u32> =
         Flag::number("input-rate", "N", 0, 10_000).default("200").in_hunts(InHunts::CommandLine);
 
-    /// Seconds that the command may go on after the faults; 0 for a service, which must keep
-    /// running and is then stopped.
-    EXIT_WITHIN: Flag<u32> = Flag::number("exit-within", "N", 0, 86_400)
-        .default("300")
-        .shrunk(Shrink::Keep)
-        .in_hunts(InHunts::CommandLine);
+    /// How long the command may go on after the faults; 0 for a service, which must keep running
+    /// and is then stopped.
+    EXIT_WITHIN: Flag<Duration> =
+        Flag::duration("exit-within", Limits::seconds(0, 86_400).plausible_up_to_seconds(7_200))
+            .default("5m")
+            .shrunk(Shrink::Keep)
+            .in_hunts(InHunts::CommandLine);
 }
 
 /// In the run's folder, the socket through which `harness fault` reaches it.
@@ -232,7 +234,7 @@ impl Exec {
         }
         let ends = match () {
             () if has_pipeline && topics.input.is_none() => Ends::EitherWay,
-            () if has_pipeline || spec.flags.get(&EXIT_WITHIN) == 0 => Ends::Never,
+            () if has_pipeline || spec.flags.get(&EXIT_WITHIN).is_zero() => Ends::Never,
             () => Ends::ByItself,
         };
         let started = Application::start(context, variables, ends, has_pipeline).await;
@@ -269,7 +271,7 @@ impl Exec {
 
     /// Waits until a command that is expected to end has ended.
     async fn await_exit(context: &Context, application: &Application) {
-        let limit = Duration::from_secs(context.spec.flags.get(&EXIT_WITHIN).into());
+        let limit = context.spec.flags.get(&EXIT_WITHIN);
         if limit.is_zero() || application.has_ended() {
             return;
         }

@@ -24,7 +24,7 @@ harness_base::flags! {
     /// tombstones. Each key's latest value must stay, and no deleted key may return.
     COMPACTION: Flag<bool> = Flag::switch("compaction")
         .needs(&[Need::Cleaner, Need::CreateTopics, Need::OwnTopic, Need::NoOddity])
-        .drawn(|draw, rng| {
+        .drawn("on or off", |draw, rng| {
             draw.switch(&COMPACTION, !draw.is_on(&COMPACTION) && rng.percent(15));
         })
         .in_stream(2);

@@ -1,6 +1,9 @@
 //! The flags that set how consumers and their group behave.
 
-use harness_base::flag::{Flag, Need, Optional, Shrink, Theme};
+use std::time::Duration;
+
+use checker_base::duration::Limits;
+use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
 
 use super::producing::waits_for_all;
 use super::spec::one_of;
@@ -8,11 +11,14 @@ use super::transactional::{PROCESSORS, has_own_client};
 use super::{SubVia, WorkloadSpec};
 use crate::clients::OffsetReset;
 
+const FETCH_WAITS: Limits = Limits::milliseconds(1, 60_000).plausible_from_milliseconds(10);
+
 harness_base::flags! {
     Workload;
 
     /// How consumers get their partitions.
-    SUB_VIA: Flag<SubVia> = Flag::choice("sub-via", "SUB_VIA").default("assign");
+    SUB_VIA: Flag<SubVia> =
+        Flag::choice("sub-via", "SUB_VIA").default("assign").in_hunts(InHunts::CommandLine);
 
     /// Extra consumers that form a consumer group and commit their offsets, in addition to those of
     /// --sub-via assign [default: 2 on the reference broker; 0 on others, for large-batch and with
@@ -20,14 +26,14 @@ harness_base::flags! {
     MEMBERS: Optional<u32> = Flag::number("members", "N", 0, 256)
         .needs(&[Need::Groups])
         .shrunk(Shrink::To("0"))
-        .drawn(|draw, rng| draw.set(&MEMBERS, if rng.percent(18) { 2 } else { 0 }));
+        .drawn("0 or 2", |draw, rng| draw.set(&MEMBERS, if rng.percent(18) { 2 } else { 0 }));
 
     /// The members' group.protocol: classic, or consumer (KIP-848) [default: classic].
     GROUP_PROTOCOL: Optional<String> =
         Flag::text("group-protocol", "NAME", |text| one_of(text, &["classic", "consumer"]))
             .shown(String::clone)
             .needs(&[Need::ConsumerProtocol, Need::NoOddity])
-            .drawn(|draw, rng| {
+            .drawn("classic or consumer", |draw, rng| {
                 let has_group = draw.plan.get(&MEMBERS) > Some(0) || draw.plan.get(&PROCESSORS) > 0;
                 if has_group && rng.percent(40) {
                     draw.set(&GROUP_PROTOCOL, "consumer".to_owned());
@@ -38,33 +44,38 @@ harness_base::flags! {
     /// In between, single members leave and pause, as those of the harness's own client always do.
     GROUP_CHURN: Flag<bool> = Flag::switch("group-churn")
         .needs(&[Need::Groups, Need::OwnTopic])
-        .drawn(|draw, rng| {
+        .drawn("on or off", |draw, rng| {
             let members = draw.plan.get(&MEMBERS).max(draw.given.get(&MEMBERS));
             draw.switch(&GROUP_CHURN, members > Some(0) && rng.percent(45));
         })
         .in_stream(13);
 
     /// How many of the consumers pause for half a second after each poll.
-    SLOW_CONSUMERS: Flag<u32> = Flag::number("slow-consumers", "N", 0, 256).default("0");
+    SLOW_CONSUMERS: Flag<u32> =
+        Flag::number("slow-consumers", "N", 0, 256).default("0").in_hunts(InHunts::CommandLine);
 
     /// The harness's own consumers sometimes forget their offset, and look it up by timestamp.
     SEEK_BY_TIME: Flag<bool> = Flag::switch("seek-by-time")
-        .drawn(|draw, rng| draw.switch(&SEEK_BY_TIME, has_own_client(draw) && rng.percent(12)));
+        .drawn("on or off", |draw, rng| {
+            draw.switch(&SEEK_BY_TIME, has_own_client(draw) && rng.percent(12));
+        });
 
     /// What the harness's own consumers do when their offset is out of range (auto.offset.reset)
     /// [default: error].
-    OFFSET_RESET: Optional<OffsetReset> = Flag::choice("offset-reset", "HOW").drawn(|draw, rng| {
-        if has_own_client(draw) && waits_for_all(draw) && rng.percent(60) {
-            draw.set(&OFFSET_RESET, OffsetReset::Earliest);
-        }
-    });
+    OFFSET_RESET: Optional<OffsetReset> = Flag::choice("offset-reset", "HOW")
+        .drawn("error or earliest", |draw, rng| {
+            if has_own_client(draw) && waits_for_all(draw) && rng.percent(60) {
+                draw.set(&OFFSET_RESET, OffsetReset::Earliest);
+            }
+        });
 
-    /// Milliseconds that a fetch of the harness's own consumers may wait [default: 200].
-    FETCH_WAIT: Optional<u64> = Flag::number("fetch-wait", "MS", 1, 60_000).drawn(|draw, rng| {
-        if has_own_client(draw) && (draw.theme == Theme::Calm || rng.percent(20)) {
-            draw.set(&FETCH_WAIT, rng.log_uniform(1_000, 20_000));
-        }
-    });
+    /// How long a fetch of the harness's own consumers may wait [default: 200ms].
+    FETCH_WAIT: Optional<Duration> = Flag::duration("fetch-wait", FETCH_WAITS)
+        .drawn("200ms to 20s", |draw, rng| {
+            if has_own_client(draw) && (draw.theme == Theme::Calm || rng.percent(20)) {
+                draw.set(&FETCH_WAIT, Duration::from_millis(rng.log_uniform(1_000, 20_000)));
+            }
+        });
 }
 
 impl WorkloadSpec {

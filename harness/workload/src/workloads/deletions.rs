@@ -35,7 +35,7 @@ harness_base::flags! {
             Need::DeleteRecords, Need::OwnTopic,
             Need::Without("lagging-ends"), Need::Without("moving-start"),
         ])
-        .drawn(|draw, rng| {
+        .drawn("on or off", |draw, rng| {
             draw.switch(&DELETE_RECORDS, rng.percent(8) && !draw.plan.is_given(&PROCESSORS));
         });
 }

@@ -15,14 +15,14 @@ harness_base::flags! {
     /// timestamps. Consumers compare every field.
     RANDOM_RECORDS: Flag<bool> = Flag::switch("random-records")
         .needs(&[Need::OwnTopic, Need::RecordBatches])
-        .drawn(|draw, rng| draw.switch(&RANDOM_RECORDS, rng.percent(40)))
+        .drawn("on or off", |draw, rng| draw.switch(&RANDOM_RECORDS, rng.percent(40)))
         .in_stream(10);
 
     /// The codecs that producers use in turn: none, gzip, snappy, lz4, zstd [default: none].
     COMPRESSION: Optional<String> = Flag::text("compression", "CODEC,..", parse_codecs)
         .shown(String::clone)
         .needs(&[Need::OwnTopic, Need::OwnClient])
-        .drawn(|draw, rng| {
+        .drawn("any of them", |draw, rng| {
             let codecs = rng.some(&CODECS, 1..=4).join(",");
             if rng.percent(25) && codecs != "none" {
                 draw.set(&COMPRESSION, codecs);
@@ -34,7 +34,7 @@ harness_base::flags! {
     /// and use fetch sessions. This selects the harness's own client.
     RANDOM_VERSIONS: Flag<bool> = Flag::switch("random-versions")
         .needs(&[Need::OwnTopic, Need::OwnClient])
-        .drawn(|draw, rng| draw.switch(&RANDOM_VERSIONS, rng.percent(30)))
+        .drawn("on or off", |draw, rng| draw.switch(&RANDOM_VERSIONS, rng.percent(30)))
         .in_stream(12);
 }
 

@@ -26,7 +26,7 @@ harness_base::flags! {
     /// topics. A target file names these settings under [aging].
     FAST_AGING: Flag<bool> = Flag::switch("fast-aging")
         .needs(&[Need::AgingSettings])
-        .drawn_per_cluster(|draw, rng| draw.switch(&FAST_AGING, rng.percent(30)))
+        .drawn_per_cluster("on or off", |draw, rng| draw.switch(&FAST_AGING, rng.percent(30)))
         .in_stream(14);
 }
 
@@ -38,7 +38,7 @@ harness_base::flags! {
     /// meanwhile.
     IDLE_CLIENTS: Flag<bool> = Flag::switch("idle-clients")
         .needs(&[Need::OwnTopic, Need::OwnClient, Need::Groups])
-        .drawn(|draw, rng| {
+        .drawn("on or off", |draw, rng| {
             let ages = [&FAST_AGING, &COMPACTION, &TRANSACTIONS].iter().any(|it| draw.is_on(it));
             let share = match draw.theme {
                 // The producer's retry reaches a replica that has never seen it write.

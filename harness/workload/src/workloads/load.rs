@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use checker_base::duration::Limits;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
 use harness_base::payload::MIN_BYTES;
 
@@ -10,15 +11,19 @@ harness_base::flags! {
     Workload;
 
     /// Length of the main phase, in which faults are injected. It is extended until --messages are
-    /// acknowledged.
-    TIME: Flag<Duration> = Flag::seconds("time").default("36").brief("Length of the main phase");
+    /// acknowledged, and until its faults are over.
+    TIME: Flag<Duration> =
+        Flag::duration("time", Limits::seconds(1, 86_400).plausible_up_to_seconds(21_600))
+            .default("36s")
+            .brief("Length of the main phase, such as 90s or 2m")
+            .drawn_elsewhere("as long as the faults of the plan take");
 
     /// Partitions of the topic [default: 6; large-batch: 3].
     PARTITIONS: Optional<i32> = Flag::number("partitions", "N", 1, 1000)
         .brief("Partitions of the topic")
         .needs(&[Need::OwnTopic])
         .shrunk(Shrink::To("1"))
-        .drawn(|draw, rng| {
+        .drawn("1 to 9", |draw, rng| {
             let partitions = match draw.theme {
                 Theme::Outage => 1,
                 Theme::Calm => rng.pick(&[2, 3, 9]),
@@ -33,19 +38,19 @@ harness_base::flags! {
     MESSAGES: Optional<u64> = Flag::number("messages", "N", 1, 100_000_000)
         .brief("Minimum number of acknowledged messages")
         .shrunk(Shrink::WithTime("1"))
-        .drawn(|draw, _| draw.set(&MESSAGES, 1));
+        .drawn("always 1, so that the faults set the length", |draw, _| draw.set(&MESSAGES, 1));
 
     /// Number of consumers, which share the partitions.
     CONSUMERS: Flag<u32> = Flag::number("consumers", "N", 1, 256)
         .default("2")
         .shrunk(Shrink::To("1"))
-        .drawn(|draw, rng| draw.set(&CONSUMERS, rng.pick(&[1, 1, 2])));
+        .drawn("1 or 2", |draw, rng| draw.set(&CONSUMERS, rng.pick(&[1, 1, 2])));
 
     /// Number of producers. Each has its own thread and librdkafka client.
     PRODUCERS: Flag<u32> = Flag::number("producers", "N", 1, 256)
         .default("4")
         .shrunk(Shrink::To("1"))
-        .drawn(|draw, rng| match draw.theme {
+        .drawn("1 to 8", |draw, rng| match draw.theme {
             Theme::Requests | Theme::Calm | Theme::Services => {
                 draw.set(&PRODUCERS, rng.pick(&[4, 8]));
             }
@@ -56,7 +61,7 @@ harness_base::flags! {
     BATCH: Flag<u32> = Flag::number("batch", "N", 1, 100_000)
         .default("5000")
         .shrunk(Shrink::Keep)
-        .drawn(|draw, rng| {
+        .drawn("1 to 5000", |draw, rng| {
             let (batch, per_second) = match draw.theme {
                 Theme::Calm if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(2, 60)),
                 _ if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(5, 30)),
@@ -74,7 +79,8 @@ harness_base::flags! {
     RATE: Optional<f64> = Flag::text("rate", "N", parse_rate)
         .shown(f64::to_string)
         .in_hunts(InHunts::AnywhereIfExternal)
-        .shrunk(Shrink::Keep);
+        .shrunk(Shrink::Keep)
+        .drawn_elsewhere("2 to 5000");
 
     /// The range of payload sizes in bytes; most payloads are small. The suffixes K and M are
     /// accepted.
@@ -83,7 +89,7 @@ harness_base::flags! {
         .default("100..10240")
         .in_hunts(InHunts::AnywhereIfExternal)
         .shrunk(Shrink::Keep)
-        .drawn(|draw, rng| {
+        .drawn("100..200, 100..4000 or 100..150000", |draw, rng| {
             let usual = rng.pick(&[100..=200, 100..=4000]);
             // Lengths beyond 16 bits, where the rate leaves room for them.
             let rate = draw.given.get(&RATE).or(draw.drawn.get(&RATE));
@@ -97,7 +103,7 @@ harness_base::flags! {
     TRICKLES: Flag<u32> = Flag::number("trickles", "N", 0, 256)
         .default("6")
         .shrunk(Shrink::Keep)
-        .drawn(|draw, _| {
+        .drawn("0 to 9", |draw, _| {
             // A batch waits for all its partitions, so these keep the others busy while one has no
             // leader.
             let partitions = draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs();
@@ -107,7 +113,8 @@ harness_base::flags! {
 
     /// The fraction of the messages in large batches that goes to one partition, which the seed
     /// chooses.
-    HOT: Flag<f64> = Flag::text("hot", "SHARE", parse_share).default("0");
+    HOT: Flag<f64> =
+        Flag::text("hot", "SHARE", parse_share).default("0").in_hunts(InHunts::CommandLine);
 
     /// Repetitions of the large-batch workload, each on a new topic.
     REPEAT: Flag<u32> = Flag::number("repeat", "N", 1, 1000).default("1");

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use harness_base::flag::{Draw, Flag, Need, Optional, Theme};
+use checker_base::duration::Limits;
+use harness_base::flag::{Draw, Flag, InHunts, Need, Optional, Theme};
 
 use super::transactional::{TRANSACTIONS, has_own_client};
 use crate::clients::Acks;
+
+const REQUEST_TIMEOUTS: Limits = Limits::milliseconds(50, 60_000).plausible_from_milliseconds(100);
 
 harness_base::flags! {
     Workload;
@@ -15,7 +18,7 @@ harness_base::flags! {
         .default("all")
         .brief("The producers' acks: 0, 1 or all")
         .needs(&[Need::Without("lagging-ends")])
-        .drawn(|draw, rng| {
+        .drawn("all, 1 or 0", |draw, rng| {
             let is_timed = matches!(draw.theme, Theme::Outage | Theme::Calm);
             let may_be_weak = draw.is_free(&ACKS) && !is_timed && !draw.is_on(&TRANSACTIONS);
             // With one replica, acks=1 promises as much as acks=all.
@@ -26,7 +29,7 @@ harness_base::flags! {
         });
 
     /// Turn off producer idempotence. It is always off unless acks=all.
-    NO_IDEMPOTENCE: Flag<bool> = Flag::switch("no-idempotence").drawn(|draw, rng| {
+    NO_IDEMPOTENCE: Flag<bool> = Flag::switch("no-idempotence").drawn("on or off", |draw, rng| {
         let is_off = waits_for_all(draw) && rng.percent(8) && !draw.is_on(&TRANSACTIONS);
         draw.switch(&NO_IDEMPOTENCE, is_off);
     });
@@ -35,7 +38,7 @@ harness_base::flags! {
     /// carries one message [default: 1].
     PIPELINE: Optional<u16> = Flag::number("pipeline", "N", 1, 5)
         .needs(&[Need::Idempotence])
-        .drawn(|draw, rng| {
+        .drawn("1, 2 or 5", |draw, rng| {
             if is_idempotent(draw) && rng.percent(if is_about_sequences(draw) { 85 } else { 25 }) {
                 draw.set(&PIPELINE, rng.pick(&[2, 5, 5]));
             }
@@ -46,31 +49,36 @@ harness_base::flags! {
     NEW_PRODUCER_EVERY: Flag<u32> = Flag::number("new-producer-every", "N", 0, 1_000_000)
         .default("0")
         .needs(&[Need::Idempotence])
-        .drawn(|draw, rng| {
+        .drawn("0, 1 or 3", |draw, rng| {
             let share = if is_about_sequences(draw) { 80 } else { 20 };
             if draw.drawn.is_given(&PIPELINE) && rng.percent(share) {
                 draw.set(&NEW_PRODUCER_EVERY, rng.pick(&[1, 1, 3]));
             }
         });
 
-    /// Seconds after which a producer gives up on an unacknowledged message.
-    DELIVERY_TIMEOUT: Flag<Duration> = Flag::seconds("delivery-timeout").default("30");
+    /// The time after which a producer gives up on an unacknowledged message.
+    DELIVERY_TIMEOUT: Flag<Duration> =
+        Flag::duration("delivery-timeout", Limits::seconds(1, 86_400).plausible_up_to_seconds(900))
+            .default("30s")
+            .in_hunts(InHunts::CommandLine);
 
     /// Add a producer that is repeatedly replaced by a new instance, while the old instances keep
     /// sending. It needs the harness's own client.
-    ZOMBIES: Flag<bool> = Flag::switch("zombies").needs(&[Need::Idempotence]).drawn(|draw, rng| {
-        draw.switch(&ZOMBIES, has_own_client(draw) && is_idempotent(draw) && rng.percent(10));
-    });
+    ZOMBIES: Flag<bool> = Flag::switch("zombies")
+        .needs(&[Need::Idempotence])
+        .drawn("on or off", |draw, rng| {
+            draw.switch(&ZOMBIES, has_own_client(draw) && is_idempotent(draw) && rng.percent(10));
+        });
 
-    /// Milliseconds without a response after which the harness's own producers retry a batch
-    /// [default: 4000].
-    REQUEST_TIMEOUT: Optional<u64> = Flag::number("request-timeout", "MS", 50, 60_000)
-        .drawn(|draw, rng| {
+    /// The time without a response after which the harness's own producers retry a batch [default:
+    /// 4s].
+    REQUEST_TIMEOUT: Optional<Duration> = Flag::duration("request-timeout", REQUEST_TIMEOUTS)
+        .drawn("100ms to 4s", |draw, rng| {
             let may_retry = has_own_client(draw) && waits_for_all(draw);
             if may_retry && draw.theme != Theme::Outage && rng.percent(40) {
                 // A healthy broker on an object store takes a second.
                 let least = if draw.is_simulated { 100 } else { 1_500 };
-                draw.set(&REQUEST_TIMEOUT, rng.log_uniform(least, 2_000));
+                draw.set(&REQUEST_TIMEOUT, Duration::from_millis(rng.log_uniform(least, 2_000)));
             }
         });
 }

@@ -62,8 +62,9 @@ impl SubVia {
     }
 }
 
-/// What the clients of a run do. Each field is the resolved value of the flag of that name.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// What the clients of a run do. `flags` holds all settings, and the fields before it are views of
+/// the flags of the same names. A new flag gets no field.
+#[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct WorkloadSpec {
@@ -86,7 +87,7 @@ pub struct WorkloadSpec {
     pub repeat: u32,
     pub delivery_timeout: Duration,
     pub recovery_limit: Duration,
-    /// The flags that have no field.
+    /// All settings of the run.
     pub flags: Flags,
     /// The file of `--application`, or an empty one.
     #[serde(skip)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use checker_base::duration::Limits;
 use harness_base::flag::{Draw, Flag, Need, Optional, Settings, Theme};
 use harness_kafka::kafka::TransactionVersion::{self, V1, V2};
 
@@ -11,6 +12,8 @@ use super::spec::one_of;
 use crate::clients::TRANSACTION_SLACK;
 use crate::traffic::transactions::Variant;
 
+const TIMEOUTS: Limits = Limits::milliseconds(1_000, 900_000);
+
 harness_base::flags! {
     Workload;
 
@@ -18,7 +21,7 @@ harness_base::flags! {
     TRANSACTIONS: Flag<bool> = Flag::switch("transactions")
         // Aborted records would reach the other consumers of an existing topic.
         .needs(&[Need::Transactions, Need::OwnTopic, Need::Without("lagging-ends")])
-        .drawn(|draw, rng| {
+        .drawn("on or off", |draw, rng| {
             // These two themes check how fast a cluster is, which open transactions would hide.
             let is_timed = matches!(draw.theme, Theme::Outage | Theme::Calm);
             let share = if draw.theme == Theme::Requests { 50 } else { 20 };
@@ -32,7 +35,7 @@ harness_base::flags! {
         Flag::text("transaction-version", "1|2", parse_version)
             .shown(|version| version.level().to_string())
             .needs(&[Need::TransactionVersion2, Need::NoOddity])
-            .drawn(|draw, rng| {
+            .drawn("1 or 2", |draw, rng| {
                 if draw.is_on(&TRANSACTIONS) {
                     draw.set(&TRANSACTION_VERSION, rng.pick(&[V1, V2]));
                 }
@@ -44,7 +47,7 @@ harness_base::flags! {
         Flag::text("client-library", "NAME", |text| one_of(text, &["librdkafka", "own"]))
             .shown(String::clone)
             .needs(&[Need::NoOddity, Need::OwnTopic, Need::OwnClient])
-            .drawn(|draw, rng| {
+            .drawn("librdkafka or own", |draw, rng| {
                 if !has_own_client(draw) && rng.percent(25) {
                     draw.set(&CLIENT_LIBRARY, "own".to_owned());
                 }
@@ -54,7 +57,7 @@ harness_base::flags! {
     /// successor takes the transactional id), or all.
     TRANSACTION_KINDS: Optional<String> = Flag::text("transaction-kinds", "KIND,..", parse_kinds)
         .shown(String::clone)
-        .drawn(|draw, rng| {
+        .drawn("any of them", |draw, rng| {
             if draw.is_on(&TRANSACTIONS)
                 && let kinds @ [_, ..] = &rng.some(&KINDS.map(|(name, _)| name), 0..=4)[..]
             {
@@ -62,14 +65,15 @@ harness_base::flags! {
             }
         });
 
-    /// The producers' transaction.timeout.ms [default: 10 s more than --delivery-timeout, or 4000
-    /// with the kind time-out].
-    TRANSACTION_TIMEOUT: Optional<u64> = Flag::text("transaction-timeout", "MS", parse_timeout)
-        .shown(u64::to_string)
-        .drawn(|draw, rng| {
+    /// The producers' transaction.timeout.ms [default: 10s more than --delivery-timeout, or 4s with
+    /// the kind time-out].
+    TRANSACTION_TIMEOUT: Optional<Duration> = Flag::duration("transaction-timeout", TIMEOUTS)
+        .recorded_as_text()
+        .drawn("1s to 40s", |draw, rng| {
             // Around the length of a fault, so that some transactions expire during a failover.
             if draw.is_on(&TRANSACTIONS) && rng.percent(50) {
-                draw.set(&TRANSACTION_TIMEOUT, rng.log_uniform(1_000, 10_000));
+                let timeout = Duration::from_millis(rng.log_uniform(1_000, 10_000));
+                draw.set(&TRANSACTION_TIMEOUT, timeout);
             }
         });
 
@@ -78,7 +82,7 @@ harness_base::flags! {
     PROCESSORS: Flag<u32> = Flag::number("processors", "N", 0, 64)
         .default("0")
         .needs(&[Need::Groups, Need::OwnTopic])
-        .drawn(|draw, rng| {
+        .drawn("0 to 3", |draw, rng| {
             if draw.is_on(&TRANSACTIONS) && rng.percent(40) {
                 draw.set(&PROCESSORS, rng.pick(&[1, 2, 2, 3]));
             }
@@ -115,13 +119,6 @@ fn parse_kinds(list: &str) -> Result<String, String> {
     Ok(list.to_owned())
 }
 
-fn parse_timeout(text: &str) -> Result<u64, String> {
-    match text.parse() {
-        Ok(millis @ 1_000..=900_000) => Ok(millis),
-        _ => Err("expected 1000 to 900000 milliseconds".to_owned()),
-    }
-}
-
 impl WorkloadSpec {
     /// The version that `--transaction-version` names, if the run has transactions.
     #[must_use]
@@ -142,7 +139,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn transaction_timeout(&self) -> Duration {
         match self.flags.get(&TRANSACTION_TIMEOUT) {
-            Some(millis) => Duration::from_millis(millis),
+            Some(timeout) => timeout,
             None if self.variants().contains(&Variant::TimeOut) => SHORT_TIMEOUT,
             None => self.delivery_timeout + TRANSACTION_SLACK,
         }
