@@ -6,5 +6,7 @@ mod table;
 #[path = "invariants/links_test.rs"]
 pub(crate) mod links;
 
-pub use broker_base::invariants::*;
+#[cfg(feature = "seeded-bugs")]
+pub use broker_base::invariants::tripped;
+pub use broker_base::invariants::{Invariant, uphold, uphold_that};
 pub use table::{Entry, LATER, Link, TABLE, link, markdown};

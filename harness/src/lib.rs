@@ -1,9 +1,10 @@
 //! The harness's command line. It resolves flags, calls [`harness_run::run`], shows its events and
 //! stores its outcome.
 //!
-//! * `commands`: parsing and dispatch; `options`: the flags of a run; `schedules`: faults as TOML
+//! * `commands`: parsing and dispatch, with the flags of [`harness_options`]
 //! * `runs`: `run`, `replay` and `power-loss`; [`mod@bench`] and [`matrix`]: those commands
-//! * `search`: `hunt`, `shrink` and `cause`; `dry_run`: what a command may do, in words
+//! * `hunt`: the flags and the output of `hunt`, `shrink` and `cause`, which [`harness_hunt`] runs
+//! * `dry_run`: what a command may do, in words
 //! * `compat`: the other released paths, which nothing else here uses
 
 #[macro_use]
@@ -14,18 +15,27 @@ mod bundle;
 mod commands;
 mod compat;
 mod dry_run;
+mod hunt;
 pub mod matrix;
-mod options;
 mod runs;
-mod schedules;
-mod search;
 mod terminal;
 
 pub use commands::main;
-pub use compat::*;
+#[doc(hidden)]
+pub use compat::unchanged::{
+    artifacts, called, ci, clients, exit, history, kafka, located, metrics, output, resolve_path,
+    roles, sampler, secure, seed, value, workload,
+};
+pub use compat::{args, cli, run, schedule_file};
+#[doc(hidden)]
+pub use compat::{
+    power,
+    results::{index, stored},
+    runtime, wire,
+};
 
 /// For the workspace's own tests. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::options::{RunOptions, schedule_of};
+    pub use harness_options::{RunOptions, schedule_of};
 }

@@ -9,6 +9,8 @@ mod chains;
 mod ci;
 #[path = "simulation/clients.rs"]
 mod clients;
+#[path = "simulation/command_line.rs"]
+mod command_line;
 #[path = "simulation/compaction.rs"]
 mod compaction;
 #[path = "simulation/disks.rs"]

@@ -2,4 +2,7 @@
 
 pub mod catalogue;
 
-pub use broker_base::seeded_bug;
+/// The switches of the seeded bugs.
+pub mod seeded_bug {
+    pub use broker_base::seeded_bug::{BugSet, SeededBug};
+}

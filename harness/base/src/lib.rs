@@ -19,6 +19,7 @@ pub mod exit;
 pub mod flag;
 pub mod folder;
 pub mod history;
+pub mod in_order;
 pub mod interrupt;
 pub mod invocation;
 pub mod keys;

@@ -38,25 +38,28 @@ pub enum Scope {
     Thread,
 }
 
-/// Ends a redirection when it is dropped.
+/// Restores the earlier receiver of notices when it is dropped.
 #[must_use]
-pub struct Redirection(Scope);
+pub struct Redirection {
+    scope: Scope,
+    earlier: Option<Sink>,
+}
 
 pub fn redirect(scope: Scope, sink: Sink) -> Redirection {
-    set(scope, Some(sink));
-    Redirection(scope)
+    let earlier = replace(scope, Some(sink));
+    Redirection { scope, earlier }
 }
 
 impl Drop for Redirection {
     fn drop(&mut self) {
-        set(self.0, None);
+        replace(self.scope, self.earlier.take());
     }
 }
 
-fn set(scope: Scope, sink: Option<Sink>) {
+fn replace(scope: Scope, sink: Option<Sink>) -> Option<Sink> {
     match scope {
-        Scope::Process => *lock(&OF_PROCESS) = sink,
-        Scope::Thread => OF_THREAD.set(sink),
+        Scope::Process => std::mem::replace(&mut *lock(&OF_PROCESS), sink),
+        Scope::Thread => OF_THREAD.replace(sink),
     }
 }
 

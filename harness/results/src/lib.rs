@@ -1,4 +1,4 @@
-//! Stored runs: their index, confidence bounds, and output for CI servers.
+//! Stored runs, their confidence bounds, and output for CI servers.
 
 #[macro_use]
 extern crate harness_base;
@@ -7,5 +7,4 @@ pub mod ci;
 #[doc(hidden)]
 pub mod compat;
 pub mod confidence;
-pub mod index;
 pub mod stored;

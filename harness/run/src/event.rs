@@ -17,7 +17,8 @@ use crate::shutdown::Shutdown;
 pub type Observer = Arc<dyn Fn(Event<'_>) + Send + Sync>;
 
 /// Passes notices on as events.
-pub(crate) fn sink_for(observer: Observer) -> Sink {
+#[must_use]
+pub fn sink_for(observer: Observer) -> Sink {
     Arc::new(move |notice| match notice {
         Notice::Message(text) => observer(Event::Notice(text)),
         Notice::Alarm(anomaly) => observer(Event::Alarm(anomaly)),

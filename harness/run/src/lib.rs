@@ -48,7 +48,7 @@ pub use config::{
     MAX_VERSIONS, MIN_ISR, NO_RESTART, TopicConfig, UPGRADE_IMAGE,
 };
 pub use driver::OpenDriver;
-pub use event::{Event, Observer};
+pub use event::{Event, Observer, sink_for};
 pub use leftovers::{journal_dir, report_leftovers_in};
 pub use outcome::{MemoryHistory, Outcome, Summary};
 pub use phases::{FAILOVER_LIMIT, Order, Reply};
@@ -68,7 +68,7 @@ pub use source::ManagedRuntime;
 /// # Errors
 /// The test bed failed before there was a history. [`Outcome::failed`] records that.
 pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::Result<Outcome> {
-    let notices = event::sink_for(observer.clone());
+    let notices = sink_for(observer.clone());
     if config.is_simulated() {
         let _redirection = notice::redirect(Scope::Thread, notices);
         simulated::run(config, schedule, observer)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use checker_base::duration::Limits;
 use clap::Args;
 
-use crate::options::{
+use harness_options::{
     Broker, Choice, ClientArgs, DurabilityName, RunOptions, RuntimeName, Setting, Target,
     check_bootstrap, flags, parse_setting, read_broker_config,
 };

@@ -9,13 +9,13 @@ use tokio::time::Instant;
 
 use super::args::BenchArgs;
 use super::plan::Case;
-use crate::options::{DurabilityName, Target};
 use harness_base::folder::Folder;
 use harness_base::threads::on_thread;
 use harness_cluster::runtime::ClusterSpec;
 use harness_kafka::kafka::{CreateTopic, RequestError, newest};
 use harness_kafka::secure::claim::{Claim, Names};
 use harness_kafka::secure::concealed;
+use harness_options::{DurabilityName, Target};
 use harness_run::testbed::{Testbed, UP_WITHIN, durability_args};
 use harness_run::{ManagedRuntime, journal_dir};
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};

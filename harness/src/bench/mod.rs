@@ -27,16 +27,17 @@ use std::time::Duration;
 use anyhow::Context as _;
 use checker_base::text::plural;
 
-use crate::options::{DurabilityName, Target};
 use cluster::BenchCluster;
 use harness_base::exit::Exit;
 use harness_base::threads::on_thread;
 use harness_kafka::secure::{claim, concealed};
+use harness_options::{DurabilityName, Target};
 use harness_run::ManagedRuntime;
 use plan::{Case, Load};
 use results::Report;
 
 pub use args::BenchArgs;
+pub(crate) use args::CASE_DURATIONS;
 pub use results::Results;
 
 #[must_use]

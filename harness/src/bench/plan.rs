@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::args::BenchArgs;
-use crate::options::{DurabilityName, Target};
 use harness_kafka::kafka::TransactionVersion;
+use harness_options::{DurabilityName, Target};
 use harness_workload::clients::Acks;
 
 /// Time for connections, first segments and the client's own ramp-up.

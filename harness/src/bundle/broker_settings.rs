@@ -9,7 +9,7 @@ use harness_security::harmless::{is_harmless, is_number_or_switch};
 use harness_security::secrets::{HIDDEN, may_be_stray_secret};
 use serde_json::Value as Json;
 
-use crate::options::{BrokerConfigFile, conceal_unless_harmless};
+use harness_options::{BrokerConfigFile, conceal_unless_harmless};
 
 /// The fields of a history's settings that hold broker settings.
 const FIELDS: [&str; 2] = ["broker-config", "declared-broker-config"];

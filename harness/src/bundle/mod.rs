@@ -19,10 +19,10 @@ use harness_base::exit::Exit;
 use harness_security::secrets;
 use serde_json::{Value as Json, json};
 
-use crate::options::remember_secrets;
-use crate::search::{SHRUNK, ShrinkFile};
 use broker_settings::BrokerSettings;
 use excerpts::redacted;
+use harness_hunt::investigation::{SHRUNK, ShrinkFile};
+use harness_options::remember_secrets;
 
 /// Packs a failed run into one small archive for a bug report: a ready text, the witness, the
 /// picture, the shrunk schedule, the settings, and the brokers' logs around the incident.

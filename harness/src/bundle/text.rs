@@ -5,7 +5,7 @@ use checker_report::ci::markdown::{block, prose};
 use checker_verdict::Verdict;
 use serde_json::Value as Json;
 
-use crate::search::ShrinkFile;
+use harness_hunt::investigation::ShrinkFile;
 
 /// The settings that are command lines.
 pub(super) const PROGRAMS: [&str; 3] = ["exec", "verifiable-producer", "verifiable-consumer"];

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use checker::command_line::Explain;
 use clap::{Arg, Parser, Subcommand};
 
-use super::conform::ConformArgs;
+use super::conform::{self, ConformArgs};
 use super::diff::DiffArgs;
 use super::exec::ExecArgs;
 use super::fault::FaultArgs;
@@ -14,16 +14,16 @@ use super::list::Listing;
 use crate::bench::BenchArgs;
 use crate::bundle::BundleArgs;
 use crate::dry_run::DryRun;
+use crate::hunt::{self, HuntArgs, HuntFlags, OnRunArgs};
 use crate::matrix::MatrixArgs;
-use crate::options::RunOptions;
-use crate::options::settings::Listed;
-use crate::runs::availability::ClusterFlags;
 use crate::runs::replay::MovedFiles;
 use crate::runs::{PowerLossArgs, ReplayArgs, Sparing};
-use crate::search::{HuntArgs, HuntFlags, OnRunArgs};
 use harness_base::exit;
+use harness_index::IndexArgs;
+use harness_options::RunOptions;
+use harness_options::availability::ClusterFlags;
+use harness_options::settings::Listed;
 use harness_results::confidence::ConfidenceArgs;
-use harness_results::index::IndexArgs;
 
 /// Tests a Kafka-compatible cluster under faults, and checks everything that its clients saw.
 #[derive(Debug, Parser)]
@@ -55,18 +55,22 @@ pub enum Command {
     /// Check within a minute, without faults, that a broker follows Kafka's protocol.
     ///
     /// See docs/conformance.md.
+    #[command(help_template = help::TEMPLATE, before_help = conform::EXAMPLES,
+        after_help = conform::FOOTER, after_long_help = conform::EXIT_CODES)]
     Conform(Box<ConformArgs>),
     /// Search for failures: each run draws its own faults and settings.
     ///
     /// Failures are grouped, and the first of each group is stored and shrunk. The hunt goes on
     /// until its time is up. See docs/hunting.md.
+    #[command(help_template = help::TEMPLATE, before_help = hunt::help::EXAMPLES,
+        after_help = hunt::help::FOOTER, after_long_help = hunt::help::EXIT_CODES)]
     Hunt {
         #[command(flatten)]
         args: HuntArgs,
         #[command(flatten)]
         flags: HuntFlags,
         /// An application to search for faults that break it, as in `harness exec`.
-        #[arg(last = true, conflicts_with = crate::options::flags::EXEC.name)]
+        #[arg(last = true, conflicts_with = harness_options::flags::EXEC.name)]
         command: Vec<String>,
     },
     /// Run your own application against a cluster under faults.

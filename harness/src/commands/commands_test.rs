@@ -5,7 +5,7 @@ use clap::Parser as _;
 use nemesis_core::FaultKind;
 
 use super::*;
-use crate::options::{DurabilityName, NemesisList, RunOptions, Workload};
+use harness_options::{DurabilityName, NemesisList, RunOptions, Workload};
 use harness_workload::clients::Acks;
 
 fn words(line: &str) -> Vec<OsString> {

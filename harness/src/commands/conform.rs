@@ -3,19 +3,55 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Arg, Args};
 use harness_base::exit::Exit;
-use harness_base::flag::{Scope, Settings};
+use harness_base::flag::{Definition, Scope, Settings};
 use serde_json::json;
 
 use crate::dry_run::Description;
-use crate::options::settings::{Origin, Origins};
-use crate::options::{RunOptions, RuntimeName, flags};
 use crate::runs;
-use crate::search::Accepted;
+use harness_hunt::Accepted;
+use harness_options::settings::{Origin, Origins};
+use harness_options::{RunOptions, RuntimeName, flags};
 
 /// The page of `--compare`.
 const PAGE: &str = "conformance.html";
+
+pub const EXAMPLES: &str = "\
+Examples:
+  harness conform --target my.toml                  # start your broker, and run every case
+  harness conform --bootstrap 127.0.0.1:9092        # the same on a running cluster
+  harness conform --target my.toml --only fetch     # one area, or one case
+  harness conform --target my.toml --accepted known.toml  # fail only for new failures";
+
+pub const FOOTER: &str = "\
+These are the common flags; --help lists all flags and exit codes.
+Exit codes: 0 no case fails, 1 one fails, 2 inconclusive, 3 vacuous, 4 stalled, 5 infrastructure.";
+
+pub const EXIT_CODES: &str = "\
+Exit codes:
+   0  no case fails, or each failure is accepted; cases may differ harmlessly or be unsupported
+   1  a case fails: a client would get lost, wrong or stuck data
+   2  inconclusive: the cases were interrupted
+   3  vacuous: every case was skipped or is unsupported
+   4  stalled: no case fails, but a broker exited
+   5  infrastructure: there was no cluster
+  64  usage: the command line is wrong
+  65  bad input: a file is malformed
+  70  internal error: a bug in the harness";
+
+/// The flags of `run` that `-h` shows.
+const COMMON: [&str; 9] = [
+    "target",
+    "runtime",
+    "bootstrap",
+    "compose",
+    "driver",
+    "client-config-file",
+    "dry-run",
+    "json",
+    "out",
+];
 
 #[derive(Debug, Args)]
 pub struct ConformArgs {
@@ -44,21 +80,27 @@ flags::clap_args!(
         .iter()
         .copied()
         .filter(|it| flags::is_of_conform(it)),
-    |flag, arg| {
-        let arg = arg.help_heading(if flag.scope == Scope::Invocation {
-            "Results"
-        } else {
-            "The cluster"
-        });
-        match flag.name {
-            "driver" => arg.help("The cluster of this driver.toml"),
-            "compose" => arg.help("The cluster of this Compose file"),
-            "dry-run" => arg.help("Say what the cases would do to the cluster, and run none"),
-            _ => arg,
-        }
-    },
-    |it| Ok(Self(it))
+    arrange,
+    |settings| Ok(Self(settings))
 );
+
+/// Adapts the help of a flag of `run` to the conformance cases.
+fn arrange(flag: &Definition, arg: Arg) -> Arg {
+    let heading = match flag.scope {
+        Scope::Invocation => "Results",
+        _ => "The cluster",
+    };
+    let arg = arg.help_heading(heading);
+    let arg = arg.hide_short_help(!COMMON.contains(&flag.name));
+    let full_help = arg.get_help().cloned().unwrap_or_default();
+    match (flag.name, flag.brief) {
+        ("driver", _) => arg.help("The cluster of this driver.toml"),
+        ("compose", _) => arg.help("The cluster of this Compose file"),
+        ("dry-run", _) => arg.help("Say what the cases would do to the cluster, and run none"),
+        (_, Some(brief)) => arg.help(brief).long_help(full_help),
+        (_, None) => arg,
+    }
+}
 
 impl ConformArgs {
     pub fn is_simulated(&self) -> bool {

@@ -11,8 +11,8 @@ use harness_run::journal_dir;
 use nemesis_core::journal::{self, Found};
 
 use crate::dry_run::Description;
-use crate::options::flags;
-use crate::runs::availability::examine;
+use harness_options::availability::examine;
+use harness_options::flags;
 
 /// Lists what killed runs have left, and removes nothing.
 pub fn heal(out: &Path) -> Result<Description, (Exit, String)> {

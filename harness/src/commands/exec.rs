@@ -6,8 +6,8 @@ use harness_base::exit;
 use harness_base::program::quoted;
 
 use super::help;
-use crate::options::RunOptions;
-use crate::options::flags::{APPLICATION, EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER};
+use harness_options::RunOptions;
+use harness_options::flags::{APPLICATION, EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER};
 
 const EXAMPLES: &str = "\
 The command gets the brokers' addresses in $KAFKA_BOOTSTRAP_SERVERS. The harness's own clients watch

@@ -1,10 +1,10 @@
 //! The layout of the help. `-h` has examples, the commands and the common flags, and fits on two
 //! screens. `--help` has every flag, under the same headings.
 
-use clap::Arg;
+use clap::{Arg, Command};
 use harness_base::flag::Section;
 
-use crate::options::flags;
+use harness_options::flags;
 
 pub const TEMPLATE: &str =
     "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
@@ -43,6 +43,38 @@ pub fn examples() -> String {
     format!("Examples:\n{}", lines.join("\n"))
 }
 
+/// The subcommands by task.
+#[rustfmt::skip]
+const TASKS: [(&str, &[&str]); 6] = [
+    ("Commands that test a broker", &["conform", "hunt", "run", "bench"]),
+    ("Commands that test an application", &["exec", "fault"]),
+    ("Commands for a failed run", &["explain", "replay", "shrink", "cause", "bundle"]),
+    ("Commands for stored runs", &["check", "report", "diff", "index", "confidence"]),
+    ("Commands for your setup", &["doctor", "heal", "config", "list", "completions", "man"]),
+    ("Commands for the harness's maintainers", &["matrix", "power-loss"]),
+];
+
+/// The same program for printing its help. clap knows only one list of subcommands, so that list is
+/// hidden, and one for each task stands before the flags.
+pub fn with_commands_by_task(program: Command) -> Command {
+    let heading = *program.get_styles().get_header();
+    let literal = *program.get_styles().get_literal();
+    let mut lists = String::new();
+    for (task, names) in TASKS {
+        lists += &format!("{heading}{task}:{heading:#}\n");
+        for name in names {
+            let command = program.find_subcommand(name).expect("a subcommand");
+            let about = command.get_about().cloned().unwrap_or_default();
+            lists += &format!("  {literal}{name:12}{literal:#} {about}\n");
+        }
+        lists += "\n";
+    }
+    program
+        .mut_subcommands(|command| command.hide(true))
+        .override_usage("harness [OPTIONS]\n       harness <COMMAND> [OPTIONS]")
+        .help_template(TEMPLATE.replace("{all-args}", &format!("{lists}{{all-args}}")))
+}
+
 /// Puts a flag of `run` under its heading, the common ones first, and shortens or hides it in `-h`.
 pub fn arrange(arg: Arg) -> Arg {
     let Some(flag) = flags::named(arg.get_id().as_str()) else {
@@ -73,8 +105,9 @@ mod tests {
 
     #[test]
     fn the_short_help_fits_on_two_screens_and_begins_with_examples() {
-        let help = Cli::command().term_width(100).render_help().to_string();
-        assert!(help.lines().count() <= 90, "{help}");
+        let program = with_commands_by_task(Cli::command());
+        let help = program.term_width(100).render_help().to_string();
+        assert!(help.lines().count() <= 96, "{help}");
         assert!(help.lines().all(|line| line.len() <= 100), "{help}");
         assert_eq!(help.lines().nth(2), Some("Examples:"), "{help}");
         for heading in ["Faults", "Workload", "Cluster", "Runs and results"] {
@@ -95,9 +128,28 @@ mod tests {
     }
 
     #[test]
+    fn every_subcommand_is_listed_under_one_task() {
+        let program = Cli::command();
+        let visible = program
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set());
+        let mut names = Vec::from_iter(visible.map(Command::get_name));
+        let mut listed = TASKS.map(|(_, names)| names).concat();
+        names.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, names);
+    }
+
+    #[test]
     fn the_examples_are_understood() {
-        for (example, _) in EXAMPLES {
-            let parsed = Cli::command().try_get_matches_from(example.split(' '));
+        let all = [
+            &examples(),
+            crate::hunt::help::EXAMPLES,
+            crate::commands::conform::EXAMPLES,
+        ];
+        for line in all.iter().flat_map(|examples| examples.lines().skip(1)) {
+            let (example, _) = line.split_once('#').expect("a purpose");
+            let parsed = Cli::command().try_get_matches_from(example.split_whitespace());
             assert!(parsed.is_ok(), "{example}: {parsed:?}");
         }
     }

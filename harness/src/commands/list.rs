@@ -7,11 +7,11 @@ use clap::ValueEnum;
 use nemesis_core::{FaultKind, Platform};
 use serde_json::json;
 
-use crate::options::Workload;
-use crate::runs::availability::Availability;
 use crate::terminal::{stdout_width, table, wrap};
 use harness_base::exit::Exit;
 use harness_kafka::wire::odd::Oddity;
+use harness_options::Workload;
+use harness_options::availability::Availability;
 
 /// What can be listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -20,17 +20,18 @@ use std::ffi::OsString;
 
 use checker::command_line::Explain;
 use checker_base::CheckError;
+use checker_base::duration::Limits;
 use clap::error::ErrorKind;
 use harness_base::exit::Exit;
 use harness_security::secrets;
 
 use crate::dry_run::Description;
-use crate::options::settings::Origins;
-use crate::options::{Form, RuntimeName, flags, settings};
-use crate::runs::availability::{ClusterFlags, examine};
-use crate::{bench, bundle, matrix, runs, search};
+use crate::{bench, bundle, hunt, matrix, runs};
 pub(crate) use command::{Cli, Command};
 pub use diff::DiffArgs;
+use harness_options::availability::{ClusterFlags, examine};
+use harness_options::settings::Origins;
+use harness_options::{Form, RuntimeName, flags, settings};
 pub use list::Listing;
 use parse::{ParseError, parse};
 
@@ -49,6 +50,7 @@ pub fn main_in(
     let done = match parse(arguments.into_iter().collect(), around, &mut origins) {
         Ok(command) => {
             origins.warn();
+            origins.warn_of_units(duration_limits);
             dispatch(command, &origins)
         }
         Err(ParseError::Clap(error)) => {
@@ -65,6 +67,13 @@ pub fn main_in(
         }
         exit
     })
+}
+
+fn duration_limits(flag: &str) -> Option<Limits> {
+    match flag {
+        "seconds" => Some(bench::CASE_DURATIONS),
+        _ => flags::named(flag)?.duration_limits(),
+    }
 }
 
 /// Prints clap's message. `--help` and `--version` are not errors.
@@ -90,9 +99,9 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         Command::Exec(_) => unreachable!("`exec` is parsed as `run --exec`"),
         Command::Conform(args) => conform::main(*args, origins)?,
         Command::Fault(args) => fault::main(args)?,
-        Command::Hunt { args, flags, .. } => search::hunt_command(&args, &flags.0, origins)?,
-        Command::Shrink(args) => search::shrink(&args)?,
-        Command::Cause(args) => search::cause(&args)?,
+        Command::Hunt { args, flags, .. } => hunt::main(&args, &flags.0, origins)?,
+        Command::Shrink(args) => hunt::shrink(&args)?,
+        Command::Cause(args) => hunt::cause(&args)?,
         Command::Explain(args) => explain(&args)?,
         Command::Bundle(args) => bundle::main(&args).map(|()| Exit::Valid)?,
         Command::Replay {
@@ -112,7 +121,7 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
             None => runs::power_loss(&args),
         },
         Command::Confidence(args) => harness_results::confidence::main(&args),
-        Command::Index(args) => harness_results::index::main(&args),
+        Command::Index(args) => harness_index::main(&args),
         Command::Diff(args) => diff::diff(&args),
         Command::Completions { shell } => pages::completions(shell),
         Command::Man { command } => pages::manual(command.as_deref()),
@@ -170,7 +179,7 @@ fn explain(args: &Explain) -> Result<Exit, (Exit, String)> {
         _ => (Exit::BadInput, format!("{error:#}")),
     })?;
     to_stdout_raw!("{text}");
-    let shrunk = args.path.join(search::SHRUNK);
+    let shrunk = args.path.join(harness_hunt::investigation::SHRUNK);
     if shrunk.is_dir() {
         let shrunk = harness_base::program::quoted(&shrunk.to_string_lossy());
         to_stderr!(
@@ -207,6 +216,8 @@ fn log_to_stderr(default: &str) {
     let _ = subscriber.try_init();
 }
 
+#[cfg(test)]
+mod settings_test;
 #[cfg(test)]
 #[path = "commands_test.rs"]
 mod tests;

@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
+use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
 use harness_base::flag::AnyFlag as _;
 use harness_security::secrets;
 
 use super::command::{Cli, Command};
+use super::help;
 use super::stored_settings::{Taker, Use, why_unused};
-use crate::options::settings::{
+use harness_options::settings::{
     self, Layer, Origin, Origins, RUN, Setting, SettingError, Surroundings,
 };
-use crate::options::{defaults_of_programs, flags};
+use harness_options::{defaults_of_programs, flags};
 
 /// Why there is no command to run.
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +38,7 @@ pub fn parse(
 ) -> Result<Command, ParseError> {
     let clap = Cli::command();
     let (arguments, off) = settings::without_switches(&clap, arguments);
-    let matches = clap.clone().try_get_matches_from(&arguments)?;
+    let matches = matches_of(&clap, &arguments)?;
     let (name, own) = matches.subcommand().unwrap_or((RUN, &matches));
     let line = Line {
         clap: &clap,
@@ -58,6 +60,16 @@ pub fn parse(
         // These have no flags, and the harness or a shell calls them.
         command @ (Command::Client | Command::Completions { .. }) => Ok(command),
         command => line.other(command, origins),
+    }
+}
+
+/// An error may also be the help that the arguments ask for.
+fn matches_of(clap: &clap::Command, arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    match clap.clone().try_get_matches_from(arguments) {
+        Err(error) if error.kind() == ErrorKind::DisplayHelp => {
+            help::with_commands_by_task(clap.clone()).try_get_matches_from(arguments)
+        }
+        parsed => parsed,
     }
 }
 

@@ -6,8 +6,8 @@ use harness_base::flag::{AnyFlag, InHunts};
 use harness_run::ComparisonMethod;
 
 use super::command::Command;
-use crate::options::flags;
-use crate::options::settings::Setting;
+use harness_options::flags;
+use harness_options::settings::Setting;
 
 /// What a command does with a stored setting.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,7 +32,11 @@ impl Taker<'_> {
     pub fn use_of(&self, flag: &dyn AnyFlag, setting: &Setting) -> Use {
         let name = self.clap.get_name();
         let mut own_flags = self.clap.get_arguments();
-        if !own_flags.any(|arg| arg.get_long() == Some(flag.name)) {
+        let is_declared = own_flags.any(|arg| arg.get_long() == Some(flag.name));
+        // A hunt declares these only to say why it refuses them.
+        let is_refused =
+            matches!(self.command, Command::Hunt { .. }) && flag.in_hunts == InHunts::Nowhere;
+        if !is_declared || is_refused {
             return match self.why_without_run_flags() {
                 Some(why) => Use::Warned(why.to_owned()),
                 None => Use::Unrelated,

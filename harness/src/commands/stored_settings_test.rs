@@ -8,8 +8,8 @@ use harness_base::flag::{AnyFlag, InHunts};
 use super::{Taker, Use};
 use crate::commands::parse::parse;
 use crate::commands::{Cli, Command};
-use crate::options::flags;
-use crate::options::settings::{Origin, Origins, Setting, Surroundings};
+use harness_options::flags;
+use harness_options::settings::{Origin, Origins, Setting, Surroundings};
 
 /// The commands that start runs with other flags than those of `run`.
 const STARTING_RUNS: [&str; 9] = [
@@ -162,19 +162,5 @@ fn a_flag_that_the_other_flags_leave_unused_draws_a_warning() {
     ] {
         let (_, origins) = parsed(line, "driver", "driver.toml");
         assert!(is_warned_of(&origins, flag), "{line}");
-    }
-}
-
-#[test]
-fn a_hunt_takes_every_flag_that_it_draws() {
-    let clap = Cli::command();
-    let hunt = clap.find_subcommand("hunt").unwrap();
-    for flag in flags::ALL.iter().filter(|flag| flag.draw.is_some()) {
-        let mut own_flags = hunt.get_arguments();
-        assert!(
-            own_flags.any(|arg| arg.get_id() == flag.name),
-            "{}",
-            flag.name
-        );
     }
 }

@@ -15,21 +15,26 @@ use nemesis::{Fault, FaultKind, Layout, Platform, Schedule, ScheduleSpec};
 
 use super::{current, frozen, released};
 use crate::bench::BenchArgs;
-use crate::options::flags::{self, clap_args};
-use crate::options::{self, Broker, RunOptions};
-pub use crate::options::{
+use crate::runs::PowerLossArgs;
+use harness_options::flags::{self, clap_args};
+use harness_options::schedules::Limits;
+use harness_options::{self as options, Broker, RunOptions};
+pub use harness_options::{
     Ambush, Choice, ClientArgs, DurabilityName, Form, OddList, RuntimeName, Setting, SubVia,
     Target, Workload,
 };
-use crate::runs::PowerLossArgs;
-use crate::schedules::Limits;
 
 /// Settings from the environment and from files.
 pub mod settings {
     use clap::parser::ValueSource;
     use clap::{ArgAction, ArgMatches, Command};
 
-    pub use crate::options::settings::*;
+    use harness_options::settings::without_secrets;
+    pub use harness_options::settings::{
+        COMMANDS, Layer, Listed, NONE, Origin, RUN, Setting, SettingError, Surroundings, flags,
+        layers, list, refusal_of_secret, resolve, schedule_layer, without_switches, workload_layer,
+        workload_of,
+    };
 
     /// A flag without its dashes, and its values; `true` for a switch.
     pub type Given = (String, Vec<String>);
@@ -245,7 +250,7 @@ fn given(options: &RunOptions) -> Vec<settings::Given> {
             .iter()
             .filter(|it| it.is(flag))
             .map(|it| it.text.clone());
-        let texts = settings::without_secrets(&flag.arg(), &Vec::from_iter(texts));
+        let texts = options::settings::without_secrets(&flag.arg(), &Vec::from_iter(texts));
         (flag.name.to_owned(), texts)
     });
     let chains = options

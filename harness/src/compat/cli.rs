@@ -15,7 +15,7 @@ use crate::commands;
 pub use crate::commands::{DiffArgs, Listing, main, main_in};
 pub use crate::matrix::MatrixArgs;
 pub use crate::runs::{PowerLossArgs, ReplayArgs, ReplayTargets, ReplayTimes};
-pub use harness_results::index::IndexArgs;
+pub use harness_index::IndexArgs;
 
 /// A parsed command line.
 #[derive(Debug)]
@@ -123,7 +123,7 @@ fn has_no_field(flags: &str) -> Error {
     Error::raw(ErrorKind::UnknownArgument, why)
 }
 
-fn run_args(options: &crate::options::RunOptions) -> Result<RunArgs, Error> {
+fn run_args(options: &harness_options::RunOptions) -> Result<RunArgs, Error> {
     RunArgs::try_of(options).map_err(|why| Error::raw(ErrorKind::InvalidValue, why))
 }
 

@@ -1,6 +1,7 @@
 //! The released API of this crate, as adapters to the product. Nothing is added here: a new flag or
 //! command reaches old callers through `RunArgs::given` and `cli::main`. A fault that the frozen
-//! types cannot express is an error where it is parsed.
+//! types cannot express is an error where it is parsed. Every item is exported by its name, so
+//! that a new one in an inner crate becomes no promise.
 
 #![allow(deprecated)]
 
@@ -8,27 +9,14 @@ pub mod args;
 pub mod cli;
 #[doc(hidden)]
 pub mod power;
-mod results;
+pub mod results;
 pub mod run;
 #[doc(hidden)]
 pub mod runtime;
 pub mod schedule_file;
+pub mod unchanged;
 #[doc(hidden)]
 pub mod wire;
-
-#[doc(hidden)]
-pub use {
-    harness_base::{
-        exit, history, invocation as called, output, payload as value, seed, source as located,
-        source as resolve_path,
-    },
-    harness_cluster::artifacts,
-    harness_kafka::{kafka, metrics, secure},
-    harness_results::ci,
-    harness_run::roles,
-    harness_workload::{clients, sampler, traffic as workload},
-    results::{index, stored},
-};
 
 /// The product's forms of frozen values.
 fn current<'a, T: 'a, U: From<&'a T>>(values: &'a [T]) -> Vec<U> {

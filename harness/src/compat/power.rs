@@ -1,13 +1,20 @@
 //! Confidence bounds, under their former name.
 
-pub use harness_results::confidence::{ConfidenceArgs as PowerArgs, *};
+pub use harness_results::confidence::ConfidenceArgs as PowerArgs;
+pub use harness_results::confidence::{ConfidenceArgs, Tally, main, store};
+
+pub mod bound {
+    pub use harness_results::confidence::bound::{
+        CONFIDENCE, RUNS_MIN, is_informative, limit, lower, percent, sentence, upper,
+    };
+}
 
 pub mod sort {
-    pub use harness_results::confidence::sort::*;
+    pub use harness_results::confidence::sort::{across_builds, names};
     use serde_json::Value as Json;
 
     use crate::compat::args::RunArgs;
-    use crate::options::schedule_spec;
+    use harness_options::schedule_spec;
 
     #[deprecated = "use `harness_run::setup`"]
     pub fn sort(args: &RunArgs, config: &Json, broker: Option<&std::path::Path>) -> Json {

@@ -2,7 +2,13 @@
 
 pub mod stored {
     pub use harness_results::compat::Run;
-    pub use harness_results::stored::*;
+    pub use harness_results::stored::{
+        ACCEPTED, DRAWN, RunFile, SHRUNK, Setup, Setups, Sort, Sorts, is_drawn, night,
+    };
+
+    pub mod series {
+        pub use harness_results::stored::series::{FOLDER, Plan, Progress, SCHEMA, Writer};
+    }
 
     #[derive(Default)]
     #[non_exhaustive]
@@ -26,11 +32,11 @@ pub mod stored {
 pub mod index {
     pub use self::report_to_github as tell_github;
     use checker::report::digest::Digest;
+    pub use harness_index::{IndexArgs, main, refresh};
     use harness_results::compat::Run;
-    pub use harness_results::index::*;
 
     pub fn report_to_github(runs: &[Run], red: &dyn Fn(&Digest) -> bool) {
         let runs = Vec::from_iter(runs.iter().map(Into::into));
-        harness_results::index::report_to_github(&runs, &|run| red(&run.clone().into()));
+        harness_index::report_to_github(&runs, &|run| red(&run.clone().into()));
     }
 }

@@ -52,8 +52,8 @@ pub mod simulated {
     use nemesis::Schedule;
 
     use crate::compat::args::{RunArgs, schedule_of};
-    pub use crate::options::Ambush;
-    use crate::options::{RunOptions, RuntimeName, flags};
+    pub use harness_options::Ambush;
+    use harness_options::{RunOptions, RuntimeName, flags};
 
     pub mod power_loss {
         #[deprecated = "use `harness::run::power_loss`"]

@@ -5,8 +5,8 @@ use std::path::Path;
 use harness_base::source::{SourceError, Text};
 use nemesis::{Chain, Fault, Schedule};
 
-use crate::schedules;
-pub use crate::schedules::Limits;
+use harness_options::schedules;
+pub use harness_options::schedules::Limits;
 
 #[derive(Clone, Debug)]
 pub struct ScheduleFile(schedules::ScheduleFile, Vec<Fault>);

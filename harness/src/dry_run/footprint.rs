@@ -10,7 +10,7 @@ use harness_security::secrets;
 use nemesis_core::FaultKind;
 
 use super::Description;
-use crate::options::{RunOptions, RuntimeName, flags};
+use harness_options::{RunOptions, RuntimeName, flags};
 
 /// What the optional parts of a workload change, besides writing and reading.
 static ACTIVITIES: [(&Flag<bool>, &str); 5] = [

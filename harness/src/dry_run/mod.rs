@@ -10,8 +10,8 @@ use std::fmt;
 use clap::Args;
 use serde::Serialize;
 
-use crate::options::Form;
 pub(crate) use footprint::Footprint;
+use harness_options::Form;
 
 /// The help of the flag, for the commands that have no schedule to print.
 pub(crate) const HELP: &str = "Say what this command may do to which cluster, and do nothing";

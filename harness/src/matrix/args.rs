@@ -6,8 +6,8 @@ use broker::chaos::seeded_bug::SeededBug;
 use clap::Args;
 
 use super::gross::{self, CASES, Case};
-use crate::options::{BUGS, ODDITIES, OddList, RuntimeName};
 use harness_kafka::wire::odd::Oddity;
+use harness_options::{BUGS, ODDITIES, OddList, RuntimeName};
 
 /// Which bugs, where, how often.
 #[derive(Clone, Debug, Args)]
@@ -54,7 +54,7 @@ impl MatrixArgs {
     #[must_use]
     pub fn jobs(&self) -> usize {
         match self.runtime {
-            RuntimeName::Sim => self.jobs.unwrap_or_else(crate::runs::seeds::cores),
+            RuntimeName::Sim => self.jobs.unwrap_or_else(harness_base::in_order::cores),
             _ => 1,
         }
     }

@@ -7,8 +7,8 @@ use broker::chaos::seeded_bug::SeededBug;
 use harness_base::flag::Settings;
 use serde::{Deserialize, Serialize};
 
-use crate::options::{RuntimeName, flags};
-use crate::search::{self, HuntArgs, OnRunArgs};
+use crate::hunt::{self, HuntArgs, OnRunArgs};
+use harness_options::{RuntimeName, flags};
 
 const TIME: Duration = Duration::from_secs(30);
 /// Far enough apart for two hunts to share no seed.
@@ -53,7 +53,7 @@ impl Hunts {
             settings.set(&flags::SEEDED_BUG, bug);
             settings.set(&flags::SEED, seed);
             settings.set(&flags::OUT, out.clone());
-            let (summary, _) = search::quiet_hunt(&args, settings).map_err(failed)?;
+            let summary = hunt::quiet_hunt(&args, settings).map_err(failed)?;
             anyhow::ensure!(!summary.interrupted, "interrupted; the table is unchanged");
             if let Some(error) = summary.error {
                 anyhow::bail!(error);
@@ -67,7 +67,7 @@ impl Hunts {
                 hunts.shrunk,
             ) {
                 let run = OnRunArgs::of(&group.folder, TIME);
-                let shrunk = search::shrink_run(&run, false).map_err(failed)?;
+                let shrunk = hunt::quiet_shrink(&run).map_err(failed)?;
                 hunts.shrunk = Some((shrunk.faults.len(), shrunk.seconds));
             }
         }

@@ -23,9 +23,9 @@ use checker_base::text::plural;
 use clap::ValueEnum as _;
 
 use crate::dry_run::Description;
-use crate::options::{Form, RunOptions, RuntimeName, flags, schedule_of};
 use crate::runs::seeds::{Job, Runner};
 use harness_base::exit::Exit;
+use harness_options::{Form, RunOptions, RuntimeName, flags, schedule_of};
 use harness_results::stored::RunFile;
 use plan::Experiment;
 use table::{Matrix, Row};

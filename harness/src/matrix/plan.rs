@@ -6,8 +6,8 @@ use broker::chaos::catalogue::{Entry, Needs, reproduction};
 use broker::chaos::seeded_bug::SeededBug;
 use nemesis_core::{FaultKind, Platform, Schedule, ScheduleSpec};
 
-use crate::options::{RunOptions, RuntimeName};
 use harness_kafka::wire::odd::Oddity;
+use harness_options::{RunOptions, RuntimeName};
 
 /// A set of runs that differ only in their seed.
 #[derive(Clone, Debug)]
@@ -187,7 +187,7 @@ mod tests {
     use broker::chaos::catalogue;
 
     use super::*;
-    use crate::options::flags;
+    use harness_options::flags;
 
     #[test]
     fn every_bug_that_is_built_can_be_run_in_a_simulation() {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use broker::chaos::catalogue::{self, Entry, Fate};
 use broker::chaos::seeded_bug::SeededBug;
-use harness_search::statistics::Rate;
+use harness_hunt::statistics::Rate;
 use serde::{Deserialize, Serialize};
 
 use super::trial::Tally;

@@ -6,16 +6,17 @@ use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
 use harness_base::seed;
 use harness_cluster::runtime::{disks, namespaces};
+use harness_options::Plan;
 use harness_results::ci::Shard;
 use harness_run::Config;
-use harness_search::Plan;
 use nemesis_core::{Platform, Schedule};
 use serde_json::json;
 
 use super::console::{Console, print_next_steps, print_not_checked, print_verdict};
-use super::{driven, publish, repeat, seeds, series, store};
+use super::{publish, seeds, series};
 use crate::dry_run::Footprint;
-use crate::options::{Choice, Form, NemesisList, RunOptions, chains_of, flags, schedule_of};
+use harness_options::{Choice, Form, NemesisList, RunOptions, chains_of, flags, schedule_of};
+use harness_options::{driven, repeat, store};
 
 #[must_use]
 pub fn main(args: &RunOptions) -> Exit {

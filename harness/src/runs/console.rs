@@ -19,15 +19,16 @@ use nemesis_core::Schedule;
 use tokio::sync::watch;
 
 use super::progress::Progress;
-use super::{store, wording};
-use crate::options::{RunOptions, RuntimeName, flags};
+use super::wording;
+use harness_options::store;
+use harness_options::{RunOptions, RuntimeName, flags};
 
 /// Prints only alarms and interrupts, for runs of many seeds.
 pub fn brief() -> Observer {
     Arc::new(print_brief)
 }
 
-fn print_brief(event: Event<'_>) {
+pub fn print_brief(event: Event<'_>) {
     if let Event::Alarm(anomaly) = event {
         to_stderr!("ALARM {anomaly}");
     } else if let Some(line) = brief_line(event) {

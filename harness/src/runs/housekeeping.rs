@@ -9,7 +9,7 @@ use harness_cluster::runtime::doctor::{Finding, Health};
 use harness_kafka::secure::claim;
 use harness_run::{journal_dir, report_leftovers_in};
 
-use super::availability::Availability;
+use harness_options::availability::Availability;
 
 /// Removes what killed runs left behind.
 #[must_use]

@@ -1,39 +1,34 @@
 //! The commands `run`, `replay` and `power-loss`, and `heal` and `doctor`. The run itself is
 //! [`harness_run::run`].
 //!
-//! * `command`: from flags to an exit code; `driven`: what a driver adds to the flags
-//! * `availability`: which faults a cluster can have; `sparing`: doing less than a stored run
+//! * `command`: from flags to an exit code; `sparing`: doing less than a stored run
 //! * `seeds`: the runner for many seeds; `series`: `--seeds`
 //! * `console`, `progress`, `tui`: events on the terminal; `wording`: their lines
-//! * `store`, `repeat`: a run's folder; `publish`: the index, GitHub and `--fail-on`
+//! * `publish`: the index, GitHub and `--fail-on`
 
-pub(crate) mod availability;
 mod command;
 pub(crate) mod console;
-pub(crate) mod driven;
 mod housekeeping;
 pub(crate) mod power_loss;
 mod power_loss_args;
 mod progress;
 mod publish;
-pub(crate) mod repeat;
 pub(crate) mod replay;
 mod replay_args;
 pub(crate) mod seeds;
 pub(crate) mod series;
 mod sparing;
-pub(crate) mod store;
 mod tui;
 mod wording;
 
 pub(crate) use command::shard_of;
 pub use command::{main, try_main};
 pub(crate) use console::{print_not_checked, print_verdict};
+pub use harness_options::repeat::replay_command;
 pub(crate) use housekeeping::doctor_with;
 pub use housekeeping::{doctor, heal};
 pub use power_loss::power_loss;
 pub use power_loss_args::PowerLossArgs;
-pub use repeat::replay_command;
 pub use replay::replay;
 pub use replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
 pub(crate) use sparing::Sparing;

@@ -16,11 +16,11 @@ use serde_json::json;
 
 use super::seeds::{Job, Runner};
 use crate::dry_run::Description;
-use crate::options::{DurabilityName, RunOptions, schedule_spec};
 use crate::runs::power_loss_args::PowerLossArgs;
 use harness_base::exit::Exit;
 use harness_base::invocation::called;
 use harness_base::seed::{self, Use};
+use harness_options::{DurabilityName, RunOptions, schedule_spec};
 
 const BROKERS: u32 = 3;
 

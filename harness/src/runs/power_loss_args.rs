@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use nemesis_core::FaultKind;
 
-use crate::options::{Choice, DurabilityName, RunOptions, RuntimeName, flags};
+use harness_options::{Choice, DurabilityName, RunOptions, RuntimeName, flags};
 
 /// How much is simulated for each row of the table.
 #[derive(Clone, Debug, Args)]

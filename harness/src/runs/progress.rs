@@ -287,7 +287,7 @@ fn counts(stats: &Stats, phase: &str, read_before: u64) -> Vec<(&'static str, u6
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::{RunOptions, flags, schedule_of};
+    use harness_options::{RunOptions, flags, schedule_of};
 
     #[test]
     fn the_bar_follows_the_time_and_not_the_messages() {

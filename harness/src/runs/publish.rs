@@ -8,12 +8,12 @@ use checker_report::ci::summary;
 use checker_report::digest::Digest;
 use checker_verdict::Conclusion;
 
-use super::repeat;
-use crate::options::{RunOptions, RuntimeName, flags, settings};
 use harness_base::exit::Exit;
+use harness_index as index;
+use harness_options::repeat;
+use harness_options::{RunOptions, RuntimeName, flags, settings};
 use harness_results::ci::Shard;
 use harness_results::ci::github::{self, Annotation};
-use harness_results::index;
 use harness_results::stored::series::{self, Plan, Writer};
 use harness_results::stored::{Run, Setups};
 

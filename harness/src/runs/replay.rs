@@ -11,10 +11,10 @@ use serde_json::Value as Json;
 
 use super::command::carry_out;
 use super::replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
-use crate::options::settings::Origin;
-use crate::options::{RunOptions, RuntimeName, flags};
-use crate::schedules::ScheduleFile;
 use harness_base::exit::Exit;
+use harness_options::schedules::ScheduleFile;
+use harness_options::settings::Origin;
+use harness_options::{RunOptions, RuntimeName, flags};
 
 /// Where a stored run's files are now, if they have moved.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-use crate::options::{Form, RuntimeName};
+use harness_options::{Form, RuntimeName};
 use harness_results::ci::FailOn;
 
 /// Whom the faults of a replay hit.

@@ -1,8 +1,8 @@
 //! Tests of a run's flags and schedule that need no cluster.
 
 use super::*;
-use crate::options::Workload;
 use crate::runs::replay_command;
+use harness_options::Workload;
 
 fn args(line: &str) -> RunOptions {
     RunOptions::parsed(line.split_whitespace().map(str::to_owned)).expect("parses")
@@ -61,7 +61,7 @@ fn a_schedule_with_its_settings_is_the_same_run_again() {
     let file = dir.path().join("s.toml");
     std::fs::write(&file, shown(&drawn, &schedule, Form::Toml)).expect("written");
     let clap = <crate::commands::Cli as clap::CommandFactory>::command();
-    let layer = crate::options::settings::schedule_layer(&clap, file.to_str().expect("a path"));
+    let layer = harness_options::settings::schedule_layer(&clap, file.to_str().expect("a path"));
     let layer = layer.expect("its settings are understood");
     let words = layer
         .iter()

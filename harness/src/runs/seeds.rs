@@ -3,33 +3,28 @@
 //! A simulation runs in this process. A real run gets a process of its own: a hang or a crash then
 //! takes no other run with it, and namespaces can be entered only once.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::ops::ControlFlow;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
 use anyhow::Context as _;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
+use harness_base::in_order;
 use harness_base::interrupt::{self, ChildKind};
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called, executable};
 use harness_kafka::secure::concealed;
 use harness_run::{Event, Outcome, ShutdownSignal, report_leftovers_in};
 use nemesis_core::Schedule;
 
-use super::store::{self, Start};
-use super::{console, repeat};
-use crate::options::{RunOptions, RuntimeName, flags, settings};
+use super::console;
+use harness_options::repeat;
+use harness_options::store::{self, Start};
+use harness_options::{RunOptions, RuntimeName, flags, settings};
 
 /// The variable that passes a child the folder that the runner created for its run.
 pub const FOLDER: &str = "HARNESS_INTERNAL_FOLDER";
-/// The stack size of a main thread: an unoptimised simulation has large frames.
-const STACK_BYTES: usize = 8 << 20;
-
-/// The number of simulations to run at once.
-pub fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
-}
 
 /// One run. A real run regenerates its schedule from the flags.
 pub struct Job<'a> {
@@ -43,17 +38,6 @@ pub struct Finished {
     pub outcome: Outcome,
     /// The verdict's exit code, or the child's if it produced no verdict.
     pub exit: Exit,
-}
-
-/// What the threads of [`Runner::in_order`] share.
-struct Queue<Jobs, T, Each> {
-    /// `None` once no more may start.
-    jobs: Option<Jobs>,
-    /// The results that wait for an earlier one, by index.
-    waiting: BTreeMap<usize, T>,
-    /// The index of the next result for `each`.
-    due: usize,
-    each: Each,
 }
 
 pub struct Runner {
@@ -83,57 +67,14 @@ impl Runner {
     pub fn run_all<'a>(
         &self,
         jobs: impl Iterator<Item = anyhow::Result<Job<'a>>> + Send,
-        each: impl FnMut(usize, Finished) -> anyhow::Result<bool> + Send,
+        mut each: impl FnMut(usize, Finished) -> anyhow::Result<bool> + Send,
     ) -> anyhow::Result<()> {
-        self.in_order(jobs, |job| self.run(job?), each)
-    }
-
-    /// Like [`Runner::run_all`], for any kind of job. A job without a result ends the series.
-    pub fn in_order<J, T: Send>(
-        &self,
-        jobs: impl Iterator<Item = J> + Send,
-        run: impl Fn(J) -> anyhow::Result<Option<T>> + Sync,
-        each: impl FnMut(usize, T) -> anyhow::Result<bool> + Send,
-    ) -> anyhow::Result<()> {
-        let queue = Mutex::new(Queue {
-            jobs: Some(jobs.enumerate()),
-            waiting: BTreeMap::new(),
-            due: 0,
-            each,
-        });
-        let lock = || harness_base::threads::lock(&queue);
-        let step = || {
-            let next = lock().jobs.as_mut().and_then(Iterator::next);
-            let Some((index, job)) = next else {
-                return Ok(false);
-            };
-            let Some(finished) = run(job)? else {
-                return Ok(false);
-            };
-            let queue = &mut *lock();
-            queue.waiting.insert(index, finished);
-            while let Some(finished) = queue.waiting.remove(&queue.due) {
-                if !(queue.each)(queue.due, finished)? {
-                    return Ok(false);
-                }
-                queue.due += 1;
-            }
-            anyhow::Ok(!self.is_interrupted())
+        let receive = |index, finished| match each(index, finished)? {
+            true => Ok(ControlFlow::Continue(())),
+            false => Ok(ControlFlow::Break(())),
         };
-        let work = || loop {
-            let result = step();
-            if !matches!(result, Ok(true)) {
-                lock().jobs = None;
-                return result.map(drop);
-            }
-        };
-        std::thread::scope(|scope| {
-            let thread = || std::thread::Builder::new().stack_size(STACK_BYTES);
-            let workers = (0..self.parallelism).map(|_| thread().spawn_scoped(scope, work));
-            let workers = workers.collect::<Result<Vec<_>, _>>()?;
-            let mut ends = workers.into_iter().map(|worker| worker.join());
-            ends.try_for_each(|end| end.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-        })
+        let jobs = jobs.take_while(|_| !self.is_interrupted());
+        in_order::run(self.parallelism, jobs, |job| self.run(job?), receive)
     }
 
     /// Runs one job. Returns `None` if a signal ended it before it had a verdict.
@@ -154,7 +95,7 @@ impl Runner {
     }
 
     /// Handles signals from now on, so that they end the series rather than the process.
-    pub fn signals(&self) -> anyhow::Result<&ShutdownSignal> {
+    fn signals(&self) -> anyhow::Result<&ShutdownSignal> {
         let print = |level| console::brief()(Event::Interrupted(level));
         let signals = self.signals.get_or_init(|| ShutdownSignal::listen(print));
         let signals = signals.as_ref().map_err(|error| anyhow::anyhow!("{error}"));
@@ -235,7 +176,7 @@ impl Runner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::schedule_of;
+    use harness_options::schedule_of;
 
     #[test]
     fn results_come_in_order_and_no_job_starts_after_a_stop() {

@@ -21,9 +21,10 @@ use serde_json::{Value as Json, json};
 
 use super::console::{print_next_steps, print_not_checked, print_verdict};
 use super::publish::{self, Series};
-use super::seeds::{Finished, Job, Runner, cores};
-use super::store::{self, Stored};
-use crate::options::{RunOptions, RuntimeName, flags, schedule_of};
+use super::seeds::{Finished, Job, Runner};
+use harness_base::in_order::cores;
+use harness_options::store::{self, Stored};
+use harness_options::{RunOptions, RuntimeName, flags, schedule_of};
 
 /// Runs this shard's seeds, starting at `first`. The first failure ends the series unless
 /// `--keep-going` is set. A vacuous run is not a failure.

@@ -8,7 +8,7 @@ use harness_run::ComparisonMethod;
 use super::command::try_carry_out;
 use super::replay::{MovedFiles, again};
 use super::replay_args::ReplayArgs;
-use crate::options::{RunOptions, flags};
+use harness_options::{RunOptions, flags};
 
 #[derive(Clone, Debug, Default)]
 pub struct Sparing(Settings);

@@ -21,3 +21,15 @@ fn a_hunt_measures_failover_reuses_its_cluster_and_cleans_up() {
     assert!(!out.path().join(".clusters").exists());
     assert!(out.path().join("index.html").is_file());
 }
+
+#[test]
+fn a_hunt_that_spends_its_time_on_starting_still_runs_a_drawn_plan() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let flags = "hunt --runtime local --brokers 1 --for 1s --seed 1 --nemesis pause --json \
+                 --no-conform --workloads-per-run 1 --time 2s --no-restart";
+    let output = run(flags, out.path());
+    let progress = String::from_utf8_lossy(&output.stderr);
+    let summary: Json = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(summary["drawn-plans"], 1, "{progress}");
+    assert_eq!(summary["runs"], 2, "{progress}");
+}

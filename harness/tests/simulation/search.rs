@@ -44,6 +44,30 @@ fn a_wrong_log_start_in_a_final_read_is_not_taken_for_unseen_records() {
 }
 
 #[test]
+fn the_index_has_the_groups_of_its_hunt() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let hunt =
+        format!("{HUNT} --runs 8 --no-shrink --seeded-bug hw-is-leo --nemesis partition,kill");
+    let found = ok(dir.path(), &hunt, 1);
+    let index = ok(dir.path(), "index results", 1);
+    let sizes = |groups: &Json, size: fn(&Json) -> (String, u64)| {
+        let mut sizes = Vec::from_iter(groups.as_array().expect("groups").iter().map(size));
+        sizes.sort();
+        sizes
+    };
+    let of_hunt = sizes(&found["groups"], |group| {
+        let runs = group["runs"].as_u64().expect("a number");
+        (group["anomalies"][0].to_string(), runs)
+    });
+    let of_index = sizes(&index["failures"], |group| {
+        let seeds = group["seeds"].as_array().expect("seeds");
+        (group["symptom"].to_string(), seeds.len() as u64)
+    });
+    assert!(of_hunt.iter().any(|(_, runs)| *runs > 1), "{of_hunt:?}");
+    assert_eq!(of_index, of_hunt);
+}
+
+#[test]
 fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();

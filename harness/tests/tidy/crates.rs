@@ -81,7 +81,6 @@ pub const CRATES: &[Crate] = &[
     layer("harness/conform", &["harness/kafka"]),
     layer("harness/workload", &["harness/kafka"]),
     layer("harness/results", &["harness/base"]),
-    layer("harness/search", &["harness/base"]),
     layer(
         "harness/run",
         &[
@@ -91,7 +90,10 @@ pub const CRATES: &[Crate] = &[
             "harness/workload",
         ],
     ),
-    layer("harness", &["harness/run", "harness/search"]),
+    layer("harness/options", &["harness/run"]),
+    layer("harness/hunt", &["harness/options"]),
+    layer("harness/index", &["harness/hunt"]),
+    layer("harness", &["harness/index"]),
 ];
 
 /// The crate whose `src` holds that file.

@@ -150,6 +150,7 @@ const SILENT: &[&str] = &[
     "harness/cluster",
     "harness/workload",
     "harness/run",
+    "harness/hunt",
 ];
 
 pub fn printing(source: &Source) -> Vec<String> {
@@ -160,6 +161,72 @@ pub fn printing(source: &Source) -> Vec<String> {
     lines
         .map(|(at, _)| source.breach(at, "it prints: emit an event, or use `notice!`"))
         .collect()
+}
+
+/// With a glob, every new item of an inner crate would be released.
+pub fn exports(source: &Source) -> Vec<String> {
+    let is_library = ["broker/src/", "harness/src/"]
+        .iter()
+        .any(|folder| source.path.starts_with(folder));
+    let is_glob = |line: &str| line.trim_start().starts_with("pub use ") && line.contains('*');
+    let globs = source
+        .production()
+        .filter(|(_, line)| is_library && is_glob(line));
+    globs
+        .map(|(at, _)| source.breach(at, "export each released item by its name"))
+        .collect()
+}
+
+/// The files that read the words of another program, or of a released format.
+const READERS_OF_FOREIGN_TEXT: &[&str] = &[
+    "checker/analysis/src/evidence/observed/released_messages.rs",
+    // Key files, and the logs of brokers.
+    "harness/security/src/",
+    "harness/src/bundle/excerpts.rs",
+    // The errors of Docker, serde and clap.
+    "harness/cluster/src/runtime/docker/",
+    "harness/cluster/src/runtime/driver/file.rs",
+    "harness/options/src/schedules/fault.rs",
+    "harness/options/src/settings/mod.rs",
+    // The log of librdkafka.
+    "harness/workload/src/clients/crash.rs",
+    "harness/workload/src/clients/reports.rs",
+    "harness/workload/src/clients/transaction_log.rs",
+];
+
+/// Rewording a message must not change what the program does.
+pub fn sentences(source: &Source) -> Vec<String> {
+    const TESTS: [&str; 5] = [".contains(", ".starts_with(", ".ends_with(", "== ", "!= "];
+    let mut readers = READERS_OF_FOREIGN_TEXT.iter();
+    if readers.any(|path| source.path.starts_with(path)) {
+        return Vec::new();
+    }
+    let has_two_words = |text: &str| {
+        let is_word = |word: &&str| word.len() > 1 && word.chars().all(char::is_lowercase);
+        text.split(' ').filter(is_word).count() >= 2
+    };
+    let tests_for_words = |line: &str| {
+        let arguments = TESTS.iter().flat_map(|test| line.split(test).skip(1));
+        let mut literals = arguments.filter_map(|rest| rest.strip_prefix('"')?.split('"').next());
+        literals.any(has_two_words)
+    };
+    let lines = source
+        .production()
+        .filter(|(_, line)| tests_for_words(line));
+    lines
+        .map(|(at, _)| source.breach(at, "a sentence steers the program: use a type"))
+        .collect()
+}
+
+#[test]
+fn a_planted_glob_or_sentence_is_found() {
+    let planted = |text| Source::new("harness/src/planted.rs", text);
+    assert_eq!(exports(&planted("pub use harness_base::exit::*;")).len(), 1);
+    assert_eq!(
+        sentences(&planted("why.contains(\"the latest offset is\")")).len(),
+        1
+    );
+    assert!(sentences(&planted("name.starts_with(\"list-offsets/\")")).is_empty());
 }
 
 #[test]
@@ -186,7 +253,11 @@ fn a_planted_breach_is_found_in_each_crate() {
 fn no_guard_names_a_file_that_is_gone() {
     let files = crate::source::files();
     let seams = SEAMS.iter().flat_map(|(_, allowed, _)| *allowed);
-    for path in PURE_FILES.iter().chain(seams) {
+    for path in PURE_FILES
+        .iter()
+        .chain(seams)
+        .chain(READERS_OF_FOREIGN_TEXT)
+    {
         assert!(files.iter().any(|file| file.starts_with(path)), "{path}");
     }
 }

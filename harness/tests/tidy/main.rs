@@ -64,6 +64,16 @@ fn only_the_command_line_prints() {
 }
 
 #[test]
+fn the_libraries_export_by_name() {
+    enforce("no new item is released by accident", guards::exports);
+}
+
+#[test]
+fn no_sentence_steers_the_program() {
+    enforce("messages can be reworded", guards::sentences);
+}
+
+#[test]
 fn seams_are_kept() {
     enforce(
         "time, network, files and tasks go through their seams",

@@ -2,7 +2,7 @@
 //! draws it, and how shrinking removes it.
 //!
 //! [`flags!`](crate::flags) declares it beside the code that reads it, and the list in
-//! `harness/src/options/flags/mod.rs` registers it. The help, configuration files, environment
+//! `harness/options/src/flags/mod.rs` registers it. The help, configuration files, environment
 //! variables, `replay`, the history, hunts and shrinking follow from that.
 
 mod draw;

@@ -133,7 +133,7 @@ impl Tally {
 /// Short runs alone are no evidence that a broker is correct. But a failure counts however short it
 /// was, so beside one, leaving them out would overstate the failure rate.
 fn evidence(run: &Run, has_failure: bool) -> Evidence {
-    let is_accepted = run.digest.sentence.starts_with(stored::ACCEPTED);
+    let is_accepted = run.digest.has_only_known_findings();
     match run.digest.verdict {
         _ if !run.sample => Evidence::Nothing("kept only because they were not valid"),
         // A violation counts however the run ended.

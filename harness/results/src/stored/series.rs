@@ -91,6 +91,22 @@ pub struct Progress {
     pub stopped: bool,
 }
 
+/// Earlier hunts recorded some runs as valid, and told them apart only by their sentences.
+fn migrate_released_sentence(run: &mut Digest) {
+    if run.verdict != Valid {
+        return;
+    }
+    for (beginning, verdict) in [("Vacuous:", Vacuous), ("Unknown:", Unknown)] {
+        if run.sentence.starts_with(beginning) {
+            run.verdict = verdict;
+            run.tolerated = true;
+        }
+    }
+    if run.known.is_empty() && run.sentence.starts_with(super::ACCEPTED) {
+        run.known.push("not recorded".to_owned());
+    }
+}
+
 /// Appends a record's runs to `runs`. Ignores a partial last line, which a killed job leaves.
 pub(super) fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress> {
     let bytes = std::fs::read(path)?;
@@ -119,12 +135,7 @@ pub(super) fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress>
     for (line, number) in lines.zip(2..) {
         let mut line: Line =
             serde_json::from_str(line).with_context(|| format!("line {number}"))?;
-        // Earlier hunts recorded their inconclusive runs as valid, with the true sentence.
-        for (word, verdict) in [("Vacuous:", Vacuous), ("Unknown:", Unknown)] {
-            if line.run.verdict == Valid && line.run.sentence.starts_with(word) {
-                (line.run.verdict, line.run.tolerated) = (verdict, true);
-            }
-        }
+        migrate_released_sentence(&mut line.run);
         sort = line.sort.map_or(sort, Setup::new);
         progress.done.extend(line.run.seed);
         progress.stopped = line.last;

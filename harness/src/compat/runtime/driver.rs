@@ -8,7 +8,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use harness_cluster::runtime::RuntimeError;
 use harness_cluster::runtime::driver as product;
-pub use harness_cluster::runtime::driver::*;
+pub use harness_cluster::runtime::driver::{Driven, FileDriver, NodeNetwork, ProxiedCluster, heal};
+
+pub mod file {
+    pub use harness_cluster::runtime::driver::file::{DriverFile, FileError, NodeEntry, Verb};
+}
 use harness_kafka::secure::Access;
 use nemesis::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis::cluster::ProcessCommand;

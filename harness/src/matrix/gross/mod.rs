@@ -17,12 +17,12 @@ use checker_verdict::Conclusion;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
-use crate::options::{RunOptions, schedule_of};
 use crate::runs::seeds::{Job, Runner};
 pub(super) use cases::{CASES, Case};
 use harness_base::program::quoted;
 use harness_kafka::wire::KafkaProxy;
 use harness_kafka::wire::gross::Gross;
+use harness_options::{RunOptions, schedule_of};
 
 /// A small run: these failures need no load to show.
 const FLAGS: [&str; 9] = [

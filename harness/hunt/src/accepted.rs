@@ -1,0 +1,224 @@
+//! `--accepted`: the findings that a user knows, and that no longer fail a hunt.
+
+use std::path::Path;
+
+use checker_base::suggest::nearest;
+use checker_base::text::{in_words, visible};
+use checker_report::glossary;
+use checker_verdict::{Incident, Verdict};
+use harness_base::flag::Settings;
+use harness_base::source::{self, Text};
+use harness_run::AcceptedCases;
+use nemesis_core::FaultKind;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::Ran;
+use harness_options::flags;
+
+const NONCONFORMANCE: &str = "nonconformance";
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    #[serde(default)]
+    accepted: Vec<Entry>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    anomalies: Option<Spanned<Vec<Spanned<String>>>>,
+    /// Conformance cases, or their areas.
+    #[serde(default)]
+    cases: Vec<Spanned<String>>,
+    /// The entry holds only for plans that have all these fault kinds,
+    #[serde(default)]
+    faults: Vec<Spanned<String>>,
+    /// and all these settings: `transactions`, `acks=1`, or `pipeline` with any value.
+    #[serde(default)]
+    settings: Vec<Spanned<String>>,
+    /// Every incident of the anomaly must contain this text.
+    signature: Option<String>,
+    reason: Spanned<String>,
+}
+
+impl Entry {
+    fn has(&self, anomaly: &str) -> bool {
+        self.anomalies
+            .iter()
+            .flat_map(Spanned::get_ref)
+            .any(|it| it.get_ref() == anomaly)
+    }
+}
+
+#[derive(Default)]
+pub struct Accepted(Vec<Entry>);
+
+impl Accepted {
+    /// Reads the file. An error names its line.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let name = &path.display().to_string();
+        let text = &source::read(path).map_err(|why| format!("{name} cannot be read: {why}"))?;
+        let wrong = |at, what: String| Text { name, text }.error_at(at, what).to_string();
+        let file = toml::from_str::<File>(text);
+        let mut file =
+            file.map_err(|it| wrong(it.span().unwrap_or(0..0), it.message().to_owned()))?;
+        let unknown = |word: &Spanned<String>, list: &str, known: Vec<&str>| {
+            let fix = match nearest(word.get_ref(), known) {
+                Some(near) => format!("did you mean `{near}`?"),
+                None => format!("see `harness list {list}`"),
+            };
+            wrong(word.span(), format!("unknown name `{word}`; {fix}"))
+        };
+        for entry in &mut file.accepted {
+            // It is printed inside a line, where it cannot pass for a command of a CI runner.
+            *entry.reason.get_mut() =
+                visible(&Vec::from_iter(entry.reason.get_ref().lines()).join(" "));
+            for setting in &entry.settings {
+                validate(setting.get_ref()).map_err(|why| wrong(setting.span(), why))?;
+            }
+            for case in &entry.cases {
+                harness_conform::check_pattern(case.get_ref())
+                    .map_err(|why| wrong(case.span(), why))?;
+            }
+            if let Some(word) = entry.faults.first().or(entry.settings.first())
+                && !entry.cases.is_empty()
+            {
+                let why =
+                    "`faults` and `settings` do not apply to `cases`; give those their own entry";
+                return Err(wrong(word.span(), why.to_owned()));
+            }
+            let anomalies = entry.anomalies.as_ref().map_or(&[][..], |it| it.get_ref());
+            if anomalies.is_empty() && entry.cases.is_empty() {
+                return Err(wrong(
+                    entry
+                        .anomalies
+                        .as_ref()
+                        .map_or(entry.reason.span(), Spanned::span),
+                    "name at least one anomaly in `anomalies`, or a conformance case in `cases`"
+                        .to_owned(),
+                ));
+            }
+            if let Some(word) = anomalies
+                .iter()
+                .find(|it| glossary::anomaly(it.get_ref()).is_none())
+            {
+                let known = glossary::ANOMALIES.iter().map(|it| it.name).collect();
+                return Err(unknown(word, "anomalies", known));
+            }
+            let is_unknown = |it: &&Spanned<String>| it.get_ref().parse::<FaultKind>().is_err();
+            if let Some(word) = entry.faults.iter().find(is_unknown) {
+                let known = FaultKind::every().map(FaultKind::name).collect();
+                return Err(unknown(word, "nemeses", known));
+            }
+        }
+        Ok(Self(file.accepted))
+    }
+
+    /// The reason why this anomaly is accepted in this run under the hunt's flags, if it is.
+    pub fn reason(&self, anomaly: &str, ran: &Ran, given: &Settings) -> Option<&str> {
+        let kinds = ran.trial.plan.kinds();
+        let has_fault =
+            |name: &Spanned<String>| kinds.iter().any(|kind| kind.name() == name.get_ref());
+        let holds = |entry: &&Entry| {
+            let is_for_cases = anomaly == NONCONFORMANCE && !entry.cases.is_empty();
+            let mut settings = entry.settings.iter();
+            let mut signature = entry.signature.iter();
+            entry.has(anomaly)
+                && !is_for_cases
+                && entry.faults.iter().all(has_fault)
+                && settings.all(|setting| has_setting(ran, given, setting.get_ref()))
+                && signature.all(|text| has_signature(&ran.outcome.verdict, anomaly, text))
+        };
+        let entry = self.0.iter().find(holds)?;
+        Some(entry.reason.get_ref())
+    }
+
+    /// The entries that accept conformance cases.
+    pub fn cases(&self) -> Vec<AcceptedCases> {
+        let of_entry = |entry: &Entry| {
+            let mut cases = AcceptedCases::default();
+            cases.patterns = entry.cases.iter().map(|it| it.get_ref().clone()).collect();
+            if cases.patterns.is_empty()
+                && entry.has(NONCONFORMANCE)
+                && entry.faults.is_empty()
+                && entry.settings.is_empty()
+            {
+                cases.patterns.push("all".to_owned());
+            }
+            (cases.signature, cases.reason) = (
+                entry.signature.clone().unwrap_or_default(),
+                entry.reason.get_ref().clone(),
+            );
+            cases
+        };
+        self.0.iter().map(of_entry).collect()
+    }
+
+    pub fn reasons(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|entry| entry.reason.get_ref().as_str())
+    }
+}
+
+/// Whether a run had a setting of an entry: by its plan, by the hunt's flags, or by default.
+fn has_setting(ran: &Ran, given: &Settings, wanted: &str) -> bool {
+    let (name, value) = name_and_value(wanted);
+    let Some(flag) = flags::named(name) else {
+        return false;
+    };
+    let all = ran.trial.plan.settings.iter().chain(given.iter());
+    let set = Vec::from_iter(all.filter(|setting| setting.is(flag)));
+    let Some(value) = value.map(|text| flag.canonical(text)) else {
+        return !set.is_empty();
+    };
+    if !set.is_empty() {
+        return set.iter().any(|setting| setting.canonical_text() == value);
+    }
+    let recorded = ran.outcome.summary.settings.get(name);
+    if recorded.is_some_and(|recorded| in_words(recorded) == value) {
+        return true;
+    }
+    let default = flag.default_text().map(|text| flag.canonical(text));
+    ran.args.in_force(flag).is_empty() && default == Some(value)
+}
+
+/// Splits `acks=1` or `--transactions`.
+fn name_and_value(setting: &str) -> (&str, Option<&str>) {
+    let setting = setting.trim_start_matches("--");
+    setting
+        .split_once('=')
+        .map_or((setting, None), |(name, value)| (name, Some(value)))
+}
+
+fn validate(setting: &str) -> Result<(), String> {
+    let (name, value) = name_and_value(setting);
+    let Some(flag) = flags::named(name) else {
+        let near = nearest(name, flags::ALL.iter().map(|it| it.name));
+        let fix = near.map_or("see `harness --help`".to_owned(), |it| {
+            format!("did you mean `{it}`?")
+        });
+        return Err(format!("unknown setting `{name}`; {fix}"));
+    };
+    // A target file need not exist for the hunts of another target.
+    let parsed = value
+        .filter(|_| name != flags::TARGET.name)
+        .map(|it| flag.setting(it))
+        .transpose();
+    parsed
+        .map(drop)
+        .map_err(|why| format!("`{setting}`: {why}; see --{name} in `harness --help`"))
+}
+
+/// A verdict with the most incidents may have further ones, which could differ.
+fn has_signature(verdict: &Verdict, anomaly: &str, signature: &str) -> bool {
+    let mut incidents = verdict
+        .incidents
+        .iter()
+        .filter(|it| it.has(anomaly))
+        .peekable();
+    verdict.incidents.len() < Incident::MAX
+        && incidents.peek().is_some()
+        && incidents
+            .all(|it| it.headline.contains(signature) || it.lines().join("\n").contains(signature))
+}

@@ -1,0 +1,49 @@
+//! What differs in `harness hunt -- COMMAND`, whose subject is an application and not the brokers.
+
+use checker_verdict::Conclusion;
+use harness_options::{RunOptions, flags};
+use nemesis_core::FaultKind;
+
+use crate::Ran;
+use crate::draw::application::{Application, KINDS};
+
+/// `None` without a command.
+#[must_use]
+pub fn of(args: &RunOptions) -> Option<Application> {
+    args.protocols().command()?;
+    let topics = args.application_topics();
+    // Of an application without a guarantee, nothing is known but its topics.
+    let is_described = args.is_given(&flags::GUARANTEE);
+    Some(Application {
+        consumes: !is_described || topics.input.is_some(),
+        produces: !is_described || !topics.outputs.is_empty(),
+        topics: topics.all(),
+        outputs: match is_described {
+            true => topics.outputs,
+            false => topics.others,
+        },
+    })
+}
+
+/// The kinds to draw, of those that the cluster must survive.
+#[must_use]
+pub fn kinds(args: &RunOptions, of_cluster: &[FaultKind]) -> Vec<FaultKind> {
+    // A command that is expected to end, such as a test suite, would begin again and forget.
+    let is_service = args.is_given(&flags::GUARANTEE) || args.get(&flags::EXIT_WITHIN).is_zero();
+    let is_drawn =
+        |kind: &FaultKind| of_cluster.contains(kind) || (kind.is_of_application() && is_service);
+    KINDS.into_iter().filter(is_drawn).collect()
+}
+
+/// Whether the application could not be checked even before the first fault, so that further runs
+/// would end the same way.
+pub(super) fn is_hopeless(ran: &Ran) -> bool {
+    let verdict = &ran.outcome.verdict;
+    let has_no_verdict = matches!(
+        verdict.verdict,
+        Conclusion::Unknown | Conclusion::Infrastructure
+    );
+    let mut unmet = verdict.criteria.iter().filter(|criterion| !criterion.met);
+    let is_unchecked = unmet.any(|criterion| criterion.name == "pipeline");
+    has_no_verdict && is_unchecked && verdict.faults.is_empty()
+}

@@ -1,0 +1,318 @@
+//! The hunt: it runs drawn plans until its time is up, and stores and shrinks what fails.
+//!
+//! [`Hunt::search`] is the loop. `survey` finds out what may be drawn, `conformance` and
+//! `unsupported` narrow that down, `results` takes in each run, and `record` and `summary` keep the
+//! accounts.
+
+pub mod application;
+mod clients;
+mod conformance;
+mod record;
+mod results;
+mod summary;
+pub mod survey;
+mod unsupported;
+
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use checker_report::digest::Excused;
+use harness_options::flags;
+use harness_results::ci::Shard;
+use harness_results::stored::Run;
+
+use crate::draw::{Capabilities, Exclusion, draw_trial};
+use crate::executor::Executor;
+use crate::investigation::{self, Failure};
+use crate::{Accepted, Event, Observer, Refusal, Subject, infrastructure};
+pub use clients::Clients;
+use conformance::Suspect;
+use record::Record;
+pub use summary::{Group, Summary};
+use survey::Choices;
+
+/// A simulated hunt runs the conformance cases after this many runs. Those take no longer, and
+/// their failures can be shrunk and explained.
+const RUNS_BEFORE_CASES: u64 = 10;
+/// When the time is up before any drawn plan has run, this many may still be tried.
+const ATTEMPTS_AT_FIRST_PLAN: u64 = 5;
+/// Shrinking one failure usually gets this fraction of the time that is left: a third.
+const SHRINK_SHARE: u32 = 3;
+
+/// All that a user decides about a hunt.
+pub struct Setup {
+    pub subject: Subject,
+    pub choices: Choices,
+    pub limits: Limits,
+    pub shard: Shard,
+    pub accepted: Accepted,
+    /// The folder for results.
+    pub out: PathBuf,
+    /// The command of a hunt that draws the same plans.
+    pub command: String,
+}
+
+/// When a hunt ends, and what it skips.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub time: Duration,
+    pub plans: Option<u64>,
+    pub stops_at_first_failure: bool,
+    pub runs_cases: bool,
+    pub shrinks: bool,
+}
+
+/// What a hunt has found.
+pub struct Outcome {
+    pub summary: Summary,
+    /// Its runs, as the index reads them.
+    pub runs: Vec<Run>,
+}
+
+impl Setup {
+    /// Whether the hunt runs the conformance cases.
+    #[must_use]
+    pub fn runs_cases(&self) -> bool {
+        let args = &self.subject.args;
+        self.limits.runs_cases
+            && !args.is_given(&flags::TOPIC)
+            && args.odd().is_empty()
+            && self.choices.application.is_none()
+    }
+}
+
+/// Hunts. An error of the search itself is in the summary, beside what was found before it.
+pub fn run(mut setup: Setup, observer: Observer) -> Result<Outcome, Refusal> {
+    let began = Instant::now();
+    let kinds = setup.choices.kinds.clone();
+    let mut executor = Executor::new(&setup.subject, kinds, &observer).map_err(infrastructure)?;
+    let features = executor.features(&setup.subject).map_err(infrastructure)?;
+    let capabilities = setup.choices.capabilities(&mut setup.subject, features);
+    let mut hunt = Hunt::new(setup, capabilities, began, observer).map_err(infrastructure)?;
+
+    let searched = hunt.search(&mut executor);
+
+    let was_interrupted = executor.is_interrupted();
+    // This removes the cluster, which counts towards the time of the hunt.
+    drop(executor);
+    hunt.end(searched, was_interrupted).map_err(infrastructure)
+}
+
+struct Hunt {
+    setup: Setup,
+    observer: Observer,
+    /// What may be drawn. It narrows as runs show what the cluster lacks.
+    capabilities: Capabilities,
+    record: Record,
+    summary: Summary,
+    began: Instant,
+    deadline: Instant,
+    /// The number of seeds whose runs have been taken in.
+    seeds_used: u64,
+    are_cases_due: bool,
+    /// The anomalies that are true of the `--odd` brokers, or that a failed case explains.
+    explained_anomalies: Vec<&'static str>,
+    suspects: Vec<Suspect>,
+    testbed_failures_in_a_row: u32,
+    /// Whether an HTTP fault has ever taken effect.
+    has_seen_http: bool,
+}
+
+impl Hunt {
+    fn new(
+        setup: Setup,
+        capabilities: Capabilities,
+        began: Instant,
+        observer: Observer,
+    ) -> anyhow::Result<Self> {
+        let first_seed = setup.choices.first_seed;
+        let oddities = setup.subject.args.odd();
+        let true_of_oddities = oddities.iter().flat_map(|oddity| oddity.truths());
+        let time = setup.limits.time;
+        Ok(Self {
+            record: Record::begin(&setup.out, &setup.command, time, first_seed, setup.shard)?,
+            summary: Summary::new(first_seed, &setup.accepted, &capabilities),
+            began,
+            deadline: began + time,
+            seeds_used: 0,
+            are_cases_due: setup.runs_cases(),
+            explained_anomalies: true_of_oddities.copied().collect(),
+            suspects: Vec::new(),
+            testbed_failures_in_a_row: 0,
+            has_seen_http: false,
+            setup,
+            observer,
+            capabilities,
+        })
+    }
+
+    fn search(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+        self.report(Event::HuntBegan {
+            first_seed: self.setup.choices.first_seed,
+            capabilities: &self.capabilities,
+        });
+        if !self.capabilities.is_simulated && self.capabilities.application.is_none() {
+            self.get_to_know_real_cluster(executor)?;
+        }
+        loop {
+            self.shrink_new_groups(executor)?;
+            if self.is_over() || executor.is_interrupted() {
+                return Ok(());
+            }
+            if self.are_cases_due && self.summary.runs >= RUNS_BEFORE_CASES {
+                // Simulated plans are cheap, so they need not avoid what a case shows to be broken.
+                self.run_cases(executor)?;
+            } else {
+                self.run_drawn_plans(executor)?;
+            }
+        }
+    }
+
+    /// Runs on a real cluster are few, so none should be spent on a known bug or on wrong timing.
+    fn get_to_know_real_cluster(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+        if self.are_cases_due {
+            let began = Instant::now();
+            let cases = self.run_cases(executor)?;
+            self.avoid_what_fails(&cases)?;
+            // The cases do not count against the user's time.
+            self.deadline += began.elapsed();
+        }
+        if !self.has_failure_to_stop_at() {
+            self.calibrate(executor)?;
+        }
+        Ok(())
+    }
+
+    /// Measures how fast the cluster reacts, and scales the timing of all plans to that.
+    fn calibrate(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+        let brokers = self.setup.subject.args.get(&flags::BROKERS);
+        let trial = survey::calibration(&self.capabilities, brokers, self.setup.choices.first_seed);
+        let Some(ran) = executor.run_one(&self.setup.subject, trial)? else {
+            return Ok(());
+        };
+        self.summary.speed = survey::adopt_speed(&ran, &mut self.capabilities);
+        self.take_in_workloads(ran)?;
+        if let Some(speed) = self.summary.speed {
+            self.report(Event::Calibrated(speed));
+        }
+        Ok(())
+    }
+
+    fn is_over(&self) -> bool {
+        let is_time_up = Instant::now() >= self.deadline;
+        // A hunt that has run no drawn plan has not hunted, however long its start took.
+        let owes_a_plan = self.summary.drawn_plans == 0 && self.seeds_used < ATTEMPTS_AT_FIRST_PLAN;
+        self.has_failure_to_stop_at() || self.plans_left() == 0 || (is_time_up && !owes_a_plan)
+    }
+
+    fn has_failure_to_stop_at(&self) -> bool {
+        self.setup.limits.stops_at_first_failure && !self.summary.groups.is_empty()
+    }
+
+    fn plans_left(&self) -> u64 {
+        self.setup.limits.plans.unwrap_or(u64::MAX) - self.seeds_used
+    }
+
+    /// Runs the plans of the next seeds, until the loop has something else to do: to shrink a new
+    /// failure, to draw from less, to run the cases, or to end. It always runs one.
+    fn run_drawn_plans(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+        // The runs change the hunt while further plans are drawn from these copies.
+        let subject = self.setup.subject.clone();
+        let capabilities = self.capabilities.clone();
+        let deadline = self.deadline;
+
+        let mut most = self.plans_left();
+        if self.are_cases_due {
+            most = most.min(RUNS_BEFORE_CASES - self.summary.runs);
+        }
+        let all_seeds = (self.setup.shard).seeds(self.setup.choices.first_seed, u64::MAX);
+        let trials = (0..most)
+            .take_while(|&number| number == 0 || Instant::now() < deadline)
+            .zip(all_seeds.skip(self.seeds_used as usize))
+            .map(|(_, seed)| draw_trial(seed, &capabilities, &subject).map_err(anyhow::Error::msg));
+
+        executor.run_all(&subject, trials, |ran| {
+            self.seeds_used += 1;
+            self.summary.count_drawn_plan(&ran);
+            self.take_in_workloads(ran)?;
+
+            let has_new_group = self.summary.groups.iter().any(Group::awaits_shrinking);
+            let draws_less = self.capabilities.excluded != capabilities.excluded;
+            match has_new_group || draws_less {
+                true => Ok(ControlFlow::Break(())),
+                false => Ok(ControlFlow::Continue(())),
+            }
+        })
+    }
+
+    /// Shrinks the first failure of each new group, which tells what later ones must share with it.
+    fn shrink_new_groups(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+        for position in 0..self.summary.groups.len() {
+            let time = self.time_for_shrinking();
+            let group = &mut self.summary.groups[position];
+            let Some(trial) = group.take_unshrunk_trial() else {
+                continue;
+            };
+            if time.is_zero() {
+                continue;
+            }
+            let failure = Failure {
+                subject: self.setup.subject.clone(),
+                trial,
+                anomaly: group.worst_anomaly().to_owned(),
+                run_folder: group.folder.clone(),
+                // Only an estimate for the user needs it, and a hunt gives none.
+                took: Duration::ZERO,
+            };
+            let shrunk = investigation::shrink_with(executor, &failure, time, &self.observer)?;
+            (self.observer)(Event::Shrunk {
+                result: &shrunk.file.sentence(),
+                headline: shrunk.headline.as_deref(),
+            });
+            group.adopt(shrunk);
+        }
+        Ok(())
+    }
+
+    fn time_for_shrinking(&self) -> Duration {
+        let limits = self.setup.limits;
+        if !limits.shrinks {
+            return Duration::ZERO;
+        }
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        // Runs of an application are slow, and its first bug is the one to mend.
+        let takes_all = limits.stops_at_first_failure || self.capabilities.application.is_some();
+        let share = if takes_all { left } else { left / SHRINK_SHARE };
+        share.min(investigation::usual_time(self.capabilities.is_simulated))
+    }
+
+    /// Stops drawing something, unless the user has asked for it.
+    fn exclude(&mut self, what: Exclusion, why: &str) {
+        let is_fixed = self.capabilities.fixed.contains(&what.flag);
+        if is_fixed || self.capabilities.excluded.contains(&what) {
+            return;
+        }
+        self.report(Event::Excluded { what: &what, why });
+        let refused = &mut self.summary.clients.refused;
+        refused.insert(what.to_string(), why.to_owned());
+        self.capabilities.excluded.push(what);
+    }
+
+    fn report(&self, event: Event<'_>) {
+        (self.observer)(event);
+    }
+
+    fn end(self, searched: anyhow::Result<()>, was_interrupted: bool) -> anyhow::Result<Outcome> {
+        let mut summary = self.summary;
+        summary.interrupted = was_interrupted;
+        summary.error = searched.err().map(|error| format!("{error:#}"));
+        summary.seconds = self.began.elapsed().as_secs_f64();
+        summary.clients.list_unused_versions();
+
+        let is_complete = summary.error.is_none() && !was_interrupted;
+        let runs = self.record.end(is_complete, summary.drawn_plans > 0)?;
+        summary.excused = Excused::of(runs.iter().map(|run| &run.digest));
+        Ok(Outcome { summary, runs })
+    }
+}

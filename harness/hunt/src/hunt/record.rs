@@ -1,0 +1,195 @@
+//! The record of a hunt, from which the index, JUnit and GitHub get its runs. It is a series whose
+//! number of seeds is not known in advance.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use checker_report::digest::Digest;
+use checker_verdict::Conclusion;
+use harness_options::store::Stored;
+use harness_results::ci::Shard;
+use harness_results::stored::series::{self, Writer};
+use harness_results::stored::{ACCEPTED, Run, Setup};
+use serde_json::{Value as Json, json};
+
+use crate::Ran;
+use crate::groups::is_failure;
+
+/// The anomalies of a run that are no new findings.
+#[derive(Default)]
+pub(super) struct Known {
+    pub anomalies: Vec<String>,
+    /// The user's reasons for those that were accepted.
+    pub reasons: BTreeSet<String>,
+    /// The run has anomalies, and all are known.
+    pub covers_all: bool,
+}
+
+/// A run that is about to be recorded.
+pub(super) struct Entry {
+    pub digest: Digest,
+    folder: Option<PathBuf>,
+    are_all_findings_known: bool,
+}
+
+impl Entry {
+    pub fn set_folder(&mut self, stored: &Stored) {
+        let folder = stored.folder.path();
+        let name = folder.file_name().unwrap_or_default();
+        self.digest.name = name.to_string_lossy().into_owned();
+        self.digest.command.clone_from(&stored.replay);
+        self.folder = Some(folder.to_owned());
+    }
+}
+
+pub(super) struct Record {
+    writer: Writer,
+    /// The hunt's command, without its time and seed.
+    command: String,
+    /// All runs are draws from one distribution, so they share a setup and a confidence bound.
+    setup: Option<Arc<Setup>>,
+    runs: Vec<Run>,
+    /// Whether any run has proven something.
+    is_conclusive: bool,
+    /// The newest run, before the hunt's leniency.
+    newest: Option<Digest>,
+}
+
+impl Record {
+    pub fn begin(
+        out: &Path,
+        command: &str,
+        time: Duration,
+        first_seed: u64,
+        shard: Shard,
+    ) -> anyhow::Result<Self> {
+        let seconds = time.as_secs().max(1);
+        let plan = series::Plan {
+            schema: series::SCHEMA,
+            first: first_seed,
+            seeds: 0,
+            shard,
+            flags: vec![command.to_owned(), format!("--seed={first_seed}")],
+            command: format!("{command} --for {seconds}s --seed {first_seed}"),
+        };
+        let writer = Writer::create(out, &plan)
+            .with_context(|| format!("{} cannot be written; give another --out", out.display()))?;
+        Ok(Self {
+            writer,
+            command: command.to_owned(),
+            setup: None,
+            runs: Vec::new(),
+            is_conclusive: false,
+            newest: None,
+        })
+    }
+
+    /// Summarises a run. Until it is stored, the hunt's own command is what repeats it.
+    pub fn entry(&mut self, ran: &Ran, known: &Known) -> Entry {
+        let seed = ran.trial.seed;
+        let verdict = &ran.outcome.verdict;
+        let mut config = ran.outcome.summary.settings.clone();
+        // The title of a run would name these, but those of one hunt should be alike.
+        config["acks"] = Json::Null;
+        config["workload"] = Json::Null;
+        config["nemesis"] = json!("hunt");
+        self.adopt_setup(ran);
+        let run_file = json!({
+            "started": ran.start.time.to_string(),
+            "seconds": ran.start.clock.elapsed().as_secs_f64(),
+            "seed": seed,
+            "command": format!("{} --seed {seed} --runs 1", self.command),
+            "config": config,
+        });
+
+        let has_new_findings = is_failure(verdict.verdict) && !known.covers_all;
+        let history = ran.outcome.history.as_ref().filter(|_| has_new_findings);
+        let history = history.map(|history| &history.parsed);
+        let mut digest = Digest::of("", &run_file, Some(verdict), history);
+        digest.known.clone_from(&known.anomalies);
+        digest.accepted = known.reasons.iter().cloned().collect();
+        if has_new_findings {
+            let kinds = ran.trial.plan.kinds().into_iter();
+            digest.fault_kinds = kinds.map(|kind| kind.name().to_owned()).collect();
+        }
+        if known.covers_all {
+            let reasons = digest.accepted.join("; ");
+            digest.sentence = format!("{ACCEPTED} ({reasons}): {}", verdict.sentence);
+        }
+        Entry {
+            digest,
+            folder: None,
+            are_all_findings_known: known.covers_all,
+        }
+    }
+
+    fn adopt_setup(&mut self, ran: &Ran) {
+        if self.setup.is_some() {
+            return;
+        }
+        let summary = &ran.outcome.summary;
+        let builds = summary.setup.as_ref().map(|setup| &setup["builds"]);
+        let runtime = &summary.settings["runtime"];
+        let settings = json!({"hunt": self.command, "nemesis": "hunt", "runtime": runtime});
+        self.setup = Some(Setup::new(json!({"settings": settings, "builds": builds})));
+    }
+
+    /// Adds a run. One whose findings are all known counts as valid.
+    pub fn add(&mut self, entry: Entry) -> anyhow::Result<()> {
+        let mut digest = entry.digest;
+        self.is_conclusive |= is_failure(digest.verdict) || digest.verdict == Conclusion::Valid;
+        self.newest = Some(digest.clone());
+
+        // A drawn plan need not exercise what a single run must, and then proves nothing.
+        digest.tolerated = matches!(digest.verdict, Conclusion::Vacuous | Conclusion::Unknown);
+        if entry.are_all_findings_known {
+            digest.verdict = Conclusion::Valid;
+        }
+        let proves_nothing = entry.are_all_findings_known || digest.tolerated;
+        if proves_nothing {
+            digest.findings.clear();
+            digest.unmet.clear();
+        }
+        digest.figures = None;
+        digest.not_checked.clear();
+
+        // Each line is written one run late, so that the last can say that it is.
+        self.write_newest(false)?;
+        self.runs.push(Run {
+            digest,
+            sort: self.setup.clone().context("no entry was made")?,
+            sample: true,
+            slight: proves_nothing,
+            folder: entry.folder,
+        });
+        Ok(())
+    }
+
+    fn write_newest(&mut self, is_last: bool) -> anyhow::Result<()> {
+        let Some(run) = self.runs.last() else {
+            return Ok(());
+        };
+        let written = self.writer.append(run, is_last);
+        written.context("the record of the hunt cannot be written")
+    }
+
+    /// Ends the record. In the index, a hunt that is not complete shows as cut off, and so does one
+    /// that passed without running a drawn plan.
+    pub fn end(mut self, is_complete: bool, has_drawn_plan: bool) -> anyhow::Result<Vec<Run>> {
+        // A hunt that has proven nothing must not pass, so its last run keeps its own verdict.
+        if !self.is_conclusive
+            && let Some(last) = self.runs.last_mut()
+            && let Some(digest) = self.newest.take()
+        {
+            last.digest = digest;
+            last.slight = false;
+        }
+        let has_failure = self.runs.iter().any(|run| is_failure(run.digest.verdict));
+        self.write_newest(is_complete && (has_drawn_plan || has_failure))?;
+        self.runs.iter_mut().for_each(Run::tell_shrunk);
+        Ok(self.runs)
+    }
+}

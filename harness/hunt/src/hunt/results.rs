@@ -1,0 +1,216 @@
+//! What a hunt does with a run that has ended: it learns from it, counts it, groups its failure,
+//! and stores it if it is the first of its group, or shows why the hunt cannot go on.
+
+use checker_report::digest::{Digest, Excused};
+use checker_verdict::Conclusion;
+use harness_base::folder::Folder;
+use harness_options::flags;
+use harness_options::store::Stored;
+use nemesis_core::FaultKind;
+
+use super::record::Known;
+use super::{Group, Hunt, application, unsupported};
+use crate::draw::Exclusion;
+use crate::groups::{self, Symptoms};
+use crate::{Event, Ran, situations};
+
+/// A hunt gives up after this many runs in a row whose test bed failed.
+const TESTBED_FAILURES_IN_A_ROW: u32 = 5;
+/// This many of such runs are stored.
+const TESTBED_FAILURES_STORED: u64 = 3;
+
+/// Whose faults a workload ran under.
+#[derive(Clone, Copy)]
+enum Role {
+    Primary,
+    /// It shares the cluster and the faults of the primary, which may have broken down under them.
+    Secondary {
+        has_primary_broken_down: bool,
+    },
+}
+
+impl Hunt {
+    /// Takes in a run, and the secondary workloads that shared its faults.
+    pub(super) fn take_in_workloads(&mut self, mut primary: Ran) -> anyhow::Result<()> {
+        self.exclude_unsupported_faults(&primary);
+
+        let secondaries = std::mem::take(&mut primary.secondaries);
+        let has_primary_broken_down = primary.outcome.summary.executed.is_none()
+            || matches!(
+                primary.outcome.verdict.verdict,
+                Conclusion::Stalled | Conclusion::Infrastructure
+            );
+        self.take_in_workload(primary, Role::Primary)?;
+        for secondary in secondaries {
+            let role = Role::Secondary {
+                has_primary_broken_down,
+            };
+            self.take_in_workload(secondary, role)?;
+        }
+        Ok(())
+    }
+
+    fn exclude_unsupported_faults(&mut self, ran: &Ran) {
+        // A service that has spoken HTTP before has merely closed one connection.
+        self.has_seen_http |= unsupported::had_effect(ran, FaultKind::is_of_http);
+        if !self.has_seen_http
+            && let Some(why) = unsupported::faults(ran, FaultKind::is_of_http)
+        {
+            self.capabilities.kinds.retain(|kind| !kind.is_of_http());
+            self.exclude(Exclusion::of_values(&flags::NEMESIS, "http-*"), why);
+        }
+        let reassign = FaultKind::Reassign;
+        if let Some(why) = unsupported::faults(ran, |kind| kind == reassign) {
+            self.capabilities.kinds.retain(|kind| *kind != reassign);
+            self.exclude(Exclusion::of_values(&flags::NEMESIS, reassign.name()), why);
+        }
+    }
+
+    fn take_in_workload(&mut self, ran: Ran, role: Role) -> anyhow::Result<()> {
+        self.summary.clients.count(&ran);
+        self.exclude_suspects(&ran);
+
+        let refusal = unsupported::settings(&ran);
+        let was_refused = refusal.is_some();
+        if let Some(refusal) = refusal {
+            for setting in refusal.settings {
+                self.exclude(setting, &refusal.why);
+            }
+        }
+
+        if counts_as_run(&ran, role, was_refused) {
+            self.take_in_run(ran)?;
+        }
+        Ok(())
+    }
+
+    /// Counts, groups and stores a run. Fails if the hunt must give up.
+    pub(super) fn take_in_run(&mut self, mut ran: Ran) -> anyhow::Result<()> {
+        let conclusion = ran.outcome.verdict.verdict;
+        // An interrupted run proves nothing but a violation.
+        if ran.outcome.summary.interrupted && conclusion != Conclusion::Invalid {
+            return Ok(());
+        }
+        let known = self.known_anomalies(&ran);
+        let mut entry = self.record.entry(&ran, &known);
+        self.summary.count(&ran, &known, &self.situations_of(&ran));
+
+        let symptoms = Symptoms::of(&entry.digest);
+        let mut new_symptoms = None;
+        if let Some(symptoms) = symptoms {
+            match self.summary.group_that_covers(&symptoms) {
+                Some(group) => group.runs += 1,
+                None => new_symptoms = Some(symptoms),
+            }
+        }
+
+        let is_hopeless = application::is_hopeless(&ran) && !self.summary.has_checked_anything();
+        let is_early_testbed_failure = conclusion == Conclusion::Infrastructure
+            && self.summary.of(conclusion) <= TESTBED_FAILURES_STORED;
+        if new_symptoms.is_some() || is_hopeless || is_early_testbed_failure {
+            let stored = self.store(&mut ran)?;
+            entry.set_folder(&stored);
+            if let Some(symptoms) = new_symptoms {
+                self.begin_group(&ran, symptoms, stored)?;
+            }
+        }
+
+        self.report(Event::RunEnded {
+            verdict: &ran.outcome.verdict,
+            seed: ran.trial.seed,
+            nemesis: &ran.args.nemesis().to_string(),
+            progress: self.summary.progress(),
+        });
+        self.record.add(entry)?;
+
+        let sentence = &ran.outcome.verdict.sentence;
+        if is_hopeless {
+            self.summary.hopeless = Some(conclusion);
+            anyhow::bail!("{sentence}");
+        }
+        self.give_up_on_broken_testbed(conclusion, sentence)
+    }
+
+    /// The anomalies of a failure that are no news: the hunt has explained them, or the user has
+    /// accepted them.
+    fn known_anomalies(&self, ran: &Ran) -> Known {
+        let verdict = &ran.outcome.verdict;
+        let mut known = Known::default();
+        if !groups::is_failure(verdict.verdict) {
+            return known;
+        }
+        let given = &self.setup.subject.given;
+        for anomaly in verdict.anomalies.keys() {
+            if self.explained_anomalies.contains(&anomaly.as_str()) {
+                known.anomalies.push(anomaly.clone());
+            } else if let Some(reason) = self.setup.accepted.reason(anomaly, ran, given) {
+                known.anomalies.push(anomaly.clone());
+                known.reasons.insert(reason.to_owned());
+            }
+        }
+        known.covers_all =
+            !known.anomalies.is_empty() && known.anomalies.len() == verdict.anomalies.len();
+        known
+    }
+
+    fn situations_of(&self, ran: &Ran) -> Vec<&'static str> {
+        let executed = ran.outcome.summary.executed.as_deref().unwrap_or_default();
+        let facts = self.setup.subject.facts_of(&ran.args);
+        situations::reached(executed, &facts, self.capabilities.speed.failover_ms)
+    }
+
+    fn store(&self, ran: &mut Ran) -> anyhow::Result<Stored> {
+        let folder = Folder::create(&self.setup.out, ran.trial.seed)?;
+        let stored = ran.store(folder.path())?;
+        self.report(Event::Stored {
+            verdict: &ran.outcome.verdict,
+            folder: &folder,
+        });
+        Ok(Stored { folder, ..stored })
+    }
+
+    fn begin_group(&mut self, ran: &Ran, symptoms: Symptoms, stored: Stored) -> anyhow::Result<()> {
+        // `shrink` and `explain` have more to say about a plan than about a conformance case.
+        let is_of_cases = !ran.outcome.verdict.cases.is_empty();
+        if self.summary.groups.is_empty() || !is_of_cases {
+            stored.folder.make_latest()?;
+        }
+        let group = Group::new(ran, symptoms, stored, self.began.elapsed());
+        self.summary.groups.push(group);
+        Ok(())
+    }
+
+    fn give_up_on_broken_testbed(&mut self, last: Conclusion, why: &str) -> anyhow::Result<()> {
+        match last {
+            Conclusion::Infrastructure => self.testbed_failures_in_a_row += 1,
+            _ => self.testbed_failures_in_a_row = 0,
+        }
+        anyhow::ensure!(
+            self.testbed_failures_in_a_row < TESTBED_FAILURES_IN_A_ROW,
+            "the test bed failed in {TESTBED_FAILURES_IN_A_ROW} runs in a row: {why}"
+        );
+        Ok(())
+    }
+}
+
+/// A secondary workload is no independent sample, so it counts only if it has something to report.
+fn counts_as_run(ran: &Ran, role: Role, was_refused: bool) -> bool {
+    let verdict = &ran.outcome.verdict;
+    match (verdict.verdict, role) {
+        (Conclusion::Invalid, _) => true,
+        // The cluster lacks a drawn setting, and that is no failure.
+        (Conclusion::Stalled | Conclusion::Infrastructure, _) if was_refused => false,
+        (_, Role::Primary) => true,
+        (
+            Conclusion::Stalled | Conclusion::Infrastructure,
+            Role::Secondary {
+                has_primary_broken_down,
+            },
+        ) => !has_primary_broken_down,
+        (_, Role::Secondary { .. }) => {
+            let digest = Digest::of("", &serde_json::json!({}), Some(verdict), None);
+            let excused_harm = Excused::of([&digest]);
+            excused_harm.sentence().is_some()
+        }
+    }
+}

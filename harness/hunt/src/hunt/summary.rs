@@ -1,0 +1,274 @@
+//! The result of a hunt, which is the object of `--json`, and the exit code that it calls for.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use checker_report::digest::Excused;
+use checker_verdict::Conclusion;
+use harness_base::exit::{Exit, exit_of};
+use harness_base::flag::Speed;
+use harness_options::flags;
+use harness_options::store::Stored;
+use nemesis_core::FaultKind;
+use serde::Serialize;
+
+use super::clients::Clients;
+use super::record::Known;
+use crate::draw::Capabilities;
+use crate::groups::Symptoms;
+use crate::investigation::{ShrinkFile, Shrunk};
+use crate::{Accepted, Progress, Ran, Trial, situations};
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Summary {
+    /// The seed of the first run.
+    pub seed: u64,
+    /// The runs, without those of shrinking.
+    pub runs: u64,
+    /// The drawn plans that ran to a verdict about the cluster.
+    #[serde(skip)]
+    pub drawn_plans: u64,
+    pub seconds: f64,
+    /// The total duration of the runs on their own clocks, simulated or real.
+    pub run_seconds: f64,
+    /// The runs by verdict, without those whose findings are all accepted.
+    pub verdicts: BTreeMap<&'static str, u64>,
+    pub accepted_runs: u64,
+    /// The runs that each accepted finding occurred in, by its reason.
+    pub accepted: BTreeMap<String, u64>,
+    pub excused: Excused,
+    pub groups: Vec<Group>,
+    /// The runs that reached each situation.
+    pub situations: BTreeMap<&'static str, u64>,
+    pub clients: Clients,
+    /// The sentence of its conformance run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub conformance: Option<String>,
+    /// What was checked of an application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
+    /// The verdict of a run which showed that the application cannot be checked.
+    #[serde(skip)]
+    pub hopeless: Option<Conclusion>,
+    /// What was measured on a real cluster.
+    pub speed: Option<Speed>,
+    pub interrupted: bool,
+    /// Why the hunt ended early.
+    pub error: Option<String>,
+    /// The page that lists its runs, which the caller writes.
+    pub index: PathBuf,
+}
+
+impl Summary {
+    pub(super) fn new(seed: u64, accepted: &Accepted, cluster: &Capabilities) -> Self {
+        let has_services = !cluster.services.is_empty();
+        let has_reassignments = cluster.kinds.contains(&FaultKind::Reassign);
+        let situations = situations::all(has_services, has_reassignments);
+        let held_to = match cluster.given.get(&flags::GUARANTEE) {
+            Some(guarantee) => format!("The application was held to {guarantee} delivery."),
+            None => "Only the command's exit code counted: the application's records were not \
+                     checked."
+                .to_owned(),
+        };
+        Self {
+            seed,
+            accepted: (accepted.reasons().map(|reason| (reason.to_owned(), 0))).collect(),
+            situations: situations.map(|name| (name, 0)).collect(),
+            application: cluster.application.is_some().then_some(held_to),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn count(&mut self, ran: &Ran, known: &Known, situations: &[&'static str]) {
+        self.runs += 1;
+        self.run_seconds += ran.outcome.summary.elapsed.as_secs_f64();
+        if known.covers_all {
+            self.accepted_runs += 1;
+        } else {
+            let verdict = ran.outcome.verdict.verdict.word();
+            *self.verdicts.entry(verdict).or_default() += 1;
+        }
+        for reason in &known.reasons {
+            *self.accepted.entry(reason.clone()).or_default() += 1;
+        }
+        for name in situations {
+            *self.situations.entry(name).or_default() += 1;
+        }
+    }
+
+    pub(super) fn count_drawn_plan(&mut self, ran: &Ran) {
+        let has_verdict = match ran.outcome.verdict.verdict {
+            Conclusion::Invalid => true,
+            Conclusion::Infrastructure => false,
+            _ => !ran.outcome.summary.interrupted,
+        };
+        self.drawn_plans += u64::from(has_verdict);
+    }
+
+    /// The number of runs with a verdict.
+    pub(super) fn of(&self, verdict: Conclusion) -> u64 {
+        self.verdicts.get(verdict.word()).copied().unwrap_or(0)
+    }
+
+    pub(super) fn has_checked_anything(&self) -> bool {
+        self.of(Conclusion::Valid) > 0 || !self.groups.is_empty()
+    }
+
+    pub(super) fn group_that_covers(&mut self, later: &Symptoms) -> Option<&mut Group> {
+        let mut groups = self.groups.iter_mut();
+        groups.find(|group| group.symptoms.cover(&group.needed_kinds, later))
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        Progress {
+            runs: self.runs,
+            groups: self.groups.len(),
+            situations_reached: self.situations.values().filter(|runs| **runs > 0).count(),
+            situations: self.situations.len(),
+        }
+    }
+
+    /// The exit code of the worst failure. Without one, a hunt passes only if it has hunted.
+    #[must_use]
+    pub fn exit(&self) -> Exit {
+        let worst_failure = self.groups.iter().map(|group| group.verdict).min();
+        if let Some(verdict) = worst_failure.or(self.hopeless) {
+            return exit_of(verdict);
+        }
+        let has_testbed_mostly_failed = self.of(Conclusion::Infrastructure) * 2 > self.runs;
+        let has_proven_something = self.of(Conclusion::Valid) + self.accepted_runs > 0;
+        let is_application_unchecked =
+            self.application.is_some() && self.of(Conclusion::Unknown) == self.runs;
+
+        if self.error.is_some() || has_testbed_mostly_failed {
+            Exit::Infrastructure
+        } else if self.interrupted || !self.has_hunted() || is_application_unchecked {
+            Exit::Unknown
+        } else if !has_proven_something {
+            Exit::Vacuous
+        } else {
+            Exit::Valid
+        }
+    }
+
+    /// The conformance cases and the calibration are only preparations.
+    #[must_use]
+    pub fn has_hunted(&self) -> bool {
+        self.drawn_plans > 0 && self.runs > 0
+    }
+}
+
+/// Failures that probably have one cause. The fields describe the first of them.
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Group {
+    /// The most severe first.
+    pub anomalies: Vec<String>,
+    /// The conformance cases that fail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cases: Vec<String>,
+    pub verdict: Conclusion,
+    pub sentence: String,
+    /// The number of all its failures.
+    pub runs: u64,
+    pub seed: u64,
+    /// When it was found, in seconds since the hunt began.
+    pub found_after_seconds: f64,
+    pub folder: PathBuf,
+    /// The folder as the user would type it.
+    #[serde(skip)]
+    pub shown_folder: String,
+    pub report: String,
+    pub replay: String,
+    pub shrunk: Option<ShrinkFile>,
+    /// The fault kinds that the shrunk plan is known to need.
+    #[serde(rename = "faults")]
+    pub needed_kinds: Vec<FaultKind>,
+    /// The drawn fault kinds that shrinking has not removed.
+    #[serde(skip)]
+    remaining_kinds: Vec<FaultKind>,
+    #[serde(skip)]
+    symptoms: Symptoms,
+    #[serde(skip)]
+    unshrunk_trial: Option<Trial>,
+}
+
+impl Group {
+    pub(super) fn new(ran: &Ran, symptoms: Symptoms, stored: Stored, after: Duration) -> Self {
+        let verdict = &ran.outcome.verdict;
+        // A conformance run has no faults to remove.
+        let can_shrink = !ran.trial.plan.settings.is_given(&flags::CONFORM);
+        Self {
+            anomalies: symptoms.anomalies().to_vec(),
+            cases: symptoms.cases.clone(),
+            verdict: verdict.verdict,
+            sentence: verdict.headline(),
+            runs: 1,
+            seed: ran.trial.seed,
+            found_after_seconds: after.as_secs_f64(),
+            folder: stored.folder.path().to_owned(),
+            shown_folder: stored.folder.shown("").trim_end_matches('/').to_owned(),
+            report: stored.folder.shown("report.html"),
+            replay: stored.replay,
+            shrunk: None,
+            needed_kinds: Vec::new(),
+            remaining_kinds: ran.trial.plan.kinds(),
+            symptoms,
+            unshrunk_trial: can_shrink.then(|| ran.trial.clone()),
+        }
+    }
+
+    #[must_use]
+    pub fn worst_anomaly(&self) -> &str {
+        self.symptoms.worst()
+    }
+
+    pub(super) fn awaits_shrinking(&self) -> bool {
+        self.unshrunk_trial.is_some()
+    }
+
+    pub(super) fn take_unshrunk_trial(&mut self) -> Option<Trial> {
+        self.unshrunk_trial.take()
+    }
+
+    pub(super) fn adopt(&mut self, shrunk: Shrunk) {
+        if let Some(headline) = shrunk.headline {
+            self.sentence = headline;
+        }
+        let kinds = shrunk.plan.kinds();
+        self.remaining_kinds.retain(|kind| kinds.contains(kind));
+        self.needed_kinds.clone_from(&shrunk.file.needs);
+        self.shrunk = Some(shrunk.file);
+    }
+
+    /// The fewest fault kinds that are known to describe it, and that its first failure had.
+    #[must_use]
+    pub fn known_kinds(&self) -> &[FaultKind] {
+        let needs_no_fault = (self.shrunk.as_ref()).is_some_and(|shrunk| shrunk.faults.is_empty());
+        let are_needs_known = needs_no_fault || !self.needed_kinds.is_empty();
+        let were_drawn = (self.needed_kinds.iter()).all(|kind| self.remaining_kinds.contains(kind));
+        match are_needs_known && were_drawn {
+            true => &self.needed_kinds,
+            false => &self.remaining_kinds,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_valid_calibration_alone_does_not_pass() {
+        let mut summary = Summary {
+            runs: 1,
+            verdicts: [(Conclusion::Valid.word(), 1)].into(),
+            ..Summary::default()
+        };
+        assert_eq!(summary.exit(), Exit::Unknown);
+        summary.drawn_plans = 1;
+        assert_eq!(summary.exit(), Exit::Valid);
+    }
+}

@@ -1,0 +1,89 @@
+//! What `shrink` and `cause` add to a run's folder.
+
+use std::path::Path;
+
+use crate::statistics::Rate;
+use anyhow::Context as _;
+use checker_base::text::plural;
+use harness_base::folder::Folder;
+use nemesis_core::FaultKind;
+use serde::{Deserialize, Serialize};
+
+pub use harness_results::stored::SHRUNK;
+
+pub const CAUSE_FILE: &str = "cause.json";
+pub const SHRINK_FILE: &str = "shrink.json";
+
+/// The contents of `shrink.json`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct ShrinkFile {
+    pub schema: u32,
+    pub anomaly: String,
+    pub faults_before: usize,
+    pub faults: Vec<String>,
+    pub settings: Vec<String>,
+    /// The fault kinds that the failure is known to need. Later failures are grouped by them.
+    #[serde(skip)]
+    pub needs: Vec<FaultKind>,
+    /// How often the shrunk plan fails on fresh runs.
+    pub rate: Rate,
+    /// False if time ran out, or it was interrupted.
+    pub finished: bool,
+    pub replay: String,
+    pub runs: u64,
+    pub seconds: f64,
+    #[serde(skip)]
+    pub interrupted: bool,
+}
+
+impl ShrinkFile {
+    pub fn read(dir: &Path) -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(dir.join(SHRINK_FILE)).ok()?).ok()
+    }
+
+    /// The same, unless it is about another anomaly than the wanted one.
+    pub fn read_for(dir: &Path, wanted: Option<&str>) -> Option<Self> {
+        Self::read(dir).filter(|file| wanted.is_none_or(|anomaly| anomaly == file.anomaly))
+    }
+
+    pub fn sentence(&self) -> String {
+        let faults = plural(self.faults.len() as u64, "fault", "faults");
+        let rate = match self.rate.runs {
+            0 => "no time was left to measure how often it fails".to_owned(),
+            _ => format!("fails in {} fresh runs", self.rate),
+        };
+        let end = if self.finished {
+            "not reduced further"
+        } else {
+            "shrinking is not finished"
+        };
+        format!("{faults} of {}; {rate}; {end}", self.faults_before)
+    }
+
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = vec![format!("shrunk: {}", self.sentence())];
+        lines.extend(self.faults.iter().map(|fault| format!("  {fault}")));
+        if !self.settings.is_empty() {
+            lines.push(format!("  settings: {}", self.settings.join(" ")));
+        }
+        lines.push(format!("replay: {}", self.replay));
+        lines
+    }
+}
+
+/// Writes a result into a run's folder and that of its shrunk run, and draws their reports again.
+pub fn publish(dir: &Path, name: &str, result: &impl Serialize) -> anyhow::Result<()> {
+    let runs = [dir.join(SHRUNK), dir.to_owned()];
+    for dir in runs.iter().filter(|run| run.is_dir()) {
+        let written = Folder::open(dir).and_then(|folder| folder.write_json(name, result));
+        written.with_context(|| format!("{} cannot be written", dir.join(name).display()))?;
+        checker_report::render(dir)?;
+    }
+    Ok(())
+}
+
+/// The verdict of the run to which the run in `dir` was shrunk.
+pub fn shrunk_verdict(dir: &Path) -> Option<checker_verdict::Verdict> {
+    serde_json::from_slice(&std::fs::read(dir.join(SHRUNK).join("verdict.json")).ok()?).ok()
+}

@@ -1,0 +1,178 @@
+//! Shrinks a failure, and stores the smaller run in `RUN/shrunk` and its rate in `shrink.json`.
+
+use std::time::Duration;
+
+use checker_analysis::Kind;
+use harness_base::folder::Folder;
+use harness_base::invocation::called;
+use harness_base::program::quoted;
+use harness_options::flags;
+
+use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish, shrunk_verdict};
+use super::{Failure, Investigation, usual_time};
+use crate::executor::Executor;
+use crate::shrink::Effort;
+use crate::statistics::Rate;
+use crate::{Estimate, Event, Observer, Plan, Ran, Refusal, infrastructure};
+
+/// A plan with at most this many faults is taken to need them, even if shrinking is not finished.
+/// In a longer one, faults that were merely not removed yet would split a group of failures.
+const FEW_FAULTS: usize = 2;
+
+/// The result of shrinking.
+pub struct Shrunk {
+    pub file: ShrinkFile,
+    pub plan: Plan,
+    /// That of the smaller run, if one was found.
+    pub headline: Option<String>,
+}
+
+/// Shrinks a stored failure, for at most `time` or the usual time.
+pub fn shrink(
+    failure: &Failure,
+    time: Option<Duration>,
+    observer: &Observer,
+) -> Result<Shrunk, Refusal> {
+    let mut executor = failure.executor(observer)?;
+    let is_simulated = failure.subject.is_simulated();
+    let time = time.unwrap_or(usual_time(is_simulated));
+    if !is_simulated {
+        observer(Event::Estimated(Estimate::Shrinking {
+            runs: effort(failure).runs_for(&failure.trial.plan),
+            time_per_run: failure.took,
+            limit: time,
+        }));
+    }
+    shrink_with(&mut executor, failure, time, observer).map_err(infrastructure)
+}
+
+/// The same on a cluster that is up already.
+pub(crate) fn shrink_with(
+    executor: &mut Executor,
+    failure: &Failure,
+    time: Duration,
+    observer: &Observer,
+) -> anyhow::Result<Shrunk> {
+    let results = Results::open(failure)?;
+    // A real run is stored at once, in case the harness is killed. A report takes longer to draw
+    // than a simulation to run, so of simulations only the last is stored.
+    let mut unstored = None;
+    let mut on_accept = |ran| {
+        if failure.subject.is_simulated() {
+            unstored = Some(ran);
+            return Ok(());
+        }
+        results.store(ran)
+    };
+
+    let mut investigation = Investigation::new(executor, failure, time, observer);
+    investigation.on_accept = Some(&mut on_accept);
+    let trial = failure.trial.clone();
+    let found = crate::shrink::shrink(trial, flags::ALL, effort(failure), &mut investigation);
+    let Investigation {
+        runs, began, error, ..
+    } = investigation;
+    let seconds = began.elapsed().as_secs_f64();
+    executor.set_single_use(&failure.subject, false);
+
+    if let Some(ran) = unstored {
+        results.store(ran)?;
+    }
+    let plan = found.best.plan;
+    let are_needs_known = found.finished || plan.faults.len() <= FEW_FAULTS;
+    let file = ShrinkFile {
+        needs: if are_needs_known {
+            plan.kinds()
+        } else {
+            Vec::new()
+        },
+        rate: found.rate,
+        finished: found.finished,
+        runs,
+        seconds,
+        interrupted: executor.is_interrupted(),
+        ..results.unfinished_file(&plan)
+    };
+    publish(&failure.run_folder, SHRINK_FILE, &file)?;
+    if let Some(error) = error {
+        return Err(error);
+    }
+    let headline = shrunk_verdict(&failure.run_folder).map(|verdict| verdict.headline());
+    Ok(Shrunk {
+        file,
+        plan,
+        headline,
+    })
+}
+
+fn effort(failure: &Failure) -> Effort {
+    let has_pipeline = failure.subject.given.is_given(&flags::GUARANTEE)
+        || failure.trial.plan.settings.is_given(&flags::GUARANTEE);
+    let is_of_application = Kind::named(&failure.anomaly).is_some_and(Kind::is_of_application);
+    if failure.subject.is_simulated() {
+        Effort::SIMULATED
+    } else if has_pipeline && is_of_application {
+        Effort::APPLICATION
+    } else {
+        Effort::REAL
+    }
+}
+
+/// The files that shrinking keeps in the folder of the original run.
+struct Results<'a> {
+    failure: &'a Failure,
+    folder: Folder,
+    /// The number of faults before any shrinking, also before an earlier one.
+    faults_before: usize,
+}
+
+impl<'a> Results<'a> {
+    fn open(failure: &'a Failure) -> anyhow::Result<Self> {
+        let folder = Folder::open(&failure.run_folder)?;
+        let earlier = ShrinkFile::read_for(&failure.run_folder, Some(&failure.anomaly));
+        let is_of_another_anomaly = earlier.is_none() && folder.file(SHRUNK).exists();
+        if is_of_another_anomaly {
+            std::fs::remove_dir_all(folder.file(SHRUNK))?;
+        }
+        let faults_now = failure.trial.plan.faults.len();
+        Ok(Self {
+            failure,
+            folder,
+            faults_before: earlier.map_or(faults_now, |earlier| earlier.faults_before),
+        })
+    }
+
+    /// Replaces the smallest run. What was found about the larger plan no longer holds.
+    fn store(&self, mut ran: Ran) -> anyhow::Result<()> {
+        // They need not exist.
+        for name in [CAUSE_FILE, "cause.png"] {
+            let _ = std::fs::remove_file(self.folder.file(name));
+        }
+        let smallest = self.failure.run_folder.join(SHRUNK);
+        let _ = std::fs::remove_dir_all(&smallest);
+        ran.store(&smallest)?;
+        let file = self.unfinished_file(&ran.trial.plan);
+        Ok(self.folder.write_json(SHRINK_FILE, &file)?)
+    }
+
+    fn unfinished_file(&self, plan: &Plan) -> ShrinkFile {
+        let smallest = match self.folder.file(SHRUNK).exists() {
+            true => self.folder.shown(SHRUNK),
+            false => self.folder.shown(""),
+        };
+        ShrinkFile {
+            schema: 1,
+            anomaly: self.failure.anomaly.clone(),
+            faults_before: self.faults_before,
+            faults: plan.describe(),
+            settings: plan.settings.words(),
+            needs: Vec::new(),
+            rate: Rate::new(0, 0),
+            finished: false,
+            replay: format!("{} replay {}", called(), quoted(&smallest)),
+            runs: 0,
+            seconds: 0.0,
+            interrupted: false,
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The search for failures. It reports [`Event`]s, and prints nothing.
+//!
+//! * [`hunt`]: the loop that draws plans, runs them and keeps what fails. **Start here**
+//! * [`draw`]: a [`Plan`] as a function of a seed and of what the cluster offers
+//! * [`Subject`], `executor`: the cluster under test, and how a plan becomes a run on it
+//! * [`groups`]: which failures probably have one cause; [`Accepted`]: those that a user knows
+//! * [`investigation`]: runs a failed plan again, for the next two
+//! * [`shrink`]: a smaller plan with the same failure
+//! * [`cause`]: which parts of a plan matter, and when its failure became certain
+//! * [`situations`]: the states of a partition that a run's faults reached
+//!
+//! Nothing here knows a seeded bug or a release of a broker.
+
+mod accepted;
+pub mod cause;
+pub mod draw;
+mod event;
+mod executor;
+mod experiment;
+#[cfg(test)]
+mod fixtures;
+pub mod groups;
+pub mod hunt;
+pub mod investigation;
+mod promise;
+mod service;
+pub mod shrink;
+pub mod situations;
+pub mod statistics;
+mod subject;
+
+use harness_base::exit::Exit;
+
+pub use accepted::Accepted;
+pub use event::{Estimate, Event, Observer, Progress};
+pub use experiment::{Experiments, Trial};
+pub use harness_options::{Plan, Step};
+pub use promise::Facts;
+pub use service::Service;
+pub use subject::{Ran, Subject};
+
+/// Why a command cannot go on, with the exit code that this calls for.
+pub type Refusal = (Exit, String);
+
+fn usage(why: impl std::fmt::Display) -> Refusal {
+    (Exit::Usage, format!("{why:#}"))
+}
+
+fn infrastructure(error: anyhow::Error) -> Refusal {
+    (Exit::Infrastructure, format!("{error:#}"))
+}

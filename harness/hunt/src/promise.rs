@@ -1,0 +1,122 @@
+//! Which plans a correct cluster must survive; see `docs/broker/guarantees.md`. A loss under any
+//! other plan would be a false alarm.
+
+use nemesis_core::wire::Request;
+use nemesis_core::{Action, Capability, FaultKind, Target};
+
+use crate::Plan;
+
+/// What a plan's settings come to, with the defaults and the user's flags.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Facts {
+    pub brokers: u32,
+    pub partitions: u32,
+    pub replicas: u32,
+    pub min_isr: u32,
+    /// That of the internal topics, if the run writes to them and they have their own.
+    pub internal_min_isr: Option<u32>,
+    /// Whether a broker syncs a record before it counts as written.
+    pub syncs: bool,
+    /// Whether the cluster compares its logs after unclean restarts, as the reference broker does.
+    pub recovers_uncleanly: bool,
+    pub has_group: bool,
+    pub transactions: bool,
+    /// The requests that its clients and brokers send throughout a run.
+    pub requests: Vec<Request>,
+}
+
+impl Facts {
+    /// Whether acknowledged writes must survive these faults when they overlap.
+    ///
+    /// Without fsync, a broker that restarts without a graceful shutdown is not trusted, whether or
+    /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them. With unclean
+    /// recovery, only those that lose writes count.
+    pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
+        // A service gets only the faults that it survives.
+        let actions = actions.filter(|it| !matches!(it.target(), Some(Target::Service { .. })));
+        let unclean_restarts =
+            |action: &Action| match self.recovers_uncleanly && !action.kind().loses_unsynced() {
+                true => 0,
+                false => action.unclean_restarts(self.replicas),
+            };
+        let is_new_disk = |action: &&Action| action.kind() == FaultKind::NewDisk;
+        let new_disks = actions.clone().filter(is_new_disk).count();
+        let loses_writes = actions.clone().any(|action| action.kind().loses_unsynced());
+        if new_disks > 0 {
+            // The copies that are left must be whole.
+            return new_disks == 1 && !loses_writes;
+        }
+        let min_isr = self.min_isr.min(self.internal_min_isr.unwrap_or(u32::MAX));
+        self.syncs || !loses_writes || actions.map(unclean_restarts).sum::<u32>() < min_isr
+    }
+
+    /// Whether the cluster promises to lose no acknowledged write under this plan.
+    #[must_use]
+    pub fn promises(&self, plan: &Plan) -> bool {
+        let action = |id: &u32| &plan.faults[*id as usize - 1].action;
+        let is_survived = |episode: &Vec<u32>| self.survives(episode.iter().map(action));
+        let kinds = plan.kinds();
+        let loses_a_replica = kinds.iter().any(|kind| kind.needs(Capability::Replicas));
+        plan.episodes().iter().all(is_survived) && (!loses_a_replica || self.can_lose_a_replica())
+    }
+
+    /// The reference broker needs only another in-sync replica, which the fault waits for. Kafka
+    /// promises that only for a minimum of 2 (KIP-966).
+    pub(crate) fn can_lose_a_replica(&self) -> bool {
+        match self.recovers_uncleanly {
+            true => self.replicas >= 2,
+            false => self.replicas >= 3 && self.min_isr >= 2,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{kill, pause};
+
+    #[test]
+    fn a_power_loss_beside_a_crash_needs_fsync_or_unclean_recovery() {
+        let mut facts = Facts {
+            replicas: 3,
+            min_isr: 2,
+            ..Facts::default()
+        };
+        let target = Target::Controller;
+        let power_loss = Action::PowerLoss { target, torn: true };
+        assert!(facts.survives([&power_loss, &pause()].into_iter()));
+        assert!(facts.survives([&kill(), &kill(), &kill()].into_iter()));
+        assert!(!facts.survives([&kill(), &power_loss].into_iter()));
+        facts.min_isr = 3;
+        assert!(facts.survives([&kill(), &power_loss].into_iter()));
+        facts.internal_min_isr = Some(2);
+        assert!(facts.survives([&power_loss].into_iter()));
+        assert!(!facts.survives([&kill(), &power_loss].into_iter()));
+        facts.recovers_uncleanly = true;
+        assert!(facts.survives([&kill(), &power_loss, &kill()].into_iter()));
+        assert!(!facts.survives([&power_loss, &power_loss].into_iter()));
+        facts.syncs = true;
+        assert!(facts.survives([&power_loss, &power_loss].into_iter()));
+    }
+
+    #[test]
+    fn the_reference_broker_survives_one_new_disk_with_every_minimum() {
+        let mut facts = Facts {
+            replicas: 2,
+            min_isr: 1,
+            ..Facts::default()
+        };
+        let target = Target::Controller;
+        let new_disk = Action::NewDisk { target };
+        let mut plan = Plan::default();
+        plan.push(0, 100, new_disk.clone());
+        assert!(!facts.promises(&plan), "another broker");
+        facts.recovers_uncleanly = true;
+        assert!(facts.promises(&plan));
+        assert!(facts.survives([&new_disk, &kill(), &kill()].into_iter()));
+        assert!(!facts.survives([&new_disk, &new_disk].into_iter()));
+        facts.replicas = 1;
+        assert!(!facts.promises(&plan), "the only copy");
+    }
+}

@@ -1,0 +1,270 @@
+//! The cluster under test, and how a plan becomes the flags, the schedule and the result of a run.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use harness_base::exit::Exit;
+use harness_base::flag::Settings;
+use harness_base::folder::Folder;
+use harness_cluster::target::DurabilityName;
+use harness_options::schedules::{self, ScheduleFile};
+use harness_options::store::{self, Start, Stored};
+use harness_options::{Choice, RunOptions, RuntimeName, driven, flags, schedule_of};
+use harness_run::{Branch, Config, OpenDriver, Outcome};
+use nemesis_core::{FaultKind, Schedule};
+
+use crate::draw::Validator;
+use crate::{Facts, Plan, Refusal, Trial, usage};
+
+/// The cluster under test, and the flags that all its runs share.
+#[derive(Clone)]
+pub struct Subject {
+    pub given: Settings,
+    /// The same, with what a driver has found.
+    pub args: RunOptions,
+    pub driver: Option<OpenDriver>,
+}
+
+/// A run that has ended.
+pub struct Ran {
+    pub trial: Trial,
+    pub args: RunOptions,
+    pub schedule: Schedule,
+    pub start: Start,
+    pub outcome: Outcome,
+    /// The runs that shared its faults.
+    pub secondaries: Vec<Ran>,
+}
+
+/// A run that is about to begin.
+struct Prepared {
+    trial: Trial,
+    args: RunOptions,
+    start: Start,
+}
+
+impl Subject {
+    /// Checks the flags, and opens the driver. `kinds` are the faults that the user has named. A
+    /// dry run does not lock the cluster.
+    pub fn open(
+        mut given: Settings,
+        out: &Path,
+        kinds: &[FaultKind],
+        is_dry_run: bool,
+    ) -> Result<Self, Refusal> {
+        let unsized_args = RunOptions::new(given.clone());
+        let target = unsized_args
+            .read_target()
+            .and(unsized_args.read_application());
+        target.map_err(|error| (Exit::BadInput, error.to_string()))?;
+        let mut args = unsized_args.sized();
+        args.set_nemesis(kinds.to_vec(), Choice::Named);
+        args.derive(&flags::OUT, out.to_owned());
+        args.read_secrets().map_err(usage)?;
+        let driver = driven::open_with(&mut args, !is_dry_run)?;
+        if let Some(project) = args.get(&flags::COMPOSE_PROJECT) {
+            given.set(&flags::COMPOSE_PROJECT, project);
+        }
+        if args.get(&flags::BOOTSTRAP).is_some() {
+            let brokers = args.resolve(0).count_brokers();
+            let brokers = brokers.unwrap_or(args.get(&flags::BROKERS));
+            args.derive(&flags::BROKERS, brokers);
+        }
+        Ok(Self {
+            given,
+            args,
+            driver,
+        })
+    }
+
+    pub fn is_simulated(&self) -> bool {
+        self.args.runtime() == RuntimeName::Sim
+    }
+
+    /// The flags of a run without faults that has these further settings.
+    fn with_settings(&self, settings: &Settings) -> Result<RunOptions, String> {
+        let mut args = RunOptions::new(self.given.with(settings)?).sized();
+        args.derive(&flags::OUT, self.args.get(&flags::OUT));
+        if args.runtime() == RuntimeName::External {
+            args.derive(&flags::BROKERS, self.args.get(&flags::BROKERS));
+            args.driven.clone_from(&self.args.driven);
+            args.driver_services.clone_from(&self.args.driver_services);
+        }
+        args.accepted_cases.clone_from(&self.args.accepted_cases);
+        args.set_faults(Vec::new());
+        args.drop_inapplicable(|_| None)?;
+        Ok(args)
+    }
+
+    /// What a cluster with these flags has, and so what it promises.
+    pub(crate) fn facts_of(&self, args: &RunOptions) -> Facts {
+        let is_started_here = args.runtime() != RuntimeName::External;
+        let uses_coordinators = args.has_group()
+            || args.get(&flags::TRANSACTIONS)
+            || args.get(&flags::IDLE_CLIENTS)
+            || args.get(&flags::ADMINISTER);
+        let has_agents = match &self.driver {
+            Some(open) => open.driver.has_agents(),
+            None => false,
+        };
+        let can_intercept_brokers =
+            has_agents || is_started_here && args.runtime() != RuntimeName::Local;
+        let mut requests = args.requests_of_clients();
+        if args.get(&flags::BROKERS) > 1 && can_intercept_brokers {
+            requests.extend(args.requests_of_brokers());
+        }
+        Facts {
+            brokers: args.get(&flags::BROKERS),
+            partitions: args.partitions().unsigned_abs(),
+            replicas: args.replication_factor().unsigned_abs().into(),
+            min_isr: args.min_insync_replicas().unsigned_abs(),
+            // The reference broker's internal topics require a majority of three replicas.
+            internal_min_isr: (args.is_our_broker() && uses_coordinators).then_some(2),
+            syncs: is_started_here && args.durability() == DurabilityName::Fsync,
+            recovers_uncleanly: args.is_our_broker(),
+            has_group: args.has_group(),
+            transactions: args.get(&flags::TRANSACTIONS),
+            requests,
+        }
+    }
+
+    /// The flags and the schedule that run a plan.
+    pub fn prepare(&self, plan: &Plan, seed: u64) -> Result<(RunOptions, Schedule), String> {
+        let mut args = self.with_settings(&plan.settings)?;
+        args.set(&flags::TIME, Duration::from_millis(plan.time_ms));
+        args.set_faults(plan.faults.clone());
+        args.chains.clone_from(&plan.chains);
+        args.validate()?;
+        args.resolve(seed).check_broker_config()?;
+        let schedule = schedule_of(&args, seed).map_err(|error| error.to_string())?;
+        // What is stored must be what `replay` accepts.
+        let text = schedules::to_toml(&schedule, &plan.chains, &[]);
+        let file = ScheduleFile::parse("the plan", text);
+        let checked = file.and_then(|file| args.check_schedule(&file));
+        checked.map_err(|error| error.to_string())?;
+        Ok((args, schedule))
+    }
+
+    /// Runs a trial that has no secondaries with `run`.
+    pub(crate) fn execute(
+        &self,
+        trial: Trial,
+        run: impl FnOnce(&Config, &Schedule) -> anyhow::Result<Outcome>,
+    ) -> anyhow::Result<Ran> {
+        self.execute_together(trial, |runs| {
+            let (config, schedule) = runs.first().context("there is no run")?;
+            Ok(vec![run(config, schedule)?])
+        })
+    }
+
+    /// Runs a trial and its secondaries, which follow it in the list that `run` gets.
+    pub(crate) fn execute_together(
+        &self,
+        mut primary: Trial,
+        run: impl FnOnce(&[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>>,
+    ) -> anyhow::Result<Ran> {
+        let mut secondaries = std::mem::take(&mut primary.secondaries);
+        // Only the primary may restart the brokers.
+        if !self.given.is_given(&flags::NO_RESTART) {
+            for secondary in &mut secondaries {
+                secondary.plan.settings.set(&flags::NO_RESTART, true);
+            }
+        }
+
+        let mut prepared = Vec::new();
+        let mut runs = Vec::new();
+        for trial in std::iter::once(primary).chain(secondaries) {
+            let (args, schedule) = self.prepare_with_secrets(&trial)?;
+            runs.push((self.config_of(&args, &trial), schedule));
+            let start = Start::now();
+            prepared.push(Prepared { trial, args, start });
+        }
+
+        let outcomes = run(&runs)?;
+
+        let schedules = runs.into_iter().map(|(_, schedule)| schedule);
+        let mut ended = (prepared.into_iter().zip(schedules).zip(outcomes))
+            .map(|((prepared, schedule), outcome)| prepared.ended(schedule, outcome));
+        let mut primary = ended.next().context("there is no run")?;
+        primary.secondaries = ended.collect();
+        Ok(primary)
+    }
+
+    fn prepare_with_secrets(&self, trial: &Trial) -> anyhow::Result<(RunOptions, Schedule)> {
+        let (mut args, schedule) = self
+            .prepare(&trial.plan, trial.seed)
+            .map_err(anyhow::Error::msg)
+            .with_context(|| format!("seed {}", trial.seed))?;
+        args.read_secrets().map_err(anyhow::Error::msg)?;
+        Ok((args, schedule))
+    }
+
+    fn config_of(&self, args: &RunOptions, trial: &Trial) -> Config {
+        let mut config = args.resolve(trial.seed);
+        config.cluster.open_driver.clone_from(&self.driver);
+        if let Some((at_ms, seed)) = trial.branch {
+            let mut branch = Branch::default();
+            branch.at_ms = at_ms;
+            branch.seed = seed;
+            branch.heals = trial.heals_at_branch;
+            config.branch = Some(branch);
+        }
+        config
+    }
+}
+
+impl Prepared {
+    fn ended(mut self, schedule: Schedule, outcome: Outcome) -> Ran {
+        let history = outcome.history.as_ref();
+        self.trial.lasted_ms = history.map_or(0, |history| main_phase_ms(&history.parsed));
+        Ran {
+            trial: self.trial,
+            args: self.args,
+            schedule,
+            start: self.start,
+            outcome,
+            secondaries: Vec::new(),
+        }
+    }
+}
+
+pub(crate) fn main_phase_ms(history: &checker_history::History) -> u64 {
+    let (from, to) = checker_report::digest::main_phase(history);
+    to.abs_diff(from) / 1_000_000
+}
+
+impl Validator for Subject {
+    fn facts(&self, settings: &Settings) -> Result<Facts, String> {
+        let args = self.with_settings(settings)?;
+        args.validate()?;
+        args.resolve(0).check_broker_config()?;
+        let facts = self.facts_of(&args);
+        // A single run leaves this to an external cluster to refuse.
+        match facts.replicas > facts.brokers {
+            true => Err(format!("{} replicas need as many brokers", facts.replicas)),
+            false => Ok(facts),
+        }
+    }
+
+    fn validate(&self, plan: &Plan) -> Result<(), String> {
+        self.prepare(plan, 0).map(drop)
+    }
+}
+
+impl Ran {
+    /// Stores the run in `folder`, which is empty or missing, with its report.
+    pub fn store(&mut self, folder: &Path) -> anyhow::Result<Stored> {
+        let unwritable = || format!("{} cannot be written", folder.display());
+        std::fs::create_dir_all(folder).with_context(unwritable)?;
+        if let Some(temporary) = &self.outcome.folder {
+            std::fs::remove_dir_all(folder).with_context(unwritable)?;
+            std::fs::rename(temporary.path(), folder).with_context(unwritable)?;
+        }
+        self.outcome.folder = Some(Folder::open(folder)?);
+        let mut file = store::run_file(&self.args, self.trial.seed, &self.start, &self.outcome);
+        // It is stored because it failed, so it is no sample of its setup.
+        file.setup = None;
+        store::outcome(&self.args, Some(&self.schedule), &self.outcome, &mut file)
+    }
+}

@@ -1,0 +1,204 @@
+//! The flags that select and configure the cluster under test.
+
+use std::path::PathBuf;
+
+use broker::chaos::seeded_bug::SeededBug;
+use harness_base::flag::{Flag, InHunts, Need, Optional, Repeated, Theme};
+use harness_cluster::runtime::RuntimeName;
+use harness_cluster::target::{DurabilityName, Setting};
+
+use super::topic_settings;
+use crate::odd_list::{ODDITIES, OddList};
+use crate::values::{BUGS, Broker, parse_broker, parse_prefix, parse_setting};
+
+harness_base::flags! {
+    Cluster;
+
+    /// The broker under test: `broker` (the reference broker), `kafka` (Apache Kafka;
+    /// `targets/kafka/build-image.sh` builds its image), or a target file that describes yours
+    /// (docs/target-files.md).
+    TARGET: Flag<Broker> = Flag::text("target", "NAME|FILE", parse_broker)
+        .default("broker")
+        .brief("The broker under test: broker, kafka or a file")
+        .of_cluster();
+
+    /// Where the cluster runs.
+    RUNTIME: Flag<RuntimeName> =
+        Flag::choice("runtime", "RUNTIME").default("auto").brief("Where it runs").of_cluster();
+
+    /// The broker's image, instead of the one in the target file. For Apache Kafka it needs Java on
+    /// its PATH and the jars in /opt/kafka/libs [default there: harness-kafka:4.3.1].
+    IMAGE: Optional<String> = Flag::parsed("image", "NAME").of_cluster();
+
+    /// When a replica counts a write as stored [default: fsync; replicated for --target kafka,
+    /// where fsync sets `log.flush.interval.messages=1`].
+    DURABILITY: Optional<DurabilityName> = Flag::choice("durability", "DURABILITY")
+        .in_hunts(InHunts::Anywhere)
+        .needs(&[Need::ReferenceBroker])
+        .drawn_per_cluster("fsync or replicated", |draw, rng| {
+            if rng.percent(50) {
+                draw.set(&DURABILITY, DurabilityName::Replicated);
+            }
+        });
+
+    /// Number of brokers.
+    BROKERS: Flag<u32> = Flag::number("brokers", "N", 1, 9)
+        .default("3")
+        .brief("Number of brokers")
+        .in_hunts(InHunts::Anywhere)
+        .drawn_per_cluster("1 to 5, in a simulation", |draw, rng| {
+            if draw.is_simulated && draw.theme == Theme::Reassignment {
+                draw.set(&BROKERS, rng.pick(&[3, 4, 4, 5]));
+            } else if draw.is_simulated && rng.percent(16) {
+                draw.set(&BROKERS, rng.pick(&[1, 2, 2, 4, 5]));
+            }
+        });
+
+    /// A setting for every broker: a Kafka property (`unclean.leader.election.enable=true`), a flag
+    /// of the reference broker without its dashes, or one of a target file's `settings`. May be
+    /// repeated. On an external cluster it only declares retention settings that the cluster does
+    /// not report.
+    BROKER_CONFIG: Repeated<Setting> = pairs("broker-config")
+        .brief("A setting for every broker; may be repeated")
+        .in_hunts(InHunts::Anywhere)
+        .drawn_per_cluster("the brokers' timers", |draw, rng| {
+            // Independent timers, so that every order in which they can expire occurs.
+            for timer in draw.timers {
+                if rng.percent(70) {
+                    let value = rng.log_uniform(*timer.range.start(), *timer.range.end());
+                    let end = timer.is_range.then(|| format!("-{}", value * 2));
+                    let text = format!("{value}{}", end.unwrap_or_default());
+                    // The user's own settings are not among the timers, so they fix none.
+                    draw.plan.set(&BROKER_CONFIG, (timer.name.clone(), text));
+                    // Which timer governs what is unknown, so the longest sets the pace.
+                    if timer.name.ends_with("ms") {
+                        draw.speed.failover_ms = draw.speed.failover_ms.max(value);
+                    }
+                }
+            }
+        });
+
+    /// Your own server.properties, whose settings every broker of --target gets. The target keeps
+    /// its own ids, addresses, directories and security, and --broker-config overrides the file.
+    BROKER_CONFIG_FILE: Optional<PathBuf> = Flag::path("broker-config-file", "FILE").of_cluster();
+
+    /// The topic's replication factor [default: 3, or the number of brokers if that is lower].
+    REPLICATION_FACTOR: Optional<i16> = Flag::number("replication-factor", "N", 1, 9)
+        .needs(&[Need::CreateTopics, Need::OwnTopic])
+        .drawn("1 to 3", |draw, rng| {
+            let unusual = u32::from(draw.theme != Theme::Outage);
+            let syncs = draw.is_simulated && !draw.plan.is_given(&DURABILITY);
+            let brokers = draw.plan.is_given(&BROKERS).then(|| draw.plan.get(&BROKERS));
+            let brokers = brokers.unwrap_or(draw.given.get(&BROKERS));
+            // A replica can move only to a broker that has none.
+            let spare = if draw.theme == Theme::Reassignment && brokers <= 3 { 20 } else { 1 };
+            let usual = [
+                (66, (3, 2)),
+                (12, (3, 1)),
+                (4 * unusual, (3, 3)),
+                (4 * unusual * spare, (2, 1)),
+                (4 * unusual * spare, (2, 2)),
+                // A single replica promises little unless it syncs.
+                (if syncs { 22 } else { 3 } * unusual, (1, 1)),
+            ];
+            // The lower the minimum, the less the controller remembers of the other replicas.
+            let with_copies = [(4, (3, 1)), (2, (2, 1)), (3, (3, 2)), (1, (2, 2)), (1, (3, 3))];
+            let (replicas, min_isr) = match draw.theme {
+                Theme::LostDisk => rng.weighted(&with_copies),
+                _ => rng.weighted(&usual),
+            };
+            draw.replicas = replicas;
+            if replicas != 3 {
+                draw.set(&REPLICATION_FACTOR, replicas);
+            }
+            if min_isr != replicas.min(2) {
+                draw.set(&MIN_INSYNC_REPLICAS, min_isr.into());
+            }
+        });
+
+    /// The topic's min.insync.replicas [default: 2, or the replication factor if that is lower].
+    MIN_INSYNC_REPLICAS: Optional<i32> = Flag::number("min-insync-replicas", "N", 1, 9)
+        .needs(&[Need::CreateTopics, Need::OwnTopic])
+        .drawn_elsewhere("1 to 3");
+
+    /// A setting for every topic of the run, such as `retention.ms=600000`. May be repeated.
+    TOPIC_CONFIG: Repeated<Setting> = pairs("topic-config")
+        .in_hunts(InHunts::Anywhere)
+        .needs(&[Need::CreateTopics, Need::OwnTopic])
+        .drawn("settings that roll, expire and rewrite segments", |draw, rng| {
+            for (name, value) in topic_settings::draw(draw, rng) {
+                draw.set(&TOPIC_CONFIG, (name.to_owned(), value));
+            }
+        })
+        .in_stream(3);
+
+    /// Switch on a bug in the reference broker, to see it caught (`harness list seeded-bugs`).
+    SEEDED_BUG: Optional<SeededBug> = Flag::text("seeded-bug", "NAME", BUGS.parse)
+        .shown(|bug| bug.name().to_owned())
+        .customized(|arg| BUGS.listed(arg))
+        .brief("Switch on a bug in the reference broker")
+        .of_cluster();
+
+    /// The reference broker's executable, from any build [default: `broker` next to this program if
+    /// it is from the same build, otherwise this program itself].
+    BROKER_BINARY: Optional<PathBuf> = Flag::path("broker-binary", "PATH").of_cluster();
+
+    /// Make the brokers respond in unusual but harmless ways, to test for false alarms: names from
+    /// `harness list oddities`, or all.
+    ODD: Optional<OddList> = Flag::text("odd", "LIST", ODDITIES.parse)
+        .customized(|arg| ODDITIES.listed(arg))
+        .of_cluster();
+
+    /// Require TLS and SCRAM-SHA-512 on the cluster that the harness starts. A certificate
+    /// authority, a certificate and a password are generated for it.
+    SECURE: Flag<bool> = Flag::switch("secure").of_cluster();
+
+    /// Leave the cluster running at the end (`harness heal` removes it). On an external cluster,
+    /// keep the run's topics.
+    KEEP: Flag<bool> = Flag::switch("keep").of_invocation();
+}
+
+harness_base::flags! {
+    External;
+
+    /// Test the external cluster at these addresses (HOST:PORT,...). Implies --runtime external.
+    BOOTSTRAP: Optional<String> = Flag::parsed("bootstrap", "ADDRESSES")
+        .brief("Test the cluster at these addresses")
+        .of_cluster();
+
+    /// Test the running containers of this Compose file, which are killed, stopped, paused and
+    /// started. Implies --runtime external.
+    COMPOSE: Optional<PathBuf> = Flag::path("compose", "FILE")
+        .customized(|arg| arg.conflicts_with_all([BOOTSTRAP.name, DRIVER.name]))
+        .brief("Test the running containers of a Compose file")
+        .of_cluster();
+
+    /// The project of --compose, as in `docker compose -p`. The default is COMPOSE_PROJECT_NAME,
+    /// also from `.env`, or else the file's only running project.
+    COMPOSE_PROJECT: Optional<String> = Flag::parsed("compose-project", "NAME").of_cluster();
+
+    /// Test an external cluster whose brokers are started, stopped, killed and paused by the
+    /// commands in this `driver.toml` (docs/drivers.md). Implies --runtime external.
+    DRIVER: Optional<PathBuf> = Flag::path("driver", "FILE")
+        .customized(|arg| arg.conflicts_with(BOOTSTRAP.name))
+        .brief("Test a cluster that your own commands control")
+        .of_cluster();
+
+    /// TLS, SASL and other settings for every client: a `client.properties` as for Kafka's tools,
+    /// or with librdkafka's names (docs/secured-clusters.md). Only its path is stored.
+    CLIENT_CONFIG_FILE: Optional<PathBuf> = Flag::path("client-config-file", "FILE")
+        .brief("TLS, SASL and other client settings")
+        .of_cluster();
+
+    /// A setting for every client, such as `compression.type=lz4`, which overrides the file's. May
+    /// be repeated. Secrets are refused: put them in --client-config-file.
+    CLIENT_CONFIG: Repeated<Setting> = pairs("client-config").of_cluster();
+
+    /// The prefix of topic names, group ids and transactional ids on an external cluster.
+    PREFIX: Flag<String> =
+        Flag::text("prefix", "TEXT", parse_prefix).default("harness-").of_cluster();
+}
+
+const fn pairs(name: &'static str) -> Repeated<Setting> {
+    Flag::text(name, "KEY=VALUE", parse_setting).shown(|(key, value)| format!("{key}={value}"))
+}

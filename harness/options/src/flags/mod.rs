@@ -1,0 +1,116 @@
+//! The list of all flags of a run. Those of the clients and the run's phases are declared beside
+//! the code that reads them, and the others here. See `docs/dev/add-a-workload.md`.
+
+mod cluster;
+mod faults;
+mod results;
+mod topic_settings;
+
+use harness_base::flag::{self, AnyFlag, Flag, Registry, Scope};
+
+pub use harness_run::{
+    COMPARE_REPLICAS, CONFORM, FAILOVER_LIMIT, IGNORE_ACKED_OFFSETS, MAX_VERSIONS, NO_RESTART,
+    UPGRADE_IMAGE,
+};
+pub use harness_workload::workloads::*;
+pub use topic_settings::DRAWN_TOPIC_SETTINGS;
+pub use {cluster::*, faults::*, results::*};
+
+/// A hunt draws them in this order, and the help lists them in it under their headings.
+#[rustfmt::skip]
+pub static ALL: Registry = &[
+    &NEMESIS, &OVERLAP, &SCHEDULE, &DRY_RUN, &CUT_CLIENTS, &REQUESTS, &UPGRADE_IMAGE, &DOWNGRADE,
+    &WORKLOAD, &TIME,
+    &TARGET, &RUNTIME, &IMAGE, &DURABILITY, &BROKERS, &BROKER_CONFIG, &BROKER_CONFIG_FILE,
+    &FAST_AGING, &COMPACTION,
+    &REPLICATION_FACTOR, &MIN_INSYNC_REPLICAS, &SEEDED_BUG, &BROKER_BINARY, &ODD, &SECURE, &KEEP,
+    &SEED, &SEEDS, &FAIL_FAST, &JSON, &OUT, &KEEP_GOING, &TUI, &FAIL_ON, &SHARD,
+    &BOOTSTRAP, &COMPOSE, &COMPOSE_PROJECT,
+    &DRIVER, &CLIENT_CONFIG_FILE, &CLIENT_CONFIG, &PREFIX, &TOPIC,
+    &AMBUSH,
+    &PARTITIONS, &MESSAGES, &CONSUMERS, &PRODUCERS, &BATCH, &RATE, &SIZE, &TRICKLES, &HOT, &REPEAT,
+    &RANDOM_RECORDS, &COMPRESSION, &RANDOM_VERSIONS, &RANDOM_READS,
+    &TRANSACTIONS, &TRANSACTION_VERSION, &CLIENT_LIBRARY, &TRANSACTION_KINDS, &TRANSACTION_TIMEOUT,
+    &PROCESSORS,
+    &ACKS, &NO_IDEMPOTENCE, &PIPELINE, &NEW_PRODUCER_EVERY, &DELIVERY_TIMEOUT, &ZOMBIES,
+    &REQUEST_TIMEOUT,
+    &SUB_VIA, &MEMBERS, &GROUP_PROTOCOL, &GROUP_CHURN, &SLOW_CONSUMERS,
+    &SEEK_BY_TIME, &OFFSET_RESET, &FETCH_WAIT,
+    &IDLE_CLIENTS, &ADMINISTER,
+    &CHANGE_TOPICS, &DELETE_RECORDS, &NO_RESTART, &COMPARE_REPLICAS, &TOPIC_CONFIG,
+    &FAILOVER_LIMIT, &RECOVERY_LIMIT,
+    &EXEC, &APPLICATION, &GUARANTEE, &IN_ORDER, &INPUT_RATE, &EXIT_WITHIN,
+    &VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER,
+    &CONFORM, &MAX_VERSIONS, &IGNORE_ACKED_OFFSETS,
+];
+
+harness_base::flags! {
+    Workload;
+
+    /// What the producers and consumers do.
+    WORKLOAD: Flag<Workload> =
+        Flag::choice("workload", "WORKLOAD").default("batch").brief("What clients do");
+}
+
+/// Whether `harness conform` has this flag.
+pub fn is_of_conform(flag: &flag::Definition) -> bool {
+    let further = [
+        BROKERS.name,
+        BROKER_CONFIG.name,
+        DURABILITY.name,
+        REPLICATION_FACTOR.name,
+        JSON.name,
+        OUT.name,
+        FAIL_ON.name,
+        KEEP.name,
+        FAST_AGING.name,
+        SEED.name,
+        DRY_RUN.name,
+    ];
+    flag.scope == Scope::Cluster && ![TOPIC.name, ODD.name].contains(&flag.name)
+        || further.contains(&flag.name)
+}
+
+/// Whether a flag can leave out a step at the end of a run that disturbs the cluster. Every command
+/// that takes those steps has these flags, and reads them from files and the environment too.
+pub fn is_sparing(flag: &flag::Definition) -> bool {
+    [NO_RESTART.name, COMPARE_REPLICAS.name].contains(&flag.name)
+}
+
+pub fn named(name: &str) -> Option<&'static dyn AnyFlag> {
+    ALL.iter().copied().find(|flag| flag.name == name)
+}
+
+/// Makes a type a part of a clap command, with some of the flags of a run. `$arrange` adapts each
+/// flag to the command, and `$new` builds the type from the settings that were given.
+#[macro_export]
+macro_rules! clap_args {
+    ($type:ty, $flags:expr, $arrange:expr, $new:expr) => {
+        impl clap::Args for $type {
+            fn augment_args(command: clap::Command) -> clap::Command {
+                let arrange: fn(&harness_base::flag::Definition, clap::Arg) -> clap::Arg = $arrange;
+                command.args($flags.map(|flag| arrange(flag, flag.arg())))
+            }
+
+            fn augment_args_for_update(command: clap::Command) -> clap::Command {
+                Self::augment_args(command)
+            }
+        }
+
+        impl clap::FromArgMatches for $type {
+            fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+                let settings = harness_base::flag::Settings::of_matches($flags, matches);
+                let invalid = |why| clap::Error::raw(clap::error::ErrorKind::InvalidValue, why);
+                settings.and_then($new).map_err(invalid)
+            }
+
+            fn update_from_arg_matches(
+                &mut self,
+                it: &clap::ArgMatches,
+            ) -> Result<(), clap::Error> {
+                Self::from_arg_matches(it).map(|new| *self = new)
+            }
+        }
+    };
+}
+pub use clap_args;

@@ -1,0 +1,183 @@
+//! Flags that have no effect on a given run. On the command line they are an error. Files and
+//! environment variables serve many kinds of runs, so there they are ignored with a warning.
+
+use harness_base::flag::AnyFlag;
+use harness_workload::workloads::GUARANTEE;
+use nemesis_core::FaultKind;
+
+use super::RunOptions;
+use super::RuntimeName;
+use super::Workload;
+use super::flags;
+use super::resolve::is_recorded_by_name;
+use super::settings::Origin;
+
+const OF_MAIN_PHASE: [&str; 4] = ["random-reads", "idle-clients", "administer", "group-churn"];
+
+impl RunOptions {
+    fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
+        let external = self.runtime() == RuntimeName::External;
+        let large_batch = self.get(&flags::WORKLOAD) == Workload::LargeBatch;
+        let chosen =
+            ![RuntimeName::Auto, RuntimeName::External].contains(&self.get(&flags::RUNTIME));
+        let comparison = self.text(&harness_run::COMPARE_REPLICAS);
+        let has_command = self.protocols().command().is_some();
+        let has_pipeline = has_command && self.text(&GUARANTEE).is_some();
+        let needs_own_records = OF_MAIN_PHASE.contains(&flag) || flag == "random-records";
+        Some(match flag {
+            "max-versions" if self.runtime() == RuntimeName::Sim => {
+                "it needs a real cluster, not --runtime sim"
+            }
+            "conform" if self.has_existing_topic() => {
+                "its cases create topics, which --topic rules out"
+            }
+            "conform" if !self.nemesis().0.is_empty() => "its cases run without faults",
+            "durability" if external => {
+                "the brokers of an external cluster are configured by whoever runs them"
+            }
+            "broker-config-file" if external || self.is_our_broker() => {
+                "it needs --target kafka or --target FILE"
+            }
+            "runtime" if external && chosen => {
+                "--bootstrap, --driver and --compose name an external cluster"
+            }
+            "cut-clients" if self.get(&flags::BOOTSTRAP).is_some() => {
+                "with --bootstrap no link can be cut"
+            }
+            "compose-project" if self.get(&flags::COMPOSE).is_none() => "it needs --compose",
+            "prefix" if !external => "it names topics on an external cluster only",
+            "topic" if !external => "a cluster that the harness starts has no topic yet",
+            _ if self.is_decided_by_topic(flag) => "--topic uses an existing topic as it is",
+            "keep" if self.runtime() == RuntimeName::Sim => "a simulated cluster ends with its run",
+            "repeat" if !large_batch && self.get(&flags::REPEAT) != 1 => {
+                "it needs --workload large-batch; --seeds repeats other runs"
+            }
+            "batch" | "producers" | "trickles" | "rate" | "slow-consumers" if large_batch => {
+                "--workload large-batch sends one batch of --messages, and reads it at once"
+            }
+            "fast-aging" if external => "only a cluster that the harness starts can be aged",
+            "fast-aging" if self.read_target().is_ok() && self.aging_settings().is_empty() => {
+                "its settings are not known for this broker ([aging] in a target file)"
+            }
+            "group-churn" if !self.has_group() => {
+                "it needs a consumer group (--members or --sub-via subscribe)"
+            }
+            _ if OF_MAIN_PHASE.contains(&flag) && large_batch => {
+                "--workload large-batch only sends one batch, and reads it"
+            }
+            _ if needs_own_records && self.has_existing_topic() => {
+                "it needs a topic that the run creates, not --topic"
+            }
+            _ if needs_own_records && self.protocols().has_verifiable_clients() => {
+                "verifiable clients have their own records and offsets"
+            }
+            "random-records" if has_pipeline => "the inputs of a pipeline are plain text",
+            "delete-records" if large_batch => "--workload large-batch reads every record back",
+            "delete-records" if self.has_existing_topic() => {
+                "the records of an existing topic (--topic) are left alone"
+            }
+            "compare-replicas" if self.has_existing_topic() && comparison != Some("off") => {
+                "the leaders of an existing topic (--topic) are left alone"
+            }
+            "compare-replicas"
+                if external && !self.is_driven() && comparison == Some("restart") =>
+            {
+                "`restart` needs control of the brokers (--driver FILE, --compose FILE)"
+            }
+            "new-producer-every" if large_batch => {
+                "--workload large-batch starts a new producer for each batch anyway"
+            }
+            "transaction-version" | "transaction-kinds" | "transaction-timeout" | "processors"
+                if !self.get(&flags::TRANSACTIONS) =>
+            {
+                "it needs --transactions"
+            }
+            "group-protocol" if !self.has_group() && self.protocols().processors() == 0 => {
+                "it needs a consumer group (--members, --sub-via subscribe or --processors)"
+            }
+            "application" if !has_command && !self.protocols().stays_up() => {
+                "it needs an application: harness exec ... -- COMMAND"
+            }
+            "guarantee" | "exit-within" if !has_command => {
+                "it needs an application: harness exec ... -- COMMAND"
+            }
+            "exit-within" if has_pipeline => {
+                "the application of a pipeline runs until it is stopped"
+            }
+            "in-order" | "input-rate" if !has_pipeline => {
+                "it needs --guarantee, or an application file with [input] or [output]"
+            }
+            "size" if self.protocols().has_verifiable_clients() => {
+                "verifiable clients have payloads of a few bytes"
+            }
+            _ => return self.why_no_upgrade(flag),
+        })
+    }
+
+    /// Why a flag has nothing to act on in this run. Releases have accepted such flags, so they are
+    /// not refused.
+    fn why_without_effect(&self, flag: &dyn AnyFlag) -> Option<&'static str> {
+        let has_own_faults = self.is_given(&flags::SCHEDULE) || self.faults.is_some();
+        let kinds = self.nemesis().0;
+        let lacks =
+            |wanted: fn(FaultKind) -> bool| has_own_faults || !kinds.iter().copied().any(wanted);
+        if flag.name == flags::KEEP_GOING.name && self.get(&flags::SEEDS) == 1 {
+            return Some("it needs --seeds");
+        }
+        if flag.name == flags::CUT_CLIENTS.name && lacks(FaultKind::is_of_links) {
+            return Some("it needs a --nemesis that cuts links, such as partition");
+        }
+        None
+    }
+
+    /// Warns of the flags that have nothing to act on.
+    pub fn warn_of_flags_without_effect(&self, origin: impl Fn(&str) -> Option<Origin>) {
+        // A schedule file repeats the flags from which its faults were drawn.
+        let has_schedule = self.is_given(&flags::SCHEDULE);
+        let is_of_user =
+            |origin: &Origin| *origin == Origin::Flag || origin.is_stored() && !has_schedule;
+        for flag in flags::ALL.iter().filter(|flag| self.is_given(flag)) {
+            let origin = origin(flag.name).filter(is_of_user);
+            if let (Some(why), Some(origin)) = (self.why_without_effect(*flag), origin) {
+                origin.warn(flag.name, why);
+            }
+        }
+    }
+
+    /// Takes inapplicable flags out of the given ones, and fails if one came from the command line.
+    /// The flags of a stored run or a plan have no `origin`.
+    pub fn drop_inapplicable(
+        &mut self,
+        origin: impl Fn(&str) -> Option<Origin>,
+    ) -> Result<(), String> {
+        let all = self.clone();
+        for flag in flags::ALL.iter().filter(|flag| all.is_given(flag)) {
+            let name = flag.name;
+            match (all.why_inapplicable(name), origin(name)) {
+                (Some(why), Some(Origin::Flag)) => {
+                    return Err(format!("--{name} cannot be applied: {why}; leave it out"));
+                }
+                (Some(why), Some(origin)) if origin.is_stored() => origin.warn(name, why),
+                (Some(_), _) => {}
+                // An external cluster has its own broker count; only a flag is checked against it.
+                (None, origin)
+                    if name == flags::BROKERS.name
+                        && self.runtime() == RuntimeName::External
+                        && origin != Some(Origin::Flag) =>
+                {
+                    if let Some(origin) = origin.filter(Origin::is_stored) {
+                        origin.warn(name, "an external cluster has its own number of brokers");
+                    }
+                }
+                (None, _) => continue,
+            }
+            if is_recorded_by_name(flag) {
+                self.retain(|it| !it.is(flag));
+            } else {
+                // The schedule may still depend on it.
+                self.keep_as_derived(flag);
+            }
+        }
+        Ok(())
+    }
+}

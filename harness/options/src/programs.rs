@@ -1,0 +1,201 @@
+//! The flags that run a user's programs, an application or verifiable clients: the defaults that
+//! they bring, and what they exclude.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use checker_history::application::EXACTLY_ONCE;
+use harness_base::flag::Settings;
+use harness_base::program;
+use harness_base::source::SourceError;
+use harness_run::Config;
+use harness_security::secrets;
+use harness_workload::workloads::{
+    APPLICATION, ApplicationFile, ApplicationTopics, DELETE_RECORDS, EXEC, GUARANTEE, IN_ORDER,
+    INPUT_RATE, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
+};
+use nemesis_core::{Fault, FaultKind};
+
+use super::compaction::add_missing;
+use super::settings::{Layer, Setting, defaults_layer};
+use super::{RunOptions, RuntimeName, Workload, flags};
+
+/// The harness's own clients only watch the brokers, and leave the CPU to the application.
+const LIGHT: [(&str, &str); 6] = [
+    ("messages", "1000"),
+    ("batch", "50"),
+    ("size", "100..1000"),
+    ("producers", "2"),
+    ("trickles", "3"),
+    ("partitions", "3"),
+];
+
+/// The defaults that these settings bring.
+pub fn defaults_of_programs(settings: &BTreeMap<String, Setting>) -> Layer {
+    let value = |flag: &str| Some(settings.get(flag)?.values.first()?.clone());
+    defaults_layer(&defaults(value), EXEC.name)
+}
+
+/// Adds the same to the flags of a hunt, and what makes its runs short.
+pub fn add_defaults_of_programs(settings: &mut Settings) -> Result<(), String> {
+    let value = |flag: &str| {
+        Some(
+            settings
+                .iter()
+                .find(|it| it.flag.name == flag)?
+                .text
+                .clone(),
+        )
+    };
+    let brief = [
+        ("messages", "100"),
+        ("rate", "40"),
+        ("no-restart", "true"),
+        ("compare-replicas", "off"),
+    ];
+    for (name, text) in Vec::from_iter(brief.into_iter().chain(defaults(value))) {
+        if let Some(flag) = flags::named(name).filter(|it| !settings.is_given(it)) {
+            settings.insert(flag.setting(text)?);
+        }
+    }
+    Ok(())
+}
+
+fn defaults(value: impl Fn(&str) -> Option<String>) -> Vec<(&'static str, &'static str)> {
+    let is_set = |flag: &str| value(flag).is_some();
+    let mut defaults = Vec::new();
+    if is_set(EXEC.name) {
+        defaults.extend(LIGHT);
+    }
+    if value(EXEC.name).as_deref() == Some("") {
+        defaults.extend([("no-restart", "true"), ("compare-replicas", "off")]);
+        if !is_set("nemesis") && !is_set("schedule") {
+            defaults.extend([("nemesis", "none"), ("time", "1"), ("messages", "100")]);
+        }
+    }
+    let has_command = value(EXEC.name).is_some_and(|it| !it.is_empty());
+    // A file with a mistake has no defaults, and is refused later.
+    let file = value(APPLICATION.name).and_then(|it| ApplicationFile::read(it.as_ref()).ok());
+    let file = file.filter(|_| has_command).unwrap_or_default();
+    defaults.extend(file.guarantee.map(|it| (GUARANTEE.name, it)));
+    defaults.extend(file.in_order.then_some((IN_ORDER.name, "true")));
+    // To tell who is to blame, they must use the features on which the application relies.
+    let given = value(GUARANTEE.name);
+    let guarantee = given.as_deref().or(file.guarantee).filter(|_| has_command);
+    if guarantee.is_some() && !is_set("sub-via") {
+        defaults.push(("members", "2"));
+    }
+    if guarantee == Some(EXACTLY_ONCE) {
+        defaults.extend([("transactions", "true"), ("processors", "1")]);
+    }
+    if is_set(VERIFIABLE_PRODUCER.name) {
+        defaults.extend([("producers", "2"), ("trickles", "0")]);
+    }
+    if is_set(VERIFIABLE_CONSUMER.name) && !is_set("members") {
+        defaults.push(("sub-via", "subscribe"));
+    }
+    defaults
+}
+
+impl RunOptions {
+    /// Reads the file of `--application`. Without that flag it is empty.
+    pub fn read_application(&self) -> Result<ApplicationFile, SourceError> {
+        let path = self.get(&APPLICATION);
+        path.map_or(Ok(ApplicationFile::default()), |it| {
+            ApplicationFile::read(&it)
+        })
+    }
+
+    /// The application's topics, as a schedule names them.
+    pub fn application_topics(&self) -> ApplicationTopics {
+        let mut spec = self.protocols();
+        spec.application = Arc::new(self.read_application().unwrap_or_default());
+        spec.application_topics_in_schedules()
+    }
+
+    /// Aims the drawn faults that name a partition at the topics of the application file in turn.
+    pub(super) fn aim_at_application(&self, faults: &mut [Fault]) {
+        let topics = self
+            .get(&APPLICATION)
+            .map(|_| self.application_topics().all());
+        let aimed = faults.iter_mut().filter(|it| it.action.names_a_partition());
+        // Only the run's own topic is ever moved.
+        let aimed = aimed.filter(|it| it.action.kind() != FaultKind::Reassign);
+        for (fault, topic) in aimed.zip(topics.iter().flatten().cycle()) {
+            fault.topic = Some(topic.clone());
+        }
+    }
+
+    pub(super) fn resolve_programs(&self, config: &mut Config) {
+        config.workload.application = Arc::new(self.read_application().unwrap_or_default());
+        // Applications expect topics on demand, as with Kafka's defaults.
+        if self.is_our_broker() && config.workload.flags.text(&EXEC).is_some() {
+            add_missing(
+                &mut config.cluster.broker_config,
+                &[("auto-create-topics", "true")],
+            );
+        }
+    }
+
+    pub(super) fn validate_programs(&self) -> Result<(), String> {
+        let spec = self.protocols();
+        self.read_application().map_err(|error| error.to_string())?;
+        let mut kinds = self.nemesis().0.into_iter();
+        if let (Some(kind), None) = (kinds.find(|it| it.is_of_application()), spec.command()) {
+            return Err(format!(
+                "--nemesis {kind} needs an application: harness exec -- COMMAND"
+            ));
+        }
+        for flag in [&EXEC, &VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER] {
+            let Some(line) = spec.flags.text(flag) else {
+                continue;
+            };
+            let is_client = flag.name != EXEC.name;
+            let name = if is_client {
+                format!("--{}", flag.name)
+            } else {
+                "exec".to_owned()
+            };
+            if is_client || !line.is_empty() {
+                program::check_exists(line).map_err(|why| format!("{name}: {why}"))?;
+            }
+            remember_secrets(line);
+            let has_numbers = is_client || spec.flags.text(&GUARANTEE).is_some();
+            let other = match () {
+                () if self.runtime() == RuntimeName::Sim => "--runtime sim, which has no sockets",
+                () if self.get(&flags::WORKLOAD) == Workload::LargeBatch => {
+                    "--workload large-batch"
+                }
+                () if has_numbers && self.has_existing_topic() => "--topic",
+                () if has_numbers && self.compacts() => "--compaction",
+                () if has_numbers && !self.odd().is_empty() => "--odd",
+                () if is_client && self.get(&flags::TRANSACTIONS) => "transactions",
+                () if is_client && spec.flags.get(&DELETE_RECORDS) => "--delete-records",
+                () if is_client && spec.asks_for_own_client() => "--client-library own",
+                () if flag.name == VERIFIABLE_PRODUCER.name && self.rate() == 0.0 => "--rate 0",
+                () => continue,
+            };
+            return Err(format!("{name} excludes {other}; leave out one of them"));
+        }
+        let why = match () {
+            () if spec.stays_up() && self.runtime() == RuntimeName::External => {
+                "an external cluster is up already; name a command: harness exec ... -- COMMAND"
+            }
+            () if spec.stays_up() && self.get(&flags::SEEDS) > 1 => {
+                "--seeds needs a command after --"
+            }
+            () if spec.flags.get(&INPUT_RATE) == 0 => "--input-rate must be at least 1",
+            () if spec.flags.text(&VERIFIABLE_CONSUMER).is_some() && !self.has_group() => {
+                "--verifiable-consumer needs a consumer group (--sub-via subscribe or --members)"
+            }
+            () => return Ok(()),
+        };
+        Err(why.to_owned())
+    }
+}
+
+/// Registers the secrets of a command line. Quoting hides those inside one of its words.
+pub fn remember_secrets(line: &str) {
+    secrets::remember_in(line);
+    secrets::remember_in(&program::words(line).unwrap_or_default().join(" "));
+}

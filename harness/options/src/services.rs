@@ -1,0 +1,75 @@
+//! The supporting services of the cluster under test, and the faults that make sense in it.
+
+use harness_base::source::SourceError;
+use nemesis_core::{Fault, FaultKind, Layout, Service, Target};
+
+use super::RunOptions;
+use super::flags;
+use crate::schedules::ScheduleFile;
+
+impl RunOptions {
+    /// The names of the driver's services that `keep` accepts, if the driver is open.
+    fn found_services(&self, keep: impl Fn(&Service) -> bool) -> Option<Vec<String>> {
+        let services = self.driver_services.as_ref()?.iter().filter(|it| keep(it));
+        Some(services.map(|it| it.name.clone()).collect())
+    }
+
+    /// The name of each instance of a supporting service, so a name may repeat.
+    #[must_use]
+    pub fn services(&self) -> Vec<String> {
+        let described = || Some(self.target_file()?.service_instances());
+        let found = self.found_services(|_| true);
+        found.or_else(described).unwrap_or_default()
+    }
+
+    /// What is known about the cluster before it starts. If the faults are drawn, it has only the
+    /// services that they may aim at.
+    #[must_use]
+    pub fn layout(&self) -> Layout {
+        let mut layout = Layout::new(self.get(&flags::BROKERS));
+        let found = self.found_services(|it| it.is_drawn || self.faults.is_some());
+        layout.services = found.unwrap_or_else(|| self.services());
+        let described = || Some(self.target_file()?.services_without_data());
+        let found = self.found_services(|_| true);
+        layout.without_disk = found.or_else(described).unwrap_or_default();
+        layout.ports = self.target_file().map(|file| file.ports());
+        layout.replication_factor = u32::try_from(self.replication_factor()).ok();
+        layout
+    }
+
+    /// Checks that this run can execute a schedule file.
+    pub fn check_schedule(&self, file: &ScheduleFile) -> Result<(), SourceError> {
+        // A Compose project's services are known only once it is open. It is checked again then.
+        let hits_service = |it: &Fault| matches!(it.action.target(), Some(Target::Service { .. }));
+        if self.get(&flags::COMPOSE).is_some()
+            && self.driver_services.is_none()
+            && file.faults().iter().any(hits_service)
+        {
+            return Ok(());
+        }
+        let mut layout = self.layout();
+        layout.services = self.services();
+        file.check_in(&self.limits(), &layout)
+    }
+
+    /// Rejects fault kinds that make no sense in this cluster.
+    pub(super) fn validate_layout(&self) -> Result<(), String> {
+        let (layout, kinds) = (self.layout(), self.nemesis().0);
+        // Drawing the schedule reports too few brokers, after a driver has said how many there are.
+        let checked = kinds.iter().filter(|_| layout.brokers >= 2);
+        for kind in checked {
+            if let Some(why) = layout.rules_out(*kind) {
+                return Err(format!("--nemesis {kind} {why}"));
+            }
+        }
+        if self.get(&flags::OVERLAP) && self.faults.is_none() && kinds.contains(&FaultKind::NewDisk)
+        {
+            return Err(
+                "--overlap excludes --nemesis new-disk: inside another fault, a broker cannot \
+                 catch up before the next one loses its disk"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,106 @@
+//! The flags of `hunt`, `shrink` and `cause`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use checker_base::duration::Limits;
+use clap::Args;
+use harness_base::flag::Settings;
+use harness_options::flags;
+
+use super::help;
+use crate::dry_run::DryRun;
+use crate::runs::Sparing;
+use crate::runs::replay::MovedFiles;
+
+/// The flags that only `hunt` has.
+#[derive(Clone, Debug, Default, Args)]
+pub struct HuntArgs {
+    /// How long to search and shrink, such as 90s, 10m or 2h.
+    ///
+    /// A run that has begun is finished, and at least one drawn plan is run.
+    #[arg(id = "for", long = "for", value_name = "DURATION", default_value = "10m",
+        value_parser = parse_time)]
+    pub time: Duration,
+    /// Stop after this many runs, if there is time left.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub runs: Option<u64>,
+    /// How many topics, each with its own drawn settings and clients, share the faults of a run on
+    /// a real cluster [default: 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=16),
+        hide_short_help = true)]
+    pub workloads_per_run: Option<u64>,
+
+    /// A TOML file of findings that are known, and do not fail the hunt.
+    #[arg(long, value_name = "FILE")]
+    pub accepted: Option<PathBuf>,
+    /// Do not run the cases of `harness conform`.
+    #[arg(long, hide_short_help = true)]
+    pub no_conform: bool,
+    /// Stop at the first failure that is not accepted.
+    #[arg(long)]
+    pub fail_fast: bool,
+    /// Store failures as they were found; `harness shrink` can shrink them later.
+    #[arg(long, hide_short_help = true)]
+    pub no_shrink: bool,
+}
+
+/// The flags of `shrink` and `cause`.
+#[derive(Clone, Debug, Args)]
+pub struct OnRunArgs {
+    /// The folder of a run that failed (`results/latest`).
+    #[arg(value_name = "RUN")]
+    pub dir: PathBuf,
+    /// The time that it may take: 90s, 10m or 2h [default: 30m; in simulation 1m for `shrink` and
+    /// 3m for `cause`].
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_time)]
+    pub time: Option<Duration>,
+    /// The anomaly to keep [default: the run's most severe one].
+    #[arg(long, value_name = "NAME")]
+    pub anomaly: Option<String>,
+    /// One JSON object on standard output.
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub moved: MovedFiles,
+    #[command(flatten)]
+    pub dry_run: DryRun,
+    #[command(flatten)]
+    pub sparing: Sparing,
+}
+
+impl OnRunArgs {
+    /// The flags of a command that has only a run and `--for`.
+    pub fn of(dir: &Path, time: Duration) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            time: Some(time),
+            anomaly: None,
+            json: false,
+            moved: MovedFiles::default(),
+            dry_run: DryRun { form: None },
+            sparing: Sparing::default(),
+        }
+    }
+}
+
+/// The flags of `run`. A hunt refuses some of them, and says why.
+#[derive(Debug)]
+pub struct HuntFlags(pub Settings);
+
+// A hunt has its own `--fail-fast`.
+flags::clap_args!(
+    HuntFlags,
+    (flags::ALL.iter().copied()).filter(|flag| flag.name != flags::FAIL_FAST.name),
+    help::arrange,
+    |settings| Ok(Self(settings))
+);
+
+fn parse_time(text: &str) -> Result<Duration, String> {
+    const MONTH_SECONDS: u64 = 31 * 86_400;
+    let time = Limits::seconds(0, MONTH_SECONDS).parse(text)?;
+    match time.is_zero() {
+        true => Err("give a duration above zero, such as 90s, 10m or 1h30m".to_owned()),
+        false => Ok(time),
+    }
+}

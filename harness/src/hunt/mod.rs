@@ -1,0 +1,80 @@
+//! The commands `hunt`, `shrink` and `cause`: their flags and their output. [`harness_hunt`] does
+//! the work.
+//!
+//! * `args`, `help`: their flags; `setup`: from those to a hunt; `dry_run`: what it may do
+//! * `progress`, `machine`: their events on the terminal; `summary`: the result of a hunt
+//! * `stored_failure`: `shrink` and `cause`
+
+mod args;
+mod dry_run;
+pub(crate) mod help;
+mod machine;
+mod progress;
+mod setup;
+mod stored_failure;
+mod summary;
+
+use checker_report::digest::Digest;
+use checker_verdict::Conclusion;
+use harness_base::exit::Exit;
+use harness_base::flag::Settings;
+use harness_hunt::hunt::{self, Outcome, Setup, Summary};
+use harness_hunt::{Observer, Refusal};
+use harness_options::flags;
+use harness_options::settings::Origins;
+use harness_results::ci::FailOn;
+
+pub use args::{HuntArgs, HuntFlags, OnRunArgs};
+pub(crate) use stored_failure::{cause, quiet_shrink, shrink};
+
+/// `harness hunt`. `job` has all the flags that it shares with `run`.
+pub(crate) fn main(args: &HuntArgs, job: &Settings, origins: &Origins) -> Result<Exit, Refusal> {
+    let setup = setup::of(args, job.clone(), origins)?;
+    let as_json = job.get(&flags::JSON);
+    if let Some(form) = job.get(&flags::DRY_RUN) {
+        dry_run::describe(setup)?.print(form, as_json);
+        return Ok(Exit::Valid);
+    }
+
+    let outcome = run(setup, progress::of_hunt(args.time))?;
+
+    let summary = &outcome.summary;
+    let fail_on = job.get(&flags::FAIL_ON);
+    let fails_job = |run: &Digest| match &fail_on {
+        Some(list) => list.matches(run),
+        None => run.verdict != Conclusion::Valid && summary.exit() != Exit::Valid,
+    };
+    harness_index::report_to_github(&outcome.runs, &fails_job);
+    match as_json {
+        true => to_stdout!("{}", serde_json::json!(summary)),
+        false => to_stdout_raw!("{}", summary::Text(summary)),
+    }
+    Ok(match &fail_on {
+        Some(list) => exit_under(list, &outcome),
+        None => summary.exit(),
+    })
+}
+
+/// Hunts on the cluster of `settings`, and prints no progress.
+pub(crate) fn quiet_hunt(args: &HuntArgs, settings: Settings) -> Result<Summary, Refusal> {
+    let setup = setup::of(args, settings, &Origins::default())?;
+    Ok(run(setup, progress::quiet())?.summary)
+}
+
+fn run(setup: Setup, observer: Observer) -> Result<Outcome, Refusal> {
+    let out = setup.out.clone();
+    let mut outcome = hunt::run(setup, observer)?;
+    harness_index::refresh(&out);
+    outcome.summary.index = out.join("index.html");
+    Ok(outcome)
+}
+
+/// `--fail-on` can let findings pass, but not a hunt that could not go on, or that never began.
+fn exit_under(fail_on: &FailOn, outcome: &Outcome) -> Exit {
+    let summary = &outcome.summary;
+    match fail_on.worst_exit(outcome.runs.iter().map(|run| &run.digest)) {
+        Exit::Valid if summary.error.is_some() => Exit::Infrastructure,
+        Exit::Valid if !summary.has_hunted() => Exit::Unknown,
+        exit => exit,
+    }
+}

@@ -1,0 +1,242 @@
+//! Shows the events of a hunt or an investigation on the terminal.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use checker_base::text::plural;
+use checker_verdict::{Conclusion, Verdict};
+use harness_base::threads::lock;
+use harness_hunt::draw::Capabilities;
+use harness_hunt::{Estimate, Event, Observer, Progress};
+
+use super::machine;
+use crate::runs::console;
+
+/// Simulations are too many for a line each, so at least this long passes between two lines.
+const SHORTEST_PERIOD: Duration = Duration::from_secs(5);
+const LONGEST_PERIOD: Duration = Duration::from_secs(60);
+const LINES_PER_SIMULATED_HUNT: u32 = 20;
+/// Continues a line under its text, past the time in front of it.
+const NEXT_LINE: &str = "\n         ";
+
+/// Shows only alarms, notices and interrupts.
+pub(super) fn quiet() -> Observer {
+    Arc::new(|event| {
+        if let Event::Run(event) = event {
+            console::print_brief(event);
+        }
+    })
+}
+
+/// Shows a hunt that may take this long.
+pub(super) fn of_hunt(time: Duration) -> Observer {
+    let period = (time / LINES_PER_SIMULATED_HUNT).clamp(SHORTEST_PERIOD, LONGEST_PERIOD);
+    Terminal::new(Some(time), period).into_observer()
+}
+
+/// Shows `harness shrink` or `harness cause`.
+pub(super) fn of_investigation() -> Observer {
+    Terminal::new(None, SHORTEST_PERIOD).into_observer()
+}
+
+struct Terminal {
+    /// `None` outside of a hunt.
+    hunt_time: Option<Duration>,
+    began: Instant,
+    period: Duration,
+    next_periodic_line: Instant,
+    is_simulated: bool,
+    has_application: bool,
+    has_warned_of_load: bool,
+}
+
+impl Terminal {
+    fn new(hunt_time: Option<Duration>, period: Duration) -> Self {
+        Self {
+            hunt_time,
+            began: Instant::now(),
+            period,
+            next_periodic_line: Instant::now(),
+            is_simulated: false,
+            has_application: false,
+            has_warned_of_load: false,
+        }
+    }
+
+    fn into_observer(self) -> Observer {
+        let terminal = Mutex::new(self);
+        Arc::new(move |event| match event {
+            // A signal is reported at once, even while another thread holds the lock.
+            Event::Run(event) => console::print_brief(event),
+            event => lock(&terminal).show(event),
+        })
+    }
+
+    fn show(&mut self, event: Event<'_>) {
+        match event {
+            Event::HuntBegan {
+                first_seed,
+                capabilities,
+            } => self.show_beginning(first_seed, capabilities),
+            Event::CasesBegan => {
+                self.say("running the conformance cases (--no-conform skips them)")
+            }
+            Event::CasesEnded(verdict) => self.say(&verdict.sentence),
+            Event::Calibrated(speed) => self.say(&format!(
+                "timing is scaled to a failover of {} ms and an ISR shrink of {} ms",
+                speed.failover_ms, speed.isr_shrink_ms
+            )),
+            Event::Excluded { what, why } => self.say(&format!("{what} is not drawn again: {why}")),
+            Event::Imposed { setting, why } => self.say(&format!("every run has {setting}: {why}")),
+            Event::Explained { anomalies, why } => {
+                self.say(&format!(
+                    "{} are no new findings: {why}",
+                    anomalies.join(", ")
+                ));
+            }
+            Event::Stored { verdict, folder } => {
+                let report = folder.shown("report.html");
+                self.say(&format!("{}{NEXT_LINE}{report}", verdict.headline()));
+            }
+            Event::RunEnded {
+                verdict,
+                seed,
+                nemesis,
+                progress,
+            } => {
+                match self.is_simulated {
+                    true => self.show_simulations(progress),
+                    false => self.show_real_run(progress.runs, seed, nemesis, verdict),
+                }
+                self.warn_of_load();
+            }
+            Event::Shrunk { result, headline } => match headline {
+                Some(headline) => self.say(&format!("shrunk: {result}{NEXT_LINE}{headline}")),
+                None => self.say(&format!("shrunk: {result}")),
+            },
+            Event::Estimated(estimate) => show_estimate(estimate),
+            Event::Tried {
+                runs,
+                elapsed,
+                faults,
+                reproduced,
+                is_simulated,
+            } => {
+                let is_in_hunt = self.hunt_time.is_some();
+                if !is_simulated || (!is_in_hunt && self.take_periodic_line()) {
+                    let result = reproduced.unwrap_or("not reproduced");
+                    let time = shown_time(elapsed);
+                    to_stderr!("[{time:>6}] run {runs}, faults: {faults}, {result}");
+                }
+            }
+            Event::NoLongerFails => to_stderr!(
+                "the stored seed no longer fails with this build, so there is no moment to find"
+            ),
+            Event::Run(event) => console::print_brief(event),
+        }
+    }
+
+    fn show_beginning(&mut self, first_seed: u64, capabilities: &Capabilities) {
+        self.is_simulated = capabilities.is_simulated;
+        self.has_application = capabilities.application.is_some();
+        let kinds = Vec::from_iter(capabilities.kinds.iter().map(|kind| kind.name()));
+        self.say(&format!(
+            "hunting for up to {} from seed {first_seed}, with: {}",
+            shown_time(self.hunt_time.unwrap_or_default()),
+            kinds.join(", ")
+        ));
+        if self.is_simulated
+            && !self.has_application
+            && let Some(warning) = machine::unoptimised()
+        {
+            self.say(&warning);
+        }
+    }
+
+    fn show_real_run(&self, number: u64, seed: u64, nemesis: &str, verdict: &Verdict) {
+        let word = verdict.verdict.word();
+        self.say(&format!("run {number} (seed {seed}; {nemesis}): {word}"));
+        // Such a run is not stored, and the cause is usually in the application's file.
+        if self.has_application && verdict.verdict == Conclusion::Unknown {
+            self.say(&verdict.sentence);
+        }
+    }
+
+    fn show_simulations(&mut self, progress: Progress) {
+        if self.take_periodic_line() {
+            self.say(&format!(
+                "{}, {}, {} of {} situations reached",
+                plural(progress.runs, "run", "runs"),
+                plural(progress.groups as u64, "finding", "findings"),
+                progress.situations_reached,
+                progress.situations,
+            ));
+        }
+    }
+
+    /// Whether such a line is due. If so, the next one is not for a while.
+    fn take_periodic_line(&mut self) -> bool {
+        let now = Instant::now();
+        if now < self.next_periodic_line {
+            return false;
+        }
+        self.next_periodic_line = now + self.period;
+        true
+    }
+
+    fn warn_of_load(&mut self) {
+        if !self.has_warned_of_load
+            && let Some(warning) = machine::overloaded()
+        {
+            self.has_warned_of_load = true;
+            self.say(&warning);
+        }
+    }
+
+    fn say(&self, line: &str) {
+        to_stderr!("[{:>6}] {line}", shown_time(self.began.elapsed()));
+    }
+}
+
+fn show_estimate(estimate: Estimate) {
+    match estimate {
+        Estimate::Shrinking {
+            runs,
+            time_per_run,
+            limit,
+        } => to_stderr!(
+            "shrinking takes about {runs} runs of {}, or {}; it stops after {} (--for), and \
+             Ctrl-C keeps the best plan so far",
+            shown_time(time_per_run),
+            shown_time(time_per_run * runs as u32),
+            shown_time(limit)
+        ),
+        Estimate::Cause {
+            plans,
+            runs_per_plan,
+            time_per_run,
+            limit,
+            is_too_short,
+        } => {
+            to_stderr!(
+                "{runs_per_plan} runs of each of {plans} plans take about {}; it stops after {} \
+                 (--for)",
+                shown_time(time_per_run * plans * runs_per_plan as u32),
+                shown_time(limit)
+            );
+            if is_too_short {
+                to_stderr!("warning: that is too early to decide anything; give a longer --for");
+            }
+        }
+    }
+}
+
+/// `90 s`, `12 min` or `2.5 h`.
+pub(super) fn shown_time(time: Duration) -> String {
+    match time.as_secs_f64() {
+        seconds @ ..10.0 => format!("{seconds:.1} s"),
+        seconds @ ..120.0 => format!("{seconds:.0} s"),
+        seconds @ ..7_200.0 => format!("{:.0} min", seconds / 60.0),
+        seconds => format!("{:.1} h", seconds / 3_600.0),
+    }
+}

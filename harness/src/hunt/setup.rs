@@ -1,0 +1,233 @@
+//! From a hunt's flags to its cluster, and to what it may draw there. Nothing is changed here, so a
+//! dry run shares all of it.
+
+use harness_base::exit::Exit;
+use harness_base::flag::{AnyFlag as _, Definition, InHunts, Scope, Settings};
+use harness_base::invocation::called;
+use harness_base::program::quoted;
+use harness_base::seed;
+use harness_hunt::hunt::survey::{self, Choices};
+use harness_hunt::hunt::{Limits, Setup, application};
+use harness_hunt::{Accepted, Refusal, Subject};
+use harness_kafka::secure::concealed;
+use harness_options::settings::{Origin, Origins};
+use harness_options::{
+    Choice, NemesisList, RunOptions, RuntimeName, add_defaults_of_programs, flags,
+};
+use nemesis_core::FaultKind;
+
+use super::args::HuntArgs;
+
+const WORKLOADS_PER_RUN: u64 = 3;
+
+fn usage(why: String) -> Refusal {
+    (Exit::Usage, why)
+}
+
+/// `given` are the user's settings.
+pub(super) fn of(
+    args: &HuntArgs,
+    mut given: Settings,
+    origins: &Origins,
+) -> Result<Setup, Refusal> {
+    refuse_flags_of_single_runs(&given)?;
+    let turned_off = turned_off(origins);
+
+    // The flags of every run: the user's, and the defaults that an application brings.
+    let mut shared = given.clone();
+    if given.get(&flags::EXEC).is_some_and(|line| !line.is_empty()) {
+        let file = RunOptions::new(given.clone()).read_application();
+        file.map_err(|error| (Exit::BadInput, error.to_string()))?;
+        add_defaults_of_programs(&mut shared).map_err(usage)?;
+        shared.retain(|setting| !origins.is_turned_off(setting.flag.name));
+    }
+    let job = applicable(&shared, &given, origins)?;
+    keep_flags_of_runs(&mut given, &job, origins);
+    keep_flags_of_runs(&mut shared, &job, origins);
+
+    let shard = crate::runs::shard_of(&job).map_err(usage)?;
+    let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
+    let accepted = accepted.map_err(|why| (Exit::BadInput, why))?;
+    let workloads_per_run = workloads_per_run(args, &job)?;
+    if ages_every_run(&job) && !turned_off.contains(&flags::FAST_AGING.name) {
+        shared.set(&flags::FAST_AGING, true);
+    }
+
+    let (subject, kinds) = open(&job, shared, origins)?;
+    if origins.stored(flags::NEMESIS.name).is_some() {
+        let list = NemesisList(kinds.clone(), Choice::Named).to_string();
+        given.insert(flags::NEMESIS.setting(&list).map_err(usage)?);
+    }
+    Ok(Setup {
+        command: command(args, &given, &turned_off),
+        subject,
+        choices: Choices {
+            first_seed: job.get(&flags::SEED).unwrap_or_else(seed::fresh),
+            kinds,
+            turned_off,
+            workloads_per_run,
+            application: application::of(&job),
+        },
+        limits: Limits {
+            time: args.time,
+            plans: args.runs,
+            stops_at_first_failure: args.fail_fast,
+            runs_cases: !args.no_conform,
+            shrinks: !args.no_shrink,
+        },
+        shard,
+        accepted: accepted.unwrap_or_default(),
+        out: job.get(&flags::OUT),
+    })
+}
+
+fn refuse_flags_of_single_runs(given: &Settings) -> Result<(), Refusal> {
+    let mut flags = given.iter().map(|setting| setting.flag);
+    match flags.find(|flag| flag.in_hunts == InHunts::Nowhere) {
+        Some(flag) => Err(usage(format!(
+            "--{} is a flag of `harness run`: {}; leave it out",
+            flag.name,
+            why_refused(flag)
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn why_refused(flag: &Definition) -> &'static str {
+    match flag.name {
+        "overlap" | "schedule" | "cut-clients" | "requests" => {
+            "each plan of a hunt has its own faults, whose kinds --nemesis chooses"
+        }
+        "upgrade-image" | "downgrade" => {
+            "a hunt draws no upgrade, because its plans share a cluster"
+        }
+        "seeds" | "keep-going" => "a hunt goes on until --for or --runs ends it",
+        "keep" => {
+            "a hunt goes through many clusters and topics, and `harness replay` repeats what it \
+             has found"
+        }
+        "tui" => "it shows one run",
+        "conform" => "a hunt runs all conformance cases, unless --no-conform is given",
+        _ => "a hunt draws its own workloads",
+    }
+}
+
+/// All flags that apply to this cluster. One that was typed and does not apply is an error.
+fn applicable(
+    shared: &Settings,
+    given: &Settings,
+    origins: &Origins,
+) -> Result<RunOptions, Refusal> {
+    let origin = |name: &str| {
+        let is_given = given.iter().any(|setting| setting.flag.name == name);
+        is_given.then(|| origins.stored(name).cloned().unwrap_or(Origin::Flag))
+    };
+    let mut job = RunOptions::new(shared.clone()).sized();
+    job.drop_inapplicable(origin).map_err(usage)?;
+    Ok(job)
+}
+
+/// Removes the flags of the invocation, and the stored settings that do not apply to `job`.
+fn keep_flags_of_runs(settings: &mut Settings, job: &RunOptions, origins: &Origins) {
+    settings.retain(|setting| {
+        let flag = setting.flag;
+        let was_dropped = origins.stored(flag.name).is_some() && !job.is_given(flag);
+        flag.scope != Scope::Invocation && !was_dropped
+    });
+}
+
+/// `None` if workloads cannot share a run.
+fn workloads_per_run(args: &HuntArgs, job: &RunOptions) -> Result<Option<u64>, Refusal> {
+    let can_share = job.runtime() != RuntimeName::Sim
+        && !job.is_given(&flags::TOPIC)
+        && application::of(job).is_none();
+    if args.workloads_per_run > Some(1) && !can_share {
+        let why = "--workloads-per-run needs a real cluster, and neither --topic nor a command; \
+                   leave it out";
+        return Err(usage(why.to_owned()));
+    }
+    Ok(can_share.then(|| args.workloads_per_run.unwrap_or(WORKLOADS_PER_RUN)))
+}
+
+/// Drawing `--fast-aging` would cost a real cluster a restart, and no log would age without it.
+fn ages_every_run(job: &RunOptions) -> bool {
+    job.runtime() != RuntimeName::Sim
+        && application::of(job).is_none()
+        && !job.aging_settings().is_empty()
+}
+
+/// The switches that must not be drawn. `--no-restart=false` only overrides a file: it must not
+/// make every run restart the brokers.
+fn turned_off(origins: &Origins) -> Vec<&'static str> {
+    let drawn = flags::ALL.iter().filter(|flag| flag.draw.is_some());
+    let off = drawn.filter(|flag| origins.is_turned_off(flag.name) && !flags::is_sparing(flag));
+    off.map(|flag| flag.name).collect()
+}
+
+/// Finds the cluster, and the kinds of faults to draw from. `shared` are the flags of every run.
+fn open(
+    job: &RunOptions,
+    mut shared: Settings,
+    origins: &Origins,
+) -> Result<(Subject, Vec<FaultKind>), Refusal> {
+    let named = match job.get(&flags::NEMESIS) {
+        Some(NemesisList(kinds, Choice::Named)) => Some(kinds),
+        _ => None,
+    };
+    let stored = origins.stored(flags::NEMESIS.name);
+    let typed = named.clone().filter(|_| stored.is_none());
+    if typed
+        .iter()
+        .flatten()
+        .any(|kind| *kind == FaultKind::Upgrade)
+    {
+        let why = "a hunt cannot draw `upgrade`, because its plans share a cluster; use --seeds N \
+                   to repeat an upgrade under other faults";
+        return Err(usage(why.to_owned()));
+    }
+    shared.retain(|setting| !setting.is(&flags::NEMESIS));
+    let subject = Subject::open(
+        shared,
+        &job.get(&flags::OUT),
+        typed.as_deref().unwrap_or_default(),
+        job.is_given(&flags::DRY_RUN),
+    )?;
+    subject.args.validate().map_err(usage)?;
+    if let Some(kinds) = typed {
+        return Ok((subject, kinds));
+    }
+    let mut kinds = survey::kinds(&subject)?;
+    if application::of(job).is_some() {
+        kinds = application::kinds(job, &kinds);
+    }
+    // A file's list also serves single runs, so it limits the hunt and adds nothing to it.
+    if let Some((named, origin)) = named.zip(stored) {
+        for kind in named.iter().filter(|kind| !kinds.contains(kind)) {
+            origin.warn(
+                flags::NEMESIS.name,
+                &format!(
+                    "a hunt on this cluster does not draw `{kind}`; the rest of the list holds"
+                ),
+            );
+        }
+        kinds.retain(|kind| named.contains(kind));
+    }
+    Ok((subject, kinds))
+}
+
+fn command(args: &HuntArgs, settings: &Settings, turned_off: &[&str]) -> String {
+    // Hunts with the same command share a confidence bound, however their flags were ordered.
+    let mut settings = Vec::from_iter(settings.iter());
+    settings.sort_by_key(|setting| setting.flag.name);
+    let mut words =
+        Vec::from_iter((settings.iter()).map(|setting| concealed::word(&setting.to_string())));
+    words.extend(turned_off.iter().map(|name| format!("--{name}=false")));
+    if let Some(file) = &args.accepted {
+        words.push(format!("--accepted={}", file.display()));
+    }
+    let mut line = format!("{} hunt", called());
+    for word in words {
+        line += &format!(" {}", quoted(&word));
+    }
+    line
+}
