@@ -28,7 +28,6 @@ pub struct Summary {
     /// The runs, without those of shrinking.
     pub runs: u64,
     /// The drawn plans that ran to a verdict about the cluster.
-    #[serde(skip)]
     pub drawn_plans: u64,
     pub seconds: f64,
     /// The total duration of the runs on their own clocks, simulated or real.

@@ -24,7 +24,7 @@ pub struct ShrinkFile {
     pub faults: Vec<String>,
     pub settings: Vec<String>,
     /// The fault kinds that the failure is known to need. Later failures are grouped by them.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<FaultKind>,
     /// How often the shrunk plan fails on fresh runs.
     pub rate: Rate,
