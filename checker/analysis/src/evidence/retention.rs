@@ -102,8 +102,8 @@ pub fn is_unknown(history: &History) -> bool {
         && settings.is_some_and(|all| all.values().any(|value| value == UNKNOWN))
 }
 
-/// The limit of a topic whose settings name no `retention.ms`. If no broker's clock can have reached
-/// it, the topic counts as unlimited, so that judging a deletion needs no times.
+/// The limit of a topic whose settings name no `retention.ms`. If no broker's clock can have
+/// reached it, the topic counts as unlimited, so that judging a deletion needs no times.
 fn default_retention(history: &History) -> Option<i64> {
     let span = history.time_span().map_or(0, |(first, last)| last - first);
     let (_, fastest_rate) = clock_rates(history);
@@ -207,7 +207,7 @@ struct Sent {
     by: u32,
     /// The offset after the highest known one.
     end: i64,
-    /// The messages at unknown offsets.
+    /// The messages at unknown offsets, or at offsets that others had too.
     unplaced: i64,
     /// Until this event, the log may end in any number of copies of a retried batch.
     retried_until: u32,
@@ -241,7 +241,11 @@ impl LogEnds {
             }
         }));
         all.sort_unstable_by_key(|it| it.by);
-        let mut before = Sent::default();
+        // A record that lost its offset to another, in a truncation, may have been there as well.
+        let mut before = Sent {
+            unplaced: key.log.conflicts.len() as i64,
+            ..Sent::default()
+        };
         for sent in &mut all {
             sent.end = sent.end.max(before.end);
             sent.unplaced += before.unplaced;
