@@ -261,7 +261,14 @@ pub mod print {
 
     /// Formats a verdict. `explain` returns the command that explains a finding, if there is one.
     pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> String {
-        product::verdict(&verdict.into(), explain)
+        let mut verdict = checker_verdict::Verdict::from(verdict);
+        // A released verdict has this fact only as the beginning of a clause.
+        for (anomaly, clause) in &verdict.clauses {
+            if clause.starts_with(crate::compat::profile::PROTOCOL) {
+                verdict.permitted_by_protocol.insert(anomaly.clone());
+            }
+        }
+        product::verdict(&verdict, explain)
     }
 
     /// Formats the explanation of a finding.

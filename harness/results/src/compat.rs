@@ -9,7 +9,7 @@ use harness_base::exit::Exit;
 
 use crate::ci::FailOn;
 use crate::confidence::Tally;
-use crate::stored::series::Writer;
+use crate::stored::series::{Writer, migrate_released_acceptance};
 use crate::stored::{self, Setup, Setups};
 
 /// A stored run, with the checker's frozen digest.
@@ -40,8 +40,10 @@ impl From<stored::Run> for Run {
 
 impl From<&Run> for stored::Run {
     fn from(run: &Run) -> Self {
+        let mut digest = (&run.digest).into();
+        migrate_released_acceptance(&mut digest);
         Self {
-            digest: (&run.digest).into(),
+            digest,
             sort: run.sort.clone(),
             sample: run.sample,
             slight: run.slight,

@@ -40,8 +40,13 @@ pub struct Recovered {
 #[derive(Default)]
 struct Shortfall {
     what: String,
-    /// The partition whose ISR is incomplete, if that is what it is about.
-    partition: Option<PartitionView>,
+    partition: Option<Unsettled>,
+}
+
+/// The partition that a [`Shortfall`] is about.
+enum Unsettled {
+    UnderReplicated(PartitionView),
+    Reassigning(PartitionView),
 }
 
 impl From<String> for Shortfall {
@@ -201,7 +206,7 @@ fn what_is_missing(
                     "partition {partition} is under-replicated: replicas {:?}, ISR {:?}",
                     view.replicas, view.isr
                 ),
-                partition: Some(view.clone()),
+                partition: Some(Unsettled::UnderReplicated(view.clone())),
             });
         }
     }
@@ -221,7 +226,8 @@ async fn reassignment(
         "the reassignment of partition {partition} has not finished: replicas {:?}, ISR {:?}",
         view.replicas, view.isr
     );
-    Some(what.into())
+    let partition = Some(Unsettled::Reassigning(view));
+    Some(Shortfall { what, partition })
 }
 
 /// Probes several times with a short timeout, because one long probe could not be interrupted.
@@ -247,7 +253,7 @@ async fn probe(clients: &Clients, plan: &mut Plan) -> bool {
 fn record(
     clients: &Clients,
     recovered: &Recovered,
-    partition: Option<PartitionView>,
+    partition: Option<Unsettled>,
     is_throttled: bool,
 ) {
     let kind = if recovered.whole {
@@ -264,9 +270,13 @@ fn record(
         let keys = recovered.unknown.iter().map(|one| clients.key(*one));
         value["unknown-partitions"] = keys.collect();
     }
-    if let Some(partition) = partition {
-        value["replicas"] = json!(partition.replicas);
-        value["isr"] = json!(partition.isr);
+    match partition {
+        Some(Unsettled::UnderReplicated(view)) => {
+            value["replicas"] = json!(view.replicas);
+            value["isr"] = json!(view.isr);
+        }
+        Some(Unsettled::Reassigning(view)) => value["replicas"] = json!(view.replicas),
+        None => {}
     }
     if is_throttled {
         value["throttled"] = json!(true);

@@ -102,6 +102,11 @@ fn migrate_released_sentence(run: &mut Digest) {
             run.tolerated = true;
         }
     }
+    migrate_released_acceptance(run);
+}
+
+/// A released digest shows only by its sentence that its findings were accepted.
+pub(crate) fn migrate_released_acceptance(run: &mut Digest) {
     if run.known.is_empty() && run.sentence.starts_with(super::ACCEPTED) {
         run.known.push("not recorded".to_owned());
     }

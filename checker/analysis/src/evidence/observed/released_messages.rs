@@ -16,11 +16,13 @@ pub(super) fn fields(message: &str) -> Map<String, Json> {
     if message.ends_with(" in a retry") {
         fields.insert("retry".to_owned(), true.into());
     }
-    let is_under_replicated = message.contains(" is under-replicated: ");
-    for (field, label) in [("replicas", ": replicas ["), ("isr", ", ISR [")] {
-        if let Some(brokers) = brokers_after(message, label).filter(|_| is_under_replicated) {
-            fields.insert(field.to_owned(), brokers.into());
-        }
+    if let Some(replicas) = brokers_after(message, ": replicas [") {
+        fields.insert("replicas".to_owned(), replicas.into());
+    }
+    if message.contains(" is under-replicated: ")
+        && let Some(isr) = brokers_after(message, ", ISR [")
+    {
+        fields.insert("isr".to_owned(), isr.into());
     }
     fields
 }
@@ -57,6 +59,8 @@ mod tests {
             json!(fields(lagging)),
             json!({"replicas": [1, 2, 3], "isr": []})
         );
+        let moving = "the reassignment of partition 0 has not finished: replicas [1, 4], ISR [1]";
+        assert_eq!(json!(fields(moving)), json!({"replicas": [1, 4]}));
         assert_eq!(json!(fields("brokers [2] do not respond")), json!({}));
     }
 }
