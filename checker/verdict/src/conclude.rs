@@ -17,7 +17,7 @@ use crate::faults::{Fault, faults};
 use crate::messages::{Explained, Messages, Missing};
 use crate::sentence::{self, Summary};
 use crate::{Conclusion, Counts, Incident, Verdict, application, incident, story};
-pub(crate) use counts::{causes, client_counts};
+pub(crate) use counts::{client_counts, info_txn_causes};
 use decision::Decision;
 pub(crate) use listings::{list, totals};
 pub(crate) use notes::on_history as notes;
@@ -26,7 +26,7 @@ pub(crate) use notes::on_history as notes;
 const ALLOWED_LISTED: usize = 32;
 
 /// All that is known about a history when its checks are done.
-struct Case<'a> {
+struct CheckedHistory<'a> {
     facts: &'a Facts<'a>,
     profile: &'a AppliedProfile,
     findings: &'a Findings<'a>,
@@ -45,7 +45,7 @@ pub fn conclude(
     options: &Options,
 ) -> Verdict {
     let history = facts.history;
-    let case = Case {
+    let checked = CheckedHistory {
         facts,
         profile,
         findings,
@@ -53,37 +53,41 @@ pub fn conclude(
         faults: faults(history, &evidence.watermarks),
         counts: counts::count(facts, evidence),
     };
-    let decision = Decision::of(&case);
-    let incidents = case.incidents(decision.conclusion);
+    let decision = Decision::of(&checked);
+    let incidents = checked.incidents(decision.conclusion);
 
     Verdict {
         schema: 1,
         verdict: decision.conclusion,
-        sentence: case.sentence(&decision, &incidents),
+        sentence: checked.sentence(&decision, &incidents),
         incidents,
         anomalies: list(findings.forbidden(), usize::MAX),
-        allowed: list(findings.allowed(), case.allowed_findings_listed()),
+        allowed: list(findings.allowed(), checked.allowed_findings_listed()),
         excused: listings::harmful(profile, findings),
         permitted_by_protocol: listings::permitted_by_protocol(profile, findings),
         totals: totals(findings),
-        messages: case.account_of_messages(),
-        missing: case.missing_messages(),
+        messages: checked.account_of_messages(),
+        missing: checked.missing_messages(),
         explained: Explained::list(history, findings),
         worst_realtime_lag: Some(counts::worst_lag(history, evidence)),
-        info_txn_causes: causes(history),
+        info_txn_causes: info_txn_causes(history),
         profile: profile.profile.name.to_owned(),
         clauses: listings::clauses(profile, findings),
-        stories: story::stories(facts, findings, evidence, &case.faults, options.stories),
+        stories: story::stories(facts, findings, evidence, &checked.faults, options.stories),
         not_checked: coverage::not_checked(facts, evidence, findings),
-        notes: notes::all(&case, &decision.testbed_failures),
+        notes: notes::all(&checked, &decision.testbed_failures),
         criteria: decision.criteria,
-        faults: case.faults.into_iter().map(|fault| fault.window).collect(),
-        counts: case.counts,
+        faults: checked
+            .faults
+            .into_iter()
+            .map(|fault| fault.window)
+            .collect(),
+        counts: checked.counts,
         ..Verdict::default()
     }
 }
 
-impl Case<'_> {
+impl CheckedHistory<'_> {
     fn history(&self) -> &History {
         self.facts.history
     }

@@ -9,7 +9,7 @@ use checker_analysis::{Findings, Kind};
 use checker_history::{History, RunKind};
 use serde_json::Value as Json;
 
-use crate::conclude::{causes, client_counts, list, notes, totals};
+use crate::conclude::{client_counts, info_txn_causes, list, notes, totals};
 use crate::phrase::grouped;
 use crate::{Conclusion, Verdict, hints};
 
@@ -80,7 +80,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
         allowed,
         totals,
         counts: client_counts(history),
-        info_txn_causes: causes(history),
+        info_txn_causes: info_txn_causes(history),
         profile: demand.named(", "),
         not,
         also_not: also_not.into_iter().map(str::to_owned).collect(),

@@ -8,7 +8,8 @@ use crate::faults::Fault;
 /// The error code of an operation whose client could not be created.
 const INVALID_CLIENT: &str = "_INVALID_CLIENT";
 
-/// Describes all failures, the most specific first.
+/// Describes the failures, the most specific first. A fault that could not be healed is none if a
+/// broker had exited or was unavailable.
 pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
     let observed = history.observed(TESTBED_FAILURE);
     let mut failures: Vec<String> = observed.map(|one| one.message().to_owned()).collect();

@@ -17,8 +17,9 @@ const SHORTFALLS_LISTED: usize = 2;
 pub(super) struct Unfinished {
     /// How far it got.
     pub reason: String,
-    /// The run was stopped from outside, so unmet criteria and unread messages do not count.
-    pub excuses: bool,
+    /// The run was interrupted, its history is truncated, or a reader gave up too early. Unmet
+    /// criteria and unread messages then do not count.
+    pub is_cut_short: bool,
 }
 
 /// Detects a run that was interrupted, or made fewer full reads than its `config` announces.
@@ -40,8 +41,11 @@ pub(super) fn unfinished(
             true => "; until then nothing was found that these settings forbid",
             false => "; until then nothing was lost, duplicated, reordered or invented",
         };
-        let excuses = true;
-        return Some(Unfinished { reason, excuses });
+        let is_cut_short = true;
+        return Some(Unfinished {
+            reason,
+            is_cut_short,
+        });
     }
     if history.is_unfinished() && !history.truncated {
         let during = history.phases.last().map_or("setup", |phase| &phase.name);
@@ -50,7 +54,7 @@ pub(super) fn unfinished(
                 "the history ends in the phase `{}`, so the harness was killed or is still running",
                 clip(during, 60)
             ),
-            excuses: true,
+            is_cut_short: true,
         });
     }
     // Without an acknowledgement there is nothing to read, so the harness makes no full read.
@@ -71,8 +75,11 @@ pub(super) fn unfinished(
     let entered = |name: &str| history.phases.iter().any(|phase| phase.name == name);
     let gave_up_early = entered("main") && !entered("healed") && !entered("drain");
     let only_unseen = findings.forbidden().all(|(kind, _)| kind == Kind::Unseen);
-    let excuses = history.truncated || gave_up_early && only_unseen;
-    Some(Unfinished { reason, excuses })
+    let is_cut_short = history.truncated || gave_up_early && only_unseen;
+    Some(Unfinished {
+        reason,
+        is_cut_short,
+    })
 }
 
 /// Detects a file truncated before all messages were read, in a run that announced no full reads.
@@ -86,7 +93,7 @@ pub(super) fn truncated_history(history: &History, findings: &Findings) -> Optio
         reason: format!(
             "the history is truncated, and ends before {left} acknowledged {noun} had been polled"
         ),
-        excuses: true,
+        is_cut_short: true,
     })
 }
 

@@ -48,28 +48,79 @@ pub struct Conditions {
     pub untested: Vec<String>,
 }
 
-/// The plan without each fault, and with each setting back at its default.
-#[must_use]
-pub fn changes(plan: &Plan) -> Vec<(String, Plan)> {
-    let faults = plan.faults.iter().map(|fault| {
-        let (id, kind) = (fault.id, fault.action.kind());
-        (format!("without fault {id} ({kind})"), plan.without(&[id]))
-    });
-    let settings = plan.optional_settings();
-    let settings = settings.map(|it| (format!("without {it}"), plan.without_setting(it)));
-    faults.chain(settings).collect()
+/// A plan that differs from the failing one in one thing.
+pub struct Change {
+    pub description: String,
+    pub plan: Plan,
 }
 
-/// Runs the plan and each of its [`changes`] `runs` times. The number is fixed beforehand, and the
-/// order is random, because the load of a machine drifts.
+/// The plan without each fault, and with each setting back at its default.
+#[must_use]
+pub fn changes(plan: &Plan) -> Vec<Change> {
+    let of_faults = plan.faults.iter().map(|fault| Change {
+        description: format!("without fault {} ({})", fault.id, fault.action.kind()),
+        plan: plan.without(&[fault.id]),
+    });
+    let of_settings = plan.optional_settings().map(|setting| Change {
+        description: format!("without {setting}"),
+        plan: plan.without_setting(setting),
+    });
+    of_faults.chain(of_settings).collect()
+}
+
+/// Runs the plan and each of its [`changes`] `runs` times, and compares their failure rates.
 pub fn conditions(plan: &Plan, runs: u64, experiments: &mut dyn Experiments) -> Conditions {
-    let (tested, untested): (Vec<_>, Vec<_>) =
-        (changes(plan).into_iter()).partition(|(_, plan)| experiments.admits(plan));
-    let plans = Vec::from_iter(
-        [plan]
-            .into_iter()
-            .chain(tested.iter().map(|(_, plan)| plan)),
-    );
+    let mut tested = Vec::new();
+    let mut untested = Vec::new();
+    for change in changes(plan) {
+        if experiments.admits(&change.plan) {
+            tested.push(change);
+        } else {
+            untested.push(format!(
+                "{}: the rest of the plan cannot run like that, or the cluster would promise \
+                 nothing",
+                change.description
+            ));
+        }
+    }
+
+    let mut plans = vec![plan];
+    plans.extend(tested.iter().map(|change| &change.plan));
+    let mut rates = measure_in_random_order(&plans, runs, experiments);
+    let unchanged = rates.remove(0);
+
+    let p_values = Vec::from_iter(rates.iter().map(|rate| rate.fisher(unchanged)));
+    let corrected = holm(&p_values);
+    let mut conditions = Vec::new();
+    for (change, (rate, p)) in tested.into_iter().zip(rates.into_iter().zip(corrected)) {
+        let effect = if p > ALPHA {
+            Effect::Undecided
+        } else if rate.share() < unchanged.share() {
+            Effect::LessOften
+        } else {
+            Effect::MoreOften
+        };
+        conditions.push(Condition {
+            change: change.description,
+            rate,
+            p,
+            effect,
+        });
+    }
+    Conditions {
+        unchanged,
+        conditions,
+        untested,
+    }
+}
+
+/// The failure rate of each plan. The number of runs is fixed beforehand, and their order is
+/// random, because the load of a machine drifts.
+fn measure_in_random_order(
+    plans: &[&Plan],
+    runs: u64,
+    experiments: &mut dyn Experiments,
+) -> Vec<Rate> {
     let mut rng = ChaCha8Rng::seed_from_u64(experiments.fresh_seed());
     let mut order = Vec::new();
     for _ in 0..runs {
@@ -77,35 +128,15 @@ pub fn conditions(plan: &Plan, runs: u64, experiments: &mut dyn Experiments) -> 
         round.shuffle(&mut rng);
         order.extend(round);
     }
-    let trial = |row: &usize| Trial::new(plans[*row].clone(), experiments.fresh_seed());
-    let trials = Vec::from_iter(order.iter().map(trial));
-    let results = experiments.run(&trials, false);
-    let rate = |row| {
-        let all = order.iter().zip(&results);
-        Rate::of(all.filter(|(it, _)| **it == row).map(|(_, fails)| *fails))
-    };
-    let (unchanged, rates) = (rate(0), Vec::from_iter((1..plans.len()).map(rate)));
-    let corrected = holm(&Vec::from_iter(rates.iter().map(|it| it.fisher(unchanged))));
-    let rows = tested.iter().zip(rates).zip(corrected);
-    let conditions = rows.map(|(((change, _), rate), p)| Condition {
-        change: change.clone(),
-        rate,
-        p,
-        effect: match rate.share() < unchanged.share() {
-            _ if p > ALPHA => Effect::Undecided,
-            true => Effect::LessOften,
-            false => Effect::MoreOften,
-        },
-    });
-    let why = "the rest of the plan cannot run like that, or the cluster would promise nothing";
-    Conditions {
-        unchanged,
-        conditions: conditions.collect(),
-        untested: (untested
-            .iter()
-            .map(|(change, _)| format!("{change}: {why}")))
-        .collect(),
+    let mut trials = Vec::new();
+    for &plan in &order {
+        trials.push(Trial::new(plans[plan].clone(), experiments.fresh_seed()));
     }
+    let mut results_by_plan = vec![Vec::new(); plans.len()];
+    for (plan, result) in order.into_iter().zip(experiments.run(&trials, false)) {
+        results_by_plan[plan].push(result);
+    }
+    results_by_plan.into_iter().map(Rate::of).collect()
 }
 
 /// How often a run fails that is replayed up to a time, and then finished with other seeds.
@@ -137,42 +168,95 @@ pub struct Timeline {
     pub sentence: String,
 }
 
+/// Two neighbouring points.
+#[derive(Clone, Copy)]
+struct Step {
+    from: Point,
+    to: Point,
+}
+
+impl Step {
+    fn rise(&self) -> f64 {
+        self.to.rate.share() - self.from.rate.share()
+    }
+}
+
+/// What becomes of the faults of a run when it is branched.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LaterFaults {
+    Kept,
+    Healed,
+}
+
+/// Replays a failing simulation up to some time, and finishes it with other seeds.
+struct Brancher<'a> {
+    failing: &'a Trial,
+    end_ms: u64,
+    experiments: &'a mut dyn Experiments,
+}
+
 /// Branches a failing simulation at times up to `end_ms`, and narrows down the steepest rise.
 pub fn timeline(failing: &Trial, end_ms: u64, experiments: &mut dyn Experiments) -> Timeline {
-    let mut point = |ms, heals_at_branch| {
-        let branch = |_| Trial {
-            branch: Some((ms, experiments.fresh_seed())),
-            heals_at_branch,
-            ..failing.clone()
-        };
-        let trials = Vec::from_iter((0..BRANCHES).map(branch));
-        let rate = Rate::of(experiments.run(&trials, false));
-        (rate.runs > 0).then_some(Point { ms, rate })
+    let mut brancher = Brancher {
+        failing,
+        end_ms,
+        experiments,
     };
-    let times = || (0..=POINTS).map(|step| end_ms * step / POINTS);
-    let mut healed = Vec::from_iter(times().filter_map(|ms| point(ms, true)));
-    // Samples of a constant probability rise and fall too.
-    let ends = healed.first().zip(healed.last());
-    let rises = ends.is_some_and(|(first, last)| first.rate.fisher(last.rate) <= ALPHA);
-    let mut step = decisive_step(&healed).filter(|_| rises);
-    while let Some((from, to)) = step.filter(|(from, to)| to.ms - from.ms > RESOLUTION_MS) {
-        let middle = point(from.ms.midpoint(to.ms), true);
-        let Some(middle) = middle.filter(|it| it.rate.runs == BRANCHES) else {
-            break;
-        };
-        healed.push(middle);
-        step = decisive_step(&[from, middle, to]);
-    }
+    let mut healed = brancher.at_even_times(LaterFaults::Healed);
+    let step = brancher.narrow_down(&mut healed);
     healed.sort_by_key(|point| point.ms);
-    let with_later_faults = Vec::from_iter(times().filter_map(|ms| point(ms, false)));
+    let with_later_faults = brancher.at_even_times(LaterFaults::Kept);
     Timeline {
         sentence: sentence(&healed, step),
-        moment: step.map(|(from, to)| Moment {
-            from_ms: from.ms,
-            to_ms: to.ms,
+        moment: step.map(|step| Moment {
+            from_ms: step.from.ms,
+            to_ms: step.to.ms,
         }),
         with_later_faults,
         without_later_faults: healed,
+    }
+}
+
+impl Brancher<'_> {
+    /// `None` if there was no time for any branch.
+    fn at(&mut self, ms: u64, later_faults: LaterFaults) -> Option<Point> {
+        let mut trials = Vec::new();
+        for _ in 0..BRANCHES {
+            trials.push(Trial {
+                branch: Some((ms, self.experiments.fresh_seed())),
+                heals_at_branch: later_faults == LaterFaults::Healed,
+                ..self.failing.clone()
+            });
+        }
+        let rate = Rate::of(self.experiments.run(&trials, false));
+        (rate.runs > 0).then_some(Point { ms, rate })
+    }
+
+    fn at_even_times(&mut self, later_faults: LaterFaults) -> Vec<Point> {
+        let mut points = Vec::new();
+        for number in 0..=POINTS {
+            points.extend(self.at(self.end_ms * number / POINTS, later_faults));
+        }
+        points
+    }
+
+    /// Bisects the decisive step, and adds the new points to `healed`.
+    fn narrow_down(&mut self, healed: &mut Vec<Point>) -> Option<Step> {
+        // Samples of a constant probability rise and fall too.
+        let is_constant = healed.first()?.rate.fisher(healed.last()?.rate) > ALPHA;
+        if is_constant {
+            return None;
+        }
+        let mut step = decisive_step(healed)?;
+        while step.to.ms - step.from.ms > RESOLUTION_MS {
+            let middle = self.at(step.from.ms.midpoint(step.to.ms), LaterFaults::Healed);
+            let Some(middle) = middle.filter(|point| point.rate.runs == BRANCHES) else {
+                break;
+            };
+            healed.push(middle);
+            step = decisive_step(&[step.from, middle, step.to])?;
+        }
+        Some(step)
     }
 }
 
@@ -181,19 +265,19 @@ fn is_certain(point: &Point) -> bool {
 }
 
 /// The step after which every branch fails, or else the steepest rise.
-fn decisive_step(points: &[Point]) -> Option<(Point, Point)> {
-    let steps = points.windows(2).map(|pair| (pair[0], pair[1]));
+fn decisive_step(points: &[Point]) -> Option<Step> {
+    let neighbours = points.iter().zip(points.iter().skip(1));
+    let mut steps = neighbours.map(|(&from, &to)| Step { from, to });
     if points.last().is_some_and(is_certain) {
-        return steps.rev().find(|(from, _)| !is_certain(from));
+        return steps.rfind(|step| !is_certain(&step.from));
     }
-    let rise = |(from, to): &(Point, Point)| to.rate.share() - from.rate.share();
-    let rises = steps.filter(|step| rise(step) > 0.0);
-    rises.max_by(|a, b| rise(a).total_cmp(&rise(b)))
+    let rises = steps.filter(|step| step.rise() > 0.0);
+    rises.max_by(|one, other| one.rise().total_cmp(&other.rise()))
 }
 
-fn sentence(points: &[Point], step: Option<(Point, Point)>) -> String {
+fn sentence(points: &[Point], step: Option<Step>) -> String {
     let seconds = |point: Point| format!("{:.2} s", point.ms as f64 / 1e3);
-    let Some((from, to)) = step else {
+    let Some(Step { from, to }) = step else {
         return match points.first() {
             Some(first) if first.rate.failed > 0 => format!(
                 "No moment stands out: without any fault, {} runs fail.",

@@ -2,16 +2,19 @@
 //! accepted at its first failure, and rejected only after as many clean runs as the failure rate
 //! calls for. A wrong rejection merely leaves the plan larger.
 
-use harness_base::flag::{Registry, Shrink};
-use nemesis_core::Trigger;
+mod candidates;
+
+use harness_base::flag::Registry;
 
 use crate::statistics::Rate;
 use crate::{Experiments, Plan, Trial};
 
 /// The share of the time that is kept for measuring the final plan.
 const RESERVE: f64 = 0.2;
-/// The time before the first fault, and between two episodes, once the gaps are closed.
-const LEAD_IN_MS: u64 = 1_500;
+/// One clean run rejects no candidate, however often the plan fails.
+const FEWEST_TRIES: u64 = 2;
+/// A shrunk plan typically keeps this many faults and settings.
+const PARTS_THAT_STAY: u64 = 5;
 
 /// How many runs a step may take.
 #[derive(Clone, Copy, Debug)]
@@ -53,10 +56,12 @@ impl Effort {
     /// Roughly how many runs it takes to shrink this plan.
     #[must_use]
     pub fn runs_for(self, plan: &Plan) -> u64 {
-        let settings = plan.optional_settings().count();
+        let parts = plan.faults.len() + plan.optional_settings().count();
+        let of_estimates = 3 * self.estimate;
         // Each removal costs a run or two, and each part that stays costs all its tries.
-        let (parts, staying) = ((plan.faults.len() + settings) as u64, 5);
-        self.estimate * 3 + parts * 2 + staying * self.tries + self.confirm
+        let of_removals = 2 * parts as u64;
+        let of_rejections = PARTS_THAT_STAY * self.tries;
+        of_estimates + of_removals + of_rejections + self.confirm
     }
 }
 
@@ -75,6 +80,25 @@ pub struct Shrunk {
 /// Makes simpler candidates of a plan.
 type Pass<'a> = &'a dyn Fn(&Plan) -> Vec<Plan>;
 
+/// How hard a pass tries to make a candidate fail.
+#[derive(Clone, Copy)]
+enum Care {
+    /// It gives a candidate all the runs that the failure rate calls for.
+    Thorough,
+    /// It gives it a third of them.
+    Quick,
+}
+
+impl Care {
+    fn tries(self, most: u64) -> u64 {
+        let tries = match self {
+            Self::Thorough => most,
+            Self::Quick => most / 3,
+        };
+        tries.max(FEWEST_TRIES)
+    }
+}
+
 /// Shrinks the plan of a trial that failed.
 pub fn shrink(
     original: Trial,
@@ -82,244 +106,191 @@ pub fn shrink(
     effort: Effort,
     experiments: &mut dyn Experiments,
 ) -> Shrunk {
-    let whole = original.at_full_length();
-    let without_faults = whole.without(&whole.episodes().concat());
     let mut shrinker = Shrinker {
-        rate: Rate::new(0, 0),
         best: original,
+        rate: Rate::new(0, 0),
+        flags,
         effort,
         experiments,
     };
     if effort.may_need_time {
-        shrinker.accept_one_of(&|_| vec![without_faults.clone()], (effort.tries / 3).max(2));
+        shrinker.try_without_faults();
     } else {
-        let brief = |it: Plan| shorter(&it, flags).pop().unwrap_or(it);
-        shrinker.accept_one_of(
-            &|plan| each_episode(plan).into_iter().map(brief).collect(),
-            2,
-        );
+        shrinker.try_each_episode_briefly();
     }
     if effort.is_repeatable {
-        // A simulation repeats itself up to the first change, so one run decides each beginning.
-        shrinker.accept_one_of(&beginnings, 1);
-        shrinker.accept_one_of(&last_episode, effort.tries);
+        shrinker.isolate_failing_episode();
     }
-    shrinker.repeat(&fewer_episodes, 3);
-    shrinker.repeat(&|plan| shorter(plan, flags), 3);
-    shrinker.estimate();
-    shrinker.repeat(&fewer_faults, 1);
-    // Lucky acceptances lower the rate. That is a fair price for fewer faults, but not for these.
-    shrinker.estimate();
-    let fewer_settings: Pass<'_> = &|plan| fewer_settings(plan, flags);
-    for pass in [fewer_settings, &weaker_faults] {
-        let (before, rate) = (shrinker.best.clone(), shrinker.rate);
-        if shrinker.repeat(pass, 3) && shrinker.estimate().share() < rate.share() / 2.0 {
-            shrinker.restore(before, rate);
-        }
-    }
-    let finished = shrinker.has_time();
-    let Shrinker { best, .. } = shrinker;
-    experiments.use_new_clusters();
-    let rate = experiments.measure(&best.plan, effort.confirm);
-    Shrunk {
-        best,
-        rate,
-        finished,
-    }
+    shrinker.repeat(&candidates::fewer_episodes, Care::Quick);
+    shrinker.repeat(
+        &|plan| Vec::from_iter(candidates::shorter(plan, flags)),
+        Care::Quick,
+    );
+
+    shrinker.estimate_rate();
+    shrinker.repeat(&candidates::fewer_faults, Care::Thorough);
+
+    shrinker.estimate_rate();
+    shrinker.repeat_unless_failure_gets_rare(&|plan| candidates::fewer_settings(plan, flags));
+    shrinker.repeat_unless_failure_gets_rare(&candidates::weaker_faults);
+
+    shrinker.confirm()
 }
 
 struct Shrinker<'a> {
+    /// The smallest trial that has failed.
     best: Trial,
-    /// The last estimate of how often the plan fails.
+    /// The last estimate of how often its plan fails.
     rate: Rate,
+    flags: Registry,
     effort: Effort,
     experiments: &'a mut dyn Experiments,
 }
 
 impl Shrinker<'_> {
+    /// The faults may only have made the run long enough.
+    fn try_without_faults(&mut self) {
+        let whole = self.best.at_full_length();
+        let without_faults = whole.without(&whole.episodes().concat());
+        let tries = Care::Quick.tries(self.effort.tries);
+        self.accept_one_of(vec![without_faults], tries);
+    }
+
+    fn try_each_episode_briefly(&mut self) {
+        let mut plans = Vec::new();
+        for episode in candidates::each_episode(&self.best.plan) {
+            plans.push(candidates::shorter(&episode, self.flags).unwrap_or(episode));
+        }
+        self.accept_one_of(plans, FEWEST_TRIES);
+    }
+
+    /// Drops the episodes after the one that fails, and then those before it.
+    fn isolate_failing_episode(&mut self) {
+        // A simulation repeats itself up to the first change, so one run decides each beginning.
+        let tries_of_beginning = 1;
+        self.accept_one_of(candidates::beginnings(&self.best.plan), tries_of_beginning);
+        let last_episode = candidates::last_episode(&self.best.plan);
+        self.accept_one_of(vec![last_episode], self.effort.tries);
+    }
+
+    /// Applies a pass until none of its candidates fails.
+    fn repeat(&mut self, pass: Pass<'_>, care: Care) {
+        let tries = care.tries(self.rate.clean_runs_to_reject().min(self.effort.tries));
+        loop {
+            let Some(failure) = self.find_failure(pass(&self.best.plan), tries) else {
+                return;
+            };
+            self.accept(failure);
+        }
+    }
+
+    /// Lucky acceptances lower the failure rate. That is a fair price for fewer faults, but not for
+    /// a plan that is merely tidier, so the pass is undone if the rate has halved.
+    fn repeat_unless_failure_gets_rare(&mut self, pass: Pass<'_>) {
+        let earlier = self.best.clone();
+        let earlier_rate = self.rate;
+        self.repeat(pass, Care::Quick);
+        if self.best.plan == earlier.plan {
+            return;
+        }
+        self.estimate_rate();
+        if self.rate.share() < earlier_rate.share() / 2.0 {
+            self.restore(earlier, earlier_rate);
+        }
+    }
+
+    /// Goes back to an earlier trial, if it still fails.
+    fn restore(&mut self, earlier: Trial, rate: Rate) {
+        let results = self.experiments.run(std::slice::from_ref(&earlier), true);
+        if results == [Some(true)] {
+            self.accept(earlier);
+            self.rate = rate;
+        }
+    }
+
+    /// Measures how often the final plan fails.
+    fn confirm(self) -> Shrunk {
+        let finished = self.has_time();
+        self.experiments.use_new_clusters();
+        let rate = self
+            .experiments
+            .measure(&self.best.plan, self.effort.confirm);
+        Shrunk {
+            best: self.best,
+            rate,
+            finished,
+        }
+    }
+
     fn has_time(&self) -> bool {
         self.experiments.time_left() > RESERVE
     }
 
-    fn estimate(&mut self) -> Rate {
+    fn estimate_rate(&mut self) {
         if self.has_time() {
             self.rate = (self.experiments).measure(&self.best.plan, self.effort.estimate);
         }
-        self.rate
     }
 
-    /// Applies a pass until none of its candidates fails, and returns whether any did. A pass that
-    /// matters less divides its tries by `thrift`.
-    fn repeat(&mut self, pass: Pass<'_>, thrift: u64) -> bool {
-        let tries = self.rate.clean_runs_to_reject().min(self.effort.tries);
-        let mut helped = false;
-        while self.accept_one_of(pass, (tries / thrift).max(2)) {
-            helped = true;
+    fn accept_one_of(&mut self, plans: Vec<Plan>, tries: u64) {
+        if let Some(failure) = self.find_failure(plans, tries) {
+            self.accept(failure);
         }
-        helped
     }
 
-    fn accept_one_of(&mut self, pass: Pass<'_>, tries: u64) -> bool {
-        let mut failure = self.first_failure(pass, tries);
+    fn accept(&mut self, failure: Trial) {
+        self.experiments.accept(&failure);
+        self.best = failure;
+    }
+
+    /// Runs each of the plans up to `tries` times, until one fails.
+    fn find_failure(&mut self, mut plans: Vec<Plan>, tries: u64) -> Option<Trial> {
+        plans.dedup();
+        plans.retain(|plan| self.effort.may_need_time || !plan.faults.is_empty());
+        plans.retain(|plan| *plan != self.best.plan && self.experiments.admits(plan));
+
+        let failure = self.run_in_turns(&plans, tries)?;
+        if !failure.plan.faults.is_empty() {
+            return Some(failure);
+        }
         // Warm brokers may fail without a fault where new ones do not. Any plan would then fail.
-        let has_no_fault = failure.iter().any(|it| it.plan.faults.is_empty());
-        if has_no_fault && self.experiments.use_new_clusters() {
-            failure = self.first_failure(pass, tries);
+        let was_cluster_reused = self.experiments.use_new_clusters();
+        match was_cluster_reused {
+            true => self.run_in_turns(&plans, tries),
+            false => Some(failure),
         }
-        let Some(trial) = failure else { return false };
-        self.experiments.accept(&trial);
-        self.best = trial;
-        true
     }
 
-    /// The candidates take turns, which favours those that fail most often. The first round has
-    /// the seed that failed, with which a simulation stays close to that run.
-    fn first_failure(&mut self, pass: Pass<'_>, tries: u64) -> Option<Trial> {
-        let (mut candidates, mut seed) = (pass(&self.best.plan), self.best.seed);
-        candidates.dedup();
-        candidates.retain(|it| self.effort.may_need_time || !it.faults.is_empty());
-        candidates.retain(|it| *it != self.best.plan && self.experiments.admits(it));
+    /// The plans take turns, which favours those that fail most often. The first round has the seed
+    /// that failed, with which a simulation stays close to that run.
+    fn run_in_turns(&mut self, plans: &[Plan], rounds: u64) -> Option<Trial> {
         let mut trials = Vec::new();
-        for _ in 0..tries {
-            trials.extend(candidates.iter().map(|it| Trial::new(it.clone(), seed)));
+        let mut seed = self.best.seed;
+        for _ in 0..rounds {
+            trials.extend(plans.iter().map(|plan| Trial::new(plan.clone(), seed)));
             seed = self.experiments.fresh_seed();
         }
-        // Small batches, so that the reserve is respected.
-        for batch in trials.chunks((self.effort.estimate as usize).max(1)) {
+        // The batches are small, so that the reserve is respected.
+        let batch_size = (self.effort.estimate as usize).max(1);
+        for batch in trials.chunks(batch_size) {
             if !self.has_time() {
                 break;
             }
             let results = self.experiments.run(batch, true);
-            if let Some(at) = results.iter().position(|it| *it == Some(true)) {
-                return Some(batch[at].clone());
+            let failed = results.iter().position(|fails| *fails == Some(true));
+            if let Some(position) = failed {
+                return Some(batch[position].clone());
             }
         }
         None
     }
-
-    fn restore(&mut self, earlier: Trial, rate: Rate) {
-        if self.experiments.run(std::slice::from_ref(&earlier), true) == [Some(true)] {
-            self.experiments.accept(&earlier);
-            (self.best, self.rate) = (earlier, rate);
-        }
-    }
-}
-
-/// The plan up to each of its episodes.
-fn beginnings(plan: &Plan) -> Vec<Plan> {
-    let episodes = plan.episodes();
-    let until = |end| plan.without(&episodes[end..].concat());
-    (1..episodes.len()).map(until).collect()
-}
-
-fn last_episode(plan: &Plan) -> Vec<Plan> {
-    let mut earlier = plan.episodes();
-    earlier.pop();
-    vec![plan.without(&earlier.concat())]
-}
-
-/// Each episode alone.
-fn each_episode(plan: &Plan) -> Vec<Plan> {
-    let episodes = plan.episodes();
-    let all = episodes.concat();
-    let only = |kept: &Vec<u32>| {
-        let others = all.iter().copied().filter(|id| !kept.contains(id));
-        plan.without(&Vec::from_iter(others))
-    };
-    episodes.iter().map(only).collect()
-}
-
-/// Those, and the plan without each episode.
-fn fewer_episodes(plan: &Plan) -> Vec<Plan> {
-    let (episodes, mut candidates) = (plan.episodes(), each_episode(plan));
-    if episodes.len() > 2 {
-        candidates.extend(episodes.iter().map(|ids| plan.without(ids)));
-    }
-    candidates
-}
-
-/// The plan without each half of its faults, and without each single one.
-fn fewer_faults(plan: &Plan) -> Vec<Plan> {
-    let ids = Vec::from_iter(plan.faults.iter().map(|fault| fault.id));
-    let halves = ids
-        .chunks(ids.len().div_ceil(2).max(1))
-        .filter(|_| ids.len() > 3);
-    halves
-        .chain(ids.chunks(1))
-        .map(|it| plan.without(it))
-        .collect()
-}
-
-/// The plan with its first fault early, and its end right after the last.
-fn shorter(plan: &Plan, flags: Registry) -> Vec<Plan> {
-    let mut short = plan.clone();
-    let first = plan.faults.first().map_or(0, |fault| fault.at_ms);
-    for fault in &mut short.faults {
-        fault.at_ms -= first.saturating_sub(LEAD_IN_MS);
-    }
-    short.fit_time();
-    if plan.faults.is_empty() {
-        short.time_ms = (plan.time_ms / 2).max(LEAD_IN_MS);
-    }
-    for flag in flags {
-        if let Shrink::WithTime(least) = flag.shrink {
-            (flag.setting(least).into_iter()).for_each(|it| short.settings.insert(it));
-        }
-    }
-    Vec::from_iter((short.time_ms < plan.time_ms).then_some(short))
-}
-
-/// Defaults instead of settings, and the fewest partitions and clients.
-fn fewer_settings(plan: &Plan, flags: Registry) -> Vec<Plan> {
-    let mut defaults = plan.clone();
-    defaults
-        .settings
-        .retain(|it| it.flag.shrink != Shrink::Remove);
-    let removable = plan
-        .settings
-        .iter()
-        .filter(|it| it.flag.shrink == Shrink::Remove);
-    let mut candidates = vec![defaults];
-    candidates.extend(removable.map(|it| plan.without_setting(it)));
-    for flag in flags {
-        if let Shrink::To(least) = flag.shrink
-            && let Ok(least) = flag.setting(least)
-            && plan.settings.iter().all(|it| *it != least)
-        {
-            let mut smaller = plan.clone();
-            smaller.settings.insert(least);
-            candidates.push(smaller);
-        }
-    }
-    candidates
-}
-
-/// Each fault replaced by a milder one, or started without its wait.
-fn weaker_faults(plan: &Plan) -> Vec<Plan> {
-    let mut candidates = Vec::new();
-    for (at, fault) in plan.faults.iter().enumerate() {
-        if let Some(action) = fault.action.milder() {
-            let mut candidate = plan.clone();
-            candidate.faults[at].action = action;
-            candidates.push(candidate);
-        }
-        let mut prompt = plan.clone();
-        let mut timings = prompt.chains.iter_mut().flat_map(|chain| &mut chain.faults);
-        if let Some(timing) = timings.find(|it| it.fault == fault.id) {
-            match timing.wait_ms {
-                0 => timing.when = Trigger::PreviousFault,
-                _ => timing.wait_ms = 0,
-            }
-            candidates.push(prompt);
-        }
-    }
-    candidates
 }
 
 #[cfg(test)]
 mod tests {
     use nemesis_core::{Action, Chain, FaultKind, Target};
 
+    use super::candidates::LEAD_IN_MS;
     use super::*;
     use crate::Step;
     use crate::experiment::tests::model;
@@ -407,6 +378,6 @@ mod tests {
             assert_eq!(shrunk.best.plan.faults, []);
         }
         let changes = crate::cause::changes(&original.at_full_length());
-        assert!(changes.iter().all(|(_, plan)| plan.time_ms == 40_000));
+        assert!(changes.iter().all(|change| change.plan.time_ms == 40_000));
     }
 }

@@ -15,8 +15,9 @@ struct State {
     isr: Vec<NodeId>,
 }
 
-/// A fault that took effect, or the states of a chain with the faults that were active.
+/// What a run shows of its faults.
 struct Run<'a> {
+    /// The faults that took effect.
     faults: Vec<&'a ExecutedFault>,
     /// The states of each chain.
     chains: Vec<Vec<State>>,
@@ -90,7 +91,8 @@ const SITUATIONS: [(&str, Test); 18] = [
         run.faults.iter().any(|it| down(it) * 2 > run.brokers)
     }),
     ("the controller failed", |run| {
-        run.role_failed("controller", true)
+        let has_controller = true;
+        run.role_failed("controller", has_controller)
     }),
     ("a coordinator failed", |run| {
         run.role_failed("group-coordinator", run.facts.has_group)
@@ -144,10 +146,8 @@ const OF_SERVICES: [(&str, Test); 8] = [
 const OF_REASSIGNMENTS: [(&str, Test); 4] = [
     ("a new replica was elected and read", |run| {
         run.reassignments().any(|it| {
-            let (elected, before) = (
-                &it.measured["verified"]["elected"],
-                &it.measured["about"]["from"],
-            );
+            let elected = &it.measured["verified"]["elected"];
+            let before = &it.measured["about"]["from"];
             it.measured["verified"]["records-read"].as_u64() > Some(0)
                 && before.as_array().is_some_and(|all| !all.contains(elected))
         })
@@ -165,7 +165,8 @@ const OF_REASSIGNMENTS: [(&str, Test); 4] = [
     }),
     ("a reassignment was cancelled", |run| {
         run.reassignments().any(|it| {
-            let (about, after) = (&it.measured["about"], &it.measured["verified"]["replicas"]);
+            let about = &it.measured["about"];
+            let after = &it.measured["verified"]["replicas"];
             let is_undone = after
                 .as_array()
                 .is_some_and(|all| !all.contains(&about["to"][0]));
@@ -299,13 +300,13 @@ impl Run<'_> {
     fn role_failed(&self, role: &str, exists: bool) -> bool {
         let mut faults = self.of_kind(FaultKind::stops_brokers);
         faults.any(|it| {
-            let own = if is_of_service(it) {
+            let own_brokers = if is_of_service(it) {
                 0
             } else {
                 it.targets.len()
             };
             // A rolling restart and a blackout hit every role, whoever has it.
-            let hits_all = self.brokers_down_at(start(it)).max(own) >= self.brokers;
+            let hits_all = self.brokers_down_at(start(it)).max(own_brokers) >= self.brokers;
             it.measured["about"]["role"] == role || hits_all && exists
         })
     }

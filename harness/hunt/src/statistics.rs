@@ -22,7 +22,8 @@ pub struct Rate {
 impl Rate {
     #[must_use]
     pub fn new(failed: u64, runs: u64) -> Self {
-        let (mut low, mut high) = (0.0, 1.0);
+        let mut low = 0.0;
+        let mut high = 1.0;
         if runs > 0 {
             let (n, z2) = (runs as f64, Z95 * Z95);
             let p = failed as f64 / n;
@@ -76,7 +77,8 @@ impl Rate {
 /// `3 of 20 (5-36 %)`
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (low, high) = ((self.low * 100.0).round(), (self.high * 100.0).round());
+        let low = (self.low * 100.0).round();
+        let high = (self.high * 100.0).round();
         write!(f, "{} of {} ({low}-{high} %)", self.failed, self.runs)
     }
 }
@@ -85,7 +87,8 @@ impl fmt::Display for Rate {
 pub(crate) fn holm(raw: &[f64]) -> Vec<f64> {
     let mut order = Vec::from_iter(0..raw.len());
     order.sort_by(|a, b| raw[*a].total_cmp(&raw[*b]));
-    let (mut corrected, mut highest) = (vec![1.0; raw.len()], 0.0_f64);
+    let mut corrected = vec![1.0; raw.len()];
+    let mut highest = 0.0_f64;
     for (rank, at) in order.into_iter().enumerate() {
         highest = highest.max(raw[at] * (raw.len() - rank) as f64).min(1.0);
         corrected[at] = highest;

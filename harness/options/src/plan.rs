@@ -1,5 +1,7 @@
 //! A plan: the settings and faults of one run, and the edits that keep it well formed.
 
+use std::collections::BTreeMap;
+
 use harness_base::flag::{Setting, Settings, Shrink};
 use nemesis_core::{Action, Chain, Fault, FaultKind, Timing, Trigger};
 
@@ -39,7 +41,8 @@ impl Step {
     /// Makes it start `wait_ms` after an event.
     #[must_use]
     pub fn when(mut self, trigger: Trigger, wait_ms: u64) -> Self {
-        (self.timing.when, self.timing.wait_ms) = (trigger, wait_ms);
+        self.timing.when = trigger;
+        self.timing.wait_ms = wait_ms;
         self
     }
 
@@ -72,10 +75,14 @@ impl Plan {
     /// Sorts the faults by time, numbers them from 1, and drops what refers to a removed one.
     fn renumber(&mut self) {
         self.faults.sort_by_key(|fault| fault.at_ms);
-        let new_id = |old| Some(self.faults.iter().position(|it| it.id == old)? as u32 + 1);
+        let new_ids = BTreeMap::from_iter(self.faults.iter().map(|fault| fault.id).zip(1..));
         for chain in &mut self.chains {
-            let renumber = |it: &mut Timing| new_id(it.fault).map(|id| it.fault = id).is_some();
-            chain.faults.retain_mut(renumber);
+            chain
+                .faults
+                .retain(|timing| new_ids.contains_key(&timing.fault));
+            for timing in &mut chain.faults {
+                timing.fault = new_ids[&timing.fault];
+            }
         }
         self.chains.retain(|chain| !chain.faults.is_empty());
         for (id, fault) in (1..).zip(&mut self.faults) {

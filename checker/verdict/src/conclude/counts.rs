@@ -107,7 +107,7 @@ fn deleted(facts: &Facts, evidence: &Evidence) -> u64 {
 }
 
 /// The errors of indeterminate data operations, as jepsen.tests.kafka lists them.
-pub(crate) fn causes(history: &History) -> Vec<Json> {
+pub(crate) fn info_txn_causes(history: &History) -> Vec<Json> {
     // Most operations share their error details.
     let mut seen_details = FxHashSet::default();
     let mut causes: Vec<Json> = Vec::new();

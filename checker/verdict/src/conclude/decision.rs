@@ -4,7 +4,7 @@ use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::Dialect;
 
-use super::{Case, short_read};
+use super::{CheckedHistory, short_read};
 use crate::compaction::Removed;
 use crate::missing_results::missing_results;
 use crate::unfinished::{Unfinished, truncated_history, unfinished};
@@ -23,27 +23,27 @@ pub(super) struct Decision {
 }
 
 impl Decision {
-    pub fn of(case: &Case) -> Self {
-        match case.facts.dialect {
-            Dialect::Own => Self::by_own_rules(case),
-            Dialect::Jepsen => Self::by_jepsens_rules(case),
+    pub fn of(checked: &CheckedHistory) -> Self {
+        match checked.facts.dialect {
+            Dialect::Own => Self::by_own_rules(checked),
+            Dialect::Jepsen => Self::by_jepsens_rules(checked),
         }
     }
 
-    fn by_own_rules(case: &Case) -> Self {
-        let run = Run::of(case);
-        let criteria = run.criteria();
-        let doubt = run.doubt();
+    fn by_own_rules(checked: &CheckedHistory) -> Self {
+        let circumstances = Circumstances::of(checked);
+        let criteria = circumstances.criteria();
+        let doubt = circumstances.doubt();
 
-        let conclusion = if run.proves_violation() {
+        let conclusion = if circumstances.proves_violation() {
             Conclusion::Invalid
-        } else if !run.testbed_failures.is_empty() {
+        } else if !circumstances.testbed_failures.is_empty() {
             Conclusion::Infrastructure
-        } else if run.proves_stall() {
+        } else if circumstances.proves_stall() {
             Conclusion::Stalled
-        } else if run.exercised_too_little(&criteria) {
+        } else if circumstances.exercised_too_little(&criteria) {
             Conclusion::Vacuous
-        } else if doubt.is_some() || run.has_ambiguous_messages() {
+        } else if doubt.is_some() || circumstances.has_ambiguous_messages() {
             Conclusion::Unknown
         } else {
             Conclusion::Valid
@@ -51,19 +51,19 @@ impl Decision {
 
         Self {
             conclusion,
-            causes: run.causes(conclusion, &criteria),
+            causes: circumstances.causes(conclusion, &criteria),
             criteria,
             doubt,
-            testbed_failures: run.testbed_failures,
+            testbed_failures: circumstances.testbed_failures,
         }
     }
 
     /// Jepsen's checker knows nothing of test beds, stalls or vacuous runs.
-    fn by_jepsens_rules(case: &Case) -> Self {
-        let has_anomaly = case
+    fn by_jepsens_rules(checked: &CheckedHistory) -> Self {
+        let has_anomaly = checked
             .forbidden()
-            .any(|kind| !case.follows_from_no_writes(kind));
-        let doubt = missing_results(case.history()).or_else(|| case.lack_of_messages());
+            .any(|kind| !checked.follows_from_no_writes(kind));
+        let doubt = missing_results(checked.history()).or_else(|| checked.lack_of_messages());
 
         let conclusion = if has_anomaly {
             Conclusion::Invalid
@@ -75,7 +75,7 @@ impl Decision {
 
         Self {
             conclusion,
-            criteria: Vec::from_iter(case.compaction_criterion()),
+            criteria: Vec::from_iter(checked.compaction_criterion()),
             testbed_failures: Vec::new(),
             doubt,
             causes: Vec::new(),
@@ -83,9 +83,9 @@ impl Decision {
     }
 }
 
-/// A case, and the circumstances of its run for which the cluster is not to blame.
-struct Run<'a> {
-    case: &'a Case<'a>,
+/// A history, and the circumstances of its run for which the cluster is not to blame.
+struct Circumstances<'a> {
+    checked: &'a CheckedHistory<'a>,
     testbed_failures: Vec<String>,
     /// How the run or its history ended early, if it did.
     early_end: Option<Unfinished>,
@@ -93,26 +93,26 @@ struct Run<'a> {
     unchecked_application: Option<String>,
 }
 
-impl<'a> Run<'a> {
-    fn of(case: &'a Case<'a>) -> Self {
-        let history = case.history();
-        let early_end = unfinished(history, &case.faults, &case.counts, case.findings)
-            .or_else(|| truncated_history(history, case.findings));
+impl<'a> Circumstances<'a> {
+    fn of(checked: &'a CheckedHistory<'a>) -> Self {
+        let history = checked.history();
+        let early_end = unfinished(history, &checked.faults, &checked.counts, checked.findings)
+            .or_else(|| truncated_history(history, checked.findings));
         Self {
-            case,
-            testbed_failures: testbed::failures(history, &case.faults),
+            checked,
+            testbed_failures: testbed::failures(history, &checked.faults),
             early_end,
             unchecked_application: application::unchecked(history),
         }
     }
 
-    fn was_stopped_from_outside(&self) -> bool {
-        self.early_end.as_ref().is_some_and(|end| end.excuses)
+    fn was_cut_short(&self) -> bool {
+        self.early_end.as_ref().is_some_and(|end| end.is_cut_short)
     }
 
     /// A violation of safety counts however the run ended.
     fn proves_violation(&self) -> bool {
-        self.case.forbidden().any(|kind| match kind {
+        self.checked.forbidden().any(|kind| match kind {
             // The workload's mistake, and not the cluster's.
             Kind::NonUniqueWrite => false,
             // A command may fail because its cluster is gone.
@@ -123,18 +123,21 @@ impl<'a> Run<'a> {
 
     /// A lack of progress counts only if the cluster had the time and the quota to make any.
     fn proves_stall(&self) -> bool {
-        let mut of_liveness = self.case.forbidden().filter(|kind| kind.is(Tag::Liveness));
+        let mut of_liveness = self
+            .checked
+            .forbidden()
+            .filter(|kind| kind.is(Tag::Liveness));
         of_liveness.any(|kind| match kind {
-            _ if reasons::is_throttled(self.case.history(), kind) => false,
+            _ if reasons::is_throttled(self.checked.history(), kind) => false,
             // A dead broker or a missed failover is a failure even if the run was interrupted.
             Kind::BrokerExit | Kind::BrokerUnavailable | Kind::WritesBlocked => true,
-            _ => !self.was_stopped_from_outside(),
+            _ => !self.was_cut_short(),
         })
     }
 
     /// A run that had no chance to meet its criteria is unknown instead of vacuous.
     fn could_meet_criteria(&self) -> bool {
-        !self.was_stopped_from_outside() && self.unchecked_application.is_none()
+        !self.was_cut_short() && self.unchecked_application.is_none()
     }
 
     fn exercised_too_little(&self, criteria: &[Criterion]) -> bool {
@@ -143,46 +146,46 @@ impl<'a> Run<'a> {
 
     /// Of two writes of one value, a read cannot tell which it has seen.
     fn has_ambiguous_messages(&self) -> bool {
-        self.case
+        self.checked
             .forbidden()
             .any(|kind| kind == Kind::NonUniqueWrite)
     }
 
     fn criteria(&self) -> Vec<Criterion> {
-        let case = self.case;
-        let watermarks = &case.evidence.watermarks;
-        let mut criteria = vacuity::criteria(case.history(), &case.faults, watermarks);
-        criteria.extend(case.compaction_criterion());
-        criteria.extend(application::criterion(case.facts));
+        let checked = self.checked;
+        let watermarks = &checked.evidence.watermarks;
+        let mut criteria = vacuity::criteria(checked.history(), &checked.faults, watermarks);
+        criteria.extend(checked.compaction_criterion());
+        criteria.extend(application::criterion(checked.facts));
         criteria
     }
 
     /// The first reason why the history cannot show that the run was valid.
     fn doubt(&self) -> Option<String> {
-        let case = self.case;
-        let history = case.history();
+        let checked = self.checked;
+        let history = checked.history();
         (self.unchecked_application.clone())
             .or_else(|| self.early_end.as_ref().map(|end| end.reason.clone()))
             .or_else(|| self.throttling())
             .or_else(|| missing_results(history))
-            .or_else(|| case.lack_of_messages())
-            .or_else(|| messages::not_judged(history, case.findings, &case.evidence.accounts))
-            .or_else(|| short_read::doubt(case.facts, case.evidence))
+            .or_else(|| checked.lack_of_messages())
+            .or_else(|| messages::not_judged(history, checked.findings, &checked.evidence.accounts))
+            .or_else(|| short_read::doubt(checked.facts, checked.evidence))
     }
 
     fn throttling(&self) -> Option<String> {
-        let is_throttled = |kind| reasons::is_throttled(self.case.history(), kind);
-        let gave_up = self.case.forbidden().any(is_throttled);
+        let is_throttled = |kind| reasons::is_throttled(self.checked.history(), kind);
+        let gave_up = self.checked.forbidden().any(is_throttled);
         gave_up.then(|| "the clients gave up waiting for the cluster".to_owned())
     }
 
     fn causes(&self, conclusion: Conclusion, criteria: &[Criterion]) -> Vec<String> {
-        let Case {
+        let CheckedHistory {
             facts,
             findings,
             evidence,
             ..
-        } = self.case;
+        } = self.checked;
         match conclusion {
             Conclusion::Invalid => Vec::from_iter(reasons::of_loss(facts, findings, evidence)),
             Conclusion::Stalled => Vec::from_iter(reasons::of_stall(facts, findings, evidence)),
@@ -195,24 +198,24 @@ impl<'a> Run<'a> {
 
     /// Why a run that was not stopped did too little.
     fn causes_of_idleness(&self, criteria: &[Criterion]) -> Vec<String> {
-        let history = self.case.history();
+        let history = self.checked.history();
         let mut unmet = criteria.iter().filter(|criterion| !criterion.met);
         let lacks_acknowledgements =
-            self.case.counts.acknowledged == 0 || unmet.any(vacuity::is_about_acknowledgements);
+            self.checked.counts.acknowledged == 0 || unmet.any(vacuity::is_about_acknowledgements);
 
         let mut causes = Vec::new();
         if lacks_acknowledgements {
             causes.extend(reasons::of_failed_sends(history));
-        } else if self.case.counts.polled == 0 {
+        } else if self.checked.counts.polled == 0 {
             causes.extend(reasons::of_failed_operations(history));
         }
         causes.extend(reasons::throttling(history));
-        causes.extend(vacuity::too_short(&self.case.faults));
+        causes.extend(vacuity::too_short(&self.checked.faults));
         causes
     }
 }
 
-impl Case<'_> {
+impl CheckedHistory<'_> {
     /// The types of the findings that the profile forbids, and that no reason excuses.
     fn forbidden(&self) -> impl Iterator<Item = Kind> {
         self.findings.forbidden().map(|(kind, _)| kind)

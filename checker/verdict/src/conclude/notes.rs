@@ -8,7 +8,7 @@ use checker_base::text::plural;
 use checker_history::observation::NOTE;
 use checker_history::{History, Process, RunKind};
 
-use super::Case;
+use super::CheckedHistory;
 use crate::missing_results::fix_hint;
 use crate::{Counts, hints, reasons, settings};
 
@@ -20,21 +20,21 @@ const NOTED: [&str; 2] = ["recovered", "delete-records"];
 const CUT_OFF: &str = "The history is truncated: its last line is incomplete.";
 
 /// All notes, in the order in which they are shown.
-pub(super) fn all(case: &Case, testbed_failures: &[String]) -> Vec<String> {
-    let history = case.history();
+pub(super) fn all(checked: &CheckedHistory, testbed_failures: &[String]) -> Vec<String> {
+    let history = checked.history();
     let mut notes = on_history(history);
     notes.extend_from_slice(testbed_failures);
     notes.extend(observed_notes(history));
-    if !case.is_judged_like_jepsen() {
-        notes.extend(without_epochs(case.evidence));
+    if !checked.is_judged_like_jepsen() {
+        notes.extend(without_epochs(checked.evidence));
     }
     notes.extend(fix_hint(history));
-    notes.extend(skipped_searches(case.evidence));
-    notes.extend(of_lists(history, &case.counts));
-    notes.extend(fitting_profile(history, case.profile, case.findings));
-    notes.extend(hints::hints(history, case.findings));
-    notes.extend(excused_duplicates(case.findings));
-    if !case.is_judged_like_jepsen() {
+    notes.extend(skipped_searches(checked.evidence));
+    notes.extend(of_lists(history, &checked.counts));
+    notes.extend(fitting_profile(history, checked.profile, checked.findings));
+    notes.extend(hints::hints(history, checked.findings));
+    notes.extend(excused_duplicates(checked.findings));
+    if !checked.is_judged_like_jepsen() {
         notes.extend(missing_process_note(history));
     }
     notes
@@ -120,11 +120,12 @@ fn skipped_searches(evidence: &Evidence) -> Option<String> {
 
 /// A note for a history that has only list-append operations, which were not checked.
 fn of_lists(history: &History, counts: &Counts) -> Option<String> {
-    let nothing = counts.acknowledged == 0 && counts.polled == 0;
-    let lists = |kind| matches!(kind, RunKind::Append | RunKind::Read | RunKind::ReadUnknown);
-    let mut ops = history.ops().iter().filter(|_| nothing);
-    let any = ops.any(|op| history.runs(op).iter().any(|run| lists(run.kind)));
-    any.then(|| {
+    if counts.acknowledged > 0 || counts.polled > 0 {
+        return None;
+    }
+    let is_of_lists = |kind| matches!(kind, RunKind::Append | RunKind::Read | RunKind::ReadUnknown);
+    let mut runs = history.ops().iter().flat_map(|op| history.runs(op));
+    runs.any(|run| is_of_lists(run.kind)).then(|| {
         "The history has list operations, which were not checked: use `--model list-append`."
             .to_owned()
     })
@@ -163,8 +164,8 @@ fn excused_duplicates(findings: &Findings) -> Option<String> {
     let duplicates = findings
         .excused()
         .filter(|&(excuse, kind, _)| kind == Kind::Duplicate && excuse != Excuse::NotIdempotent);
-    let sentences = Vec::from_iter(duplicates.map(|(excuse, _, case)| {
-        let messages = plural(case.total, "message is", "messages are");
+    let sentences = Vec::from_iter(duplicates.map(|(excuse, _, checked)| {
+        let messages = plural(checked.total, "message is", "messages are");
         format!("{messages} duplicated: {}.", excuse.definition().because)
     }));
     (!sentences.is_empty()).then(|| sentences.join(" "))

@@ -9,7 +9,6 @@ use nemesis_core::wire::{InjectedError, Request};
 use nemesis_core::{Action, Chain, FaultKind, Shape, Target, Trigger, WireFault};
 use rand::Rng as _;
 
-use super::Capabilities;
 use crate::{Facts, Plan, Step};
 
 const LEAD_IN_MS: u64 = 1_000;
@@ -21,6 +20,10 @@ const REJOIN_MS: u64 = 10_000;
 const ELECTION_MS: u64 = 30_000;
 /// The usual time from the isolation of a leader to a full ISR.
 const CHAIN_MS: u64 = 6_000;
+/// An application that was ended is started again after this time.
+const DOWN_MS: u64 = 200;
+const SHORTEST_REFUSAL_MS: u64 = 6_000;
+const LONGEST_REFUSAL_MS: u64 = 18_000;
 
 /// The kinds that a hunt draws for an application, unless the user names others.
 pub const KINDS: [FaultKind; 13] = [
@@ -53,6 +56,16 @@ pub struct Application {
     pub produces: bool,
 }
 
+impl Application {
+    fn sends(&self, request: Request) -> bool {
+        match request {
+            Request::Produce | Request::EndTxn => self.produces,
+            Request::Fetch | Request::OffsetCommit | Request::TxnOffsetCommit => self.consumes,
+            _ => false,
+        }
+    }
+}
+
 struct Episodes<'a> {
     plan: Plan,
     rng: Rng,
@@ -66,10 +79,10 @@ struct Episodes<'a> {
 pub(super) fn draw(
     seed: u64,
     rng: Rng,
-    (cluster, facts): (&Capabilities, &Facts),
+    kinds: &[FaultKind],
+    facts: &Facts,
     application: &Application,
 ) -> Plan {
-    let kinds = &cluster.kinds;
     let mut episodes = Episodes {
         plan: Plan::default(),
         rng,
@@ -79,34 +92,60 @@ pub(super) fn draw(
         chained_ms: 0,
     };
     if application.produces {
-        // With one of the two kinds missing, the other is drawn every time.
-        let _ = seed.is_multiple_of(2) && episodes.refuse_writes(false)
-            || episodes.lose_a_leader()
-            || episodes.refuse_writes(false);
+        episodes.disturb_writes(seed);
     }
-    let ends = [FaultKind::ApplicationKill, FaultKind::ApplicationStop];
-    // What it has taken over and not yet written is lost if it ends during the refusal.
-    let is_nested = seed % 2 == 1 && application.produces && episodes.refuse_writes(true);
-    let has_ended = is_nested
-        || episodes.end_application(ends[usize::from(seed % 3 == 2)])
-        || episodes.end_application(ends[0]);
-    episodes.any(if has_ended && application.consumes {
-        REJOIN_MS
-    } else {
-        PAUSE_MS
-    });
+    let has_ended = episodes.end_application_somehow(seed);
+    let pause_ms = match has_ended && application.consumes {
+        true => REJOIN_MS,
+        false => PAUSE_MS,
+    };
+    episodes.add_any_fault(pause_ms);
     if !application.produces || !application.consumes {
-        episodes.end_application(ends[0]);
+        episodes.end_application(FaultKind::ApplicationKill);
     }
     episodes.plan.fit_time();
     episodes.plan
 }
 
 impl Episodes<'_> {
+    /// Even seeds refuse writes, and odd ones lose a leader. If only one is possible, all do that.
+    fn disturb_writes(&mut self, seed: u64) {
+        let can_lose_leader = self.offers(FaultKind::Partition) && self.facts.replicas > 1;
+        let prefers_refusal = seed.is_multiple_of(2) || !can_lose_leader;
+        if prefers_refusal && self.offers(FaultKind::ErrorCode) {
+            self.refuse_writes(LONGEST_REFUSAL_MS);
+        } else if can_lose_leader {
+            self.lose_a_leader();
+        }
+    }
+
+    /// Returns whether any fault that ends the application is offered.
+    fn end_application_somehow(&mut self, seed: u64) -> bool {
+        let can_kill_during_refusal = self.application.produces
+            && self.offers(FaultKind::ErrorCode)
+            && self.offers(FaultKind::ApplicationKill);
+        if can_kill_during_refusal && !seed.is_multiple_of(2) {
+            self.kill_during_refusal();
+            return true;
+        }
+        let preferred = match seed % 3 {
+            2 => FaultKind::ApplicationStop,
+            _ => FaultKind::ApplicationKill,
+        };
+        for kind in [preferred, FaultKind::ApplicationKill] {
+            self.end_application(kind);
+            if self.offers(kind) {
+                return true;
+            }
+        }
+        false
+    }
+
     fn offers(&self, kind: FaultKind) -> bool {
         self.kinds.contains(&kind) && (self.facts.brokers > 1 || !kind.needs_two_brokers())
     }
 
+    /// Draws when the next episode begins.
     fn next_ms(&mut self, pause_ms: u64) -> u64 {
         let end_ms = self.plan.end_ms().max(self.chained_ms);
         let pause_ms = pause_ms + self.rng.0.random_range(0..1_000);
@@ -117,46 +156,38 @@ impl Episodes<'_> {
         }
     }
 
-    /// Aims the faults from `first` on at one of these topics.
+    /// Aims the faults from position `first` on at one of these topics.
     fn aim(&mut self, first: usize, topics: &[String]) {
         let topic = self.rng.some(topics, 1..=1).pop();
-        self.plan.faults[first..]
-            .iter_mut()
-            .for_each(|it| it.topic.clone_from(&topic));
+        for fault in &mut self.plan.faults[first..] {
+            fault.topic.clone_from(&topic);
+        }
     }
 
-    /// Every Produce request fails, for longer than a few retries take.
-    fn refuse_writes(&mut self, and_kill: bool) -> bool {
-        if !self.offers(FaultKind::ErrorCode)
-            || and_kill && !self.offers(FaultKind::ApplicationKill)
-        {
-            return false;
-        }
+    /// Every Produce request fails, for longer than a few retries take. Returns when that ends.
+    fn refuse_writes(&mut self, longest_ms: u64) -> u64 {
         let wire = WireFault::ErrorCode {
             request: Request::Produce,
             percent: 100,
             partition: None,
             lie: InjectedError::NotLeader,
         };
-        let (at_ms, for_ms) = (
-            self.next_ms(PAUSE_MS),
-            self.rng
-                .log_uniform(6_000, if and_kill { 9_000 } else { 18_000 }),
-        );
+        let at_ms = self.next_ms(PAUSE_MS);
+        let for_ms = self.rng.log_uniform(SHORTEST_REFUSAL_MS, longest_ms);
         self.plan
             .push(at_ms, for_ms, Action::Wire { target: None, wire });
-        if and_kill {
-            self.plan
-                .push(at_ms + for_ms - 700, 200, Action::ApplicationKill {});
-        }
-        true
+        at_ms + for_ms
+    }
+
+    /// What the application has taken over and not yet written is lost if it ends in a refusal.
+    fn kill_during_refusal(&mut self) {
+        let refusal_end_ms = self.refuse_writes(LONGEST_REFUSAL_MS / 2);
+        let at_ms = refusal_end_ms - 700;
+        self.plan.push(at_ms, DOWN_MS, Action::ApplicationKill {});
     }
 
     /// The leader of an output partition takes writes that no follower gets, and is replaced.
-    fn lose_a_leader(&mut self) -> bool {
-        if !self.offers(FaultKind::Partition) || self.facts.replicas < 2 {
-            return false;
-        }
+    fn lose_a_leader(&mut self) {
         let partition = self.rng.0.random_range(0..self.facts.partitions.max(1));
         let shape = Shape::Isolate {
             target: Target::Leader { partition },
@@ -168,37 +199,42 @@ impl Episodes<'_> {
             clients: false,
         };
         let step = Step::new(action, self.rng.log_uniform(500, 3_000)).until(Trigger::NewLeader);
-        let (first, at_ms) = (self.plan.faults.len(), self.next_ms(PAUSE_MS));
+        let first = self.plan.faults.len();
+        let at_ms = self.next_ms(PAUSE_MS);
         self.plan
             .push_chain(at_ms, Chain::new(partition, ELECTION_MS), vec![step]);
         self.chained_ms = at_ms + CHAIN_MS;
         self.aim(first, &self.application.outputs);
-        true
     }
 
-    /// One fault of any kind but those that end the application.
-    fn any(&mut self, pause_ms: u64) {
+    /// Adds one fault of any kind but those that end the application.
+    fn add_any_fault(&mut self, pause_ms: u64) {
+        let ends_application =
+            |kind: FaultKind| kind.is_of_application() && kind != FaultKind::ApplicationPause;
         let mut kinds = self.kinds.to_vec();
-        kinds.retain(|it| {
-            self.offers(*it) && (!it.is_of_application() || *it == FaultKind::ApplicationPause)
-        });
+        kinds.retain(|kind| self.offers(*kind) && !ends_application(*kind));
         let Some(kind) = self.rng.some(&kinds, 1..=1).pop() else {
             return;
         };
-        let mut action = kind.draw_action(
-            self.rng.0.random(),
-            self.facts.brokers,
-            self.facts.partitions.max(1),
-        );
-        let is_used = |it: &Request| match it {
-            Request::Produce | Request::EndTxn => self.application.produces,
-            Request::Fetch | Request::OffsetCommit | Request::TxnOffsetCommit => {
-                self.application.consumes
-            }
-            _ => false,
-        };
+        let action = self.draw_action(kind);
+        let needs_topic = action.names_a_partition() && kind != FaultKind::Reassign;
+
+        let first = self.plan.faults.len();
+        let at_ms = self.next_ms(pause_ms);
+        // The longest faults outlast a short session.
+        let for_ms = self.rng.log_uniform(3_000, 10_000);
+        self.plan.push(at_ms, for_ms, action);
+        if needs_topic {
+            self.aim(first, &self.application.topics);
+        }
+    }
+
+    /// A fault of requests affects a request that the application sends.
+    fn draw_action(&mut self, kind: FaultKind) -> Action {
+        let seed = self.rng.0.random();
+        let mut action = kind.draw_action(seed, self.facts.brokers, self.facts.partitions.max(1));
         let mut requests = self.facts.requests.clone();
-        requests.retain(|it| is_used(it) && kind.can_affect(*it));
+        requests.retain(|request| self.application.sends(*request) && kind.can_affect(*request));
         if let Some(request) = self.rng.some(&requests, 1..=1).pop() {
             action.aim_at(request, &mut self.rng.0);
             // The application may use any broker.
@@ -206,22 +242,16 @@ impl Episodes<'_> {
                 *target = None;
             }
         }
-        let (first, at_ms) = (self.plan.faults.len(), self.next_ms(pause_ms));
-        let is_aimed = action.names_a_partition() && kind != FaultKind::Reassign;
-        // The longest outlast a short session.
-        self.plan
-            .push(at_ms, self.rng.log_uniform(3_000, 10_000), action);
-        if is_aimed {
-            self.aim(first, &self.application.topics);
-        }
+        action
     }
 
-    fn end_application(&mut self, kind: FaultKind) -> bool {
-        let (at_ms, is_offered) = (self.next_ms(PAUSE_MS), self.offers(kind));
-        if is_offered {
-            self.plan
-                .push(at_ms, 200, kind.draw_action(0, self.facts.brokers, 1));
+    /// Adds a fault of this kind, if it is offered.
+    fn end_application(&mut self, kind: FaultKind) {
+        // The time is drawn in any case, so that released seeds keep their plans.
+        let at_ms = self.next_ms(PAUSE_MS);
+        if self.offers(kind) {
+            let action = kind.draw_action(0, self.facts.brokers, 1);
+            self.plan.push(at_ms, DOWN_MS, action);
         }
-        is_offered
     }
 }

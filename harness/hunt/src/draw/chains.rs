@@ -1,17 +1,17 @@
 //! Draws chains of faults on one partition.
 //!
-//! Replication has three transitions: an election, an ISR shrink and an ISR expansion. A chain
-//! provokes one, may keep a broker from hearing of it, hits a broker that takes part in it, and
-//! forces an election, which exposes whatever has gone wrong. Other chains are wholly random.
+//! This file has the faults that chains are made of, and the chains that are aimed at no transition
+//! of the partition. Every draw uses up random numbers, so their order decides what a seed means.
 
 mod lost_disk;
 mod moves;
+mod replication;
 
 use harness_base::flag::Speed;
 use harness_base::rng::Rng;
 use nemesis_core::Trigger::{
-    Acknowledgement, BrokerBack, IsrExpanded, IsrShrunk, LastFault, LeaderAlone, NewController,
-    NewLeader, NextFault, PreviousFault, PreviousHealed,
+    Acknowledgement, BrokerBack, IsrExpanded, IsrShrunk, LastFault, NewController, NewLeader,
+    NextFault, PreviousFault, PreviousHealed,
 };
 use nemesis_core::{
     Action, Capability, FaultKind, Listener, NodeId, Replica, Shape, Target, Trigger,
@@ -75,8 +75,8 @@ impl<'a> Chains<'a> {
 
     /// A fault of this kind, as a schedule would draw it.
     pub fn action(&mut self, kind: FaultKind) -> Action {
-        let (seed, facts) = (self.rng.0.random(), self.facts);
-        kind.draw_action(seed, facts.brokers, facts.partitions.max(1))
+        let seed = self.rng.0.random();
+        kind.draw_action(seed, self.facts.brokers, self.facts.partitions.max(1))
     }
 
     pub fn has_coordinator(&self) -> bool {
@@ -135,7 +135,12 @@ impl<'a> Chains<'a> {
         kinds.retain(|kind| kind.stops_brokers());
         let kind = self.rng.some(&kinds, 1..=1).pop();
         let fallbacks = [FaultKind::Kill, FaultKind::Pause, FaultKind::Stop];
-        (kind.into_iter().chain(fallbacks)).find_map(|kind| self.aimed(kind, target))
+        for kind in kind.into_iter().chain(fallbacks) {
+            if let Some(action) = self.aimed(kind, target) {
+                return Some(action);
+            }
+        }
+        None
     }
 
     /// Takes a broker down with its unsynced writes, if the cluster must survive that.
@@ -166,16 +171,16 @@ impl<'a> Chains<'a> {
 
     /// Keeps a broker from hearing the controller, and sometimes from being heard.
     fn cut_controller(&mut self, target: &Target) -> Option<Action> {
-        let (target, deaf) = (target.clone(), true);
+        let target = target.clone();
         let shape = match self.rng.percent(50) {
-            true => Shape::OneWay { target, deaf },
+            true => Shape::OneWay { target, deaf: true },
             false => Shape::Isolate { target },
         };
         self.cut(shape, &[Listener::Controller], &[])
     }
 
     /// Stops a follower from replicating.
-    fn remove(&mut self, target: &Target) -> Option<Action> {
+    fn stop_replicating(&mut self, target: &Target) -> Option<Action> {
         let cut = match self.rng.0.random_range(0..10) {
             0..6 => self.cut_replication(target),
             6 => self.isolate(target),
@@ -192,6 +197,12 @@ impl<'a> Chains<'a> {
             _ => None,
         };
         cut.or_else(|| self.stop(target))
+    }
+
+    /// Keeps a fault in this percentage of the draws.
+    fn usually(&mut self, percent: u32, action: Option<Action>) -> Option<Action> {
+        let action = action?;
+        self.rng.percent(percent).then_some(action)
     }
 
     /// A fault that lasts until shortly after the end of the chain.
@@ -215,33 +226,16 @@ impl<'a> Chains<'a> {
         Some(step.when(when, wait_ms))
     }
 
-    /// A chain around one of the transitions.
-    pub fn around_replication(&mut self) -> Vec<Step> {
-        let has_followers = u32::from(self.facts.replicas > 1);
-        let draws: [(u32, Draw<'a>); 7] = [
-            (30, Self::failovers),
-            (25 * has_followers, Self::shrink),
-            (45 * has_followers, Self::expansion),
-            (20 * has_followers, Self::recovery),
-            (
-                if self.has_coordinator() { 70 } else { 5 },
-                Self::coordination,
-            ),
-            (10, Self::random),
-            (12 * u32::from(self.facts.replicas > 2), Self::second_shrink),
-        ];
-        let steps = self.rng.weighted(&draws)(self);
-        self.with_slow_disks(steps)
-    }
-
     /// A power loss destroys nothing on a disk that syncs at once.
     fn with_slow_disks(&mut self, steps: Vec<Step>) -> Vec<Step> {
         let loses_power = steps.iter().any(|it| it.action.kind().is_power_loss());
         // A real broker that does not sync each write leaves that to the kernel, for half a minute.
-        if !loses_power
-            || !self.capabilities.is_simulated && !self.facts.syncs
-            || self.rng.percent(25)
-        {
+        let syncs_late = !self.capabilities.is_simulated && !self.facts.syncs;
+        if !loses_power || syncs_late {
+            return steps;
+        }
+        let keeps_fast_disks = self.rng.percent(25);
+        if keeps_fast_disks {
             return steps;
         }
         let most_ms = if self.facts.syncs { 400 } else { 8_000 };
@@ -259,183 +253,6 @@ impl<'a> Chains<'a> {
         all
     }
 
-    /// One to three elections in a row, while some replicas lag.
-    pub fn failovers(&mut self) -> Vec<Step> {
-        let (leader, follower) = (self.leader(), self.follower());
-        let order = (1..=self.facts.brokers).map(NodeId).collect();
-        let lag = match self.rng.0.random_range(0..10) {
-            0 | 1 => self.cut_replication(&follower),
-            2 => self.cut_replication(&leader),
-            3..6 => self.cut(Shape::Ring { order }, &[Listener::Replication], &[]),
-            6 | 7 => self.aimed(FaultKind::DelayWatermark, &leader),
-            _ => None,
-        };
-        let lag = lag.filter(|it| self.facts.brokers >= 3 || it.target().is_some());
-        let mut steps = Vec::from_iter(self.throughout(lag));
-        let (when, wait_ms) = match self.rng.percent(30) {
-            true => (Acknowledgement, 0),
-            false => (PreviousFault, self.long_delay_ms() / 2),
-        };
-        steps.extend(self.election(when, wait_ms));
-        for _ in 0..self.rng.weighted(&[(2, 0), (4, 1), (4, 2)]) {
-            let wait_ms = self.short_delay_ms();
-            if self.rng.percent(70) {
-                let when = match steps.last().is_some_and(causes_election) {
-                    true => NewLeader,
-                    false => PreviousHealed,
-                };
-                steps.extend(self.election(when, wait_ms));
-                continue;
-            }
-            // The successor fails while it is being elected.
-            let (successor, for_ms) = (
-                self.follower(),
-                self.long_delay_ms() + self.speed.failover_ms,
-            );
-            let step = self.stop(&successor).map(|it| Step::new(it, for_ms));
-            if let Some(first) = steps.pop() {
-                steps.push(
-                    Step::new(first.action, for_ms)
-                        .when(first.timing.when, first.timing.wait_ms)
-                        .until(NextFault),
-                );
-            }
-            steps.extend(step.map(|it| it.when(PreviousFault, wait_ms * 2)));
-        }
-        steps
-    }
-
-    /// Followers leave the ISR, and then the leader fails.
-    fn shrink(&mut self) -> Vec<Step> {
-        let (leader, follower) = (self.leader(), self.follower());
-        let (removal, shrunk) = match self.rng.0.random_range(0..10) {
-            0..5 => (self.cut_replication(&leader), LeaderAlone),
-            5 => (self.aimed(FaultKind::KillFollowers, &leader), LeaderAlone),
-            _ => (self.remove(&follower), IsrShrunk),
-        };
-        let removal = removal.or_else(|| self.remove(&follower));
-        let mut steps = Vec::from_iter(self.throughout(removal));
-        let wait_ms = self.short_delay_ms();
-        if self.rng.percent(20) {
-            // The leader's proposal, or the response to it, does not arrive.
-            let (cut, for_ms) = (self.cut_controller(&leader), self.long_delay_ms());
-            let start = self.rng.0.random_range(0..=self.speed.isr_shrink_ms);
-            steps.extend(cut.map(|it| {
-                Step::new(it, for_ms)
-                    .until(NewLeader)
-                    .when(PreviousFault, start)
-            }));
-        } else if shrunk == LeaderAlone && self.rng.percent(60) {
-            // No other replica is in sync, so only what it has on disk counts.
-            let (stop, for_ms) = (self.crash(&leader), self.long_delay_ms());
-            steps.extend(stop.map(|it| Step::new(it, for_ms).when(shrunk, wait_ms)));
-        } else {
-            steps.extend(self.election(shrunk, wait_ms));
-        }
-        steps
-    }
-
-    /// The leader is alone in the ISR twice, and commits with one follower in between. When it
-    /// then fails, the other follower must not be eligible any more (KIP-966).
-    fn second_shrink(&mut self) -> Vec<Step> {
-        let cut = |which| self.cut_replication(&Target::Replica { which });
-        let roles = [
-            Replica::LastFollower,
-            Replica::FirstFollower,
-            Replica::Joiner,
-        ];
-        let [Some(first), stale, again] = roles.map(cut) else {
-            return self.shrink();
-        };
-        let mut steps = vec![Step::new(first, self.short_delay_ms()).until(LeaderAlone)];
-        steps.extend(self.throughout(stale).map(|it| it.when(IsrShrunk, 0)));
-        let wait_ms = self.long_delay_ms();
-        steps.extend(
-            self.throughout(again)
-                .map(|it| it.when(IsrExpanded, wait_ms)),
-        );
-        steps.extend(self.election(LeaderAlone, 0));
-        steps
-    }
-
-    /// A follower leaves the ISR, and fails again while it rejoins. Then the leader fails.
-    fn expansion(&mut self) -> Vec<Step> {
-        let (leader, follower) = (self.leader(), self.follower());
-        let removal = self
-            .cut_replication(&follower)
-            .filter(|_| self.rng.percent(80));
-        let removal = removal.or_else(|| self.stop(&follower));
-        let away_ms = self.short_delay_ms();
-        let mut steps = Vec::from_iter(removal.map(|it| Step::new(it, away_ms).until(IsrShrunk)));
-        let hidden = self
-            .cut_controller(&leader)
-            .filter(|_| self.rng.percent(85));
-        let is_heard = !matches!(
-            &hidden,
-            Some(Action::Partition {
-                shape: Shape::Isolate { .. },
-                ..
-            })
-        );
-        let until = if is_heard { LastFault } else { NextFault };
-        let for_ms = self.long_delay_ms() / 2;
-        steps.extend(hidden.map(|it| Step::new(it, for_ms).when(PreviousHealed, 0).until(until)));
-        // An expansion that the controller has not heard of cannot be seen, only guessed at.
-        let (when, wait_ms) = match is_heard {
-            true => (IsrExpanded, 0),
-            false => (
-                PreviousFault,
-                self.rng.log_uniform(200, self.speed.failover_ms / 2),
-            ),
-        };
-        let (restart, cut) = match self.rng.0.random_range(0..10) {
-            0 => (self.stop(&follower), None),
-            1..7 if is_heard => (None, self.cut_replication(&follower)),
-            1..9 => (self.crash(&follower), self.cut_replication(&follower)),
-            _ => (self.stop(&follower), self.cut_replication(&follower)),
-        };
-        let down_ms = self.short_delay_ms() / 4;
-        let restart = restart.map(|it| Step::new(it, down_ms));
-        let mut faults = restart.into_iter().chain(self.throughout(cut));
-        steps.extend(faults.next().map(|it| it.when(when, wait_ms)));
-        steps.extend(faults);
-        let (when, wait_ms) = match self.rng.0.random_range(0..10) {
-            0..8 if !is_heard => (IsrExpanded, self.short_delay_ms() / 4),
-            0..6 => (Acknowledgement, self.short_delay_ms()),
-            _ => (PreviousFault, self.long_delay_ms()),
-        };
-        steps.extend(self.election(when, wait_ms));
-        steps
-    }
-
-    /// A replica restarts, truncates or catches up from far behind, and is then elected, so that
-    /// clients meet the state that it has rebuilt.
-    fn recovery(&mut self) -> Vec<Step> {
-        let (leader, mut steps) = (self.leader(), Vec::new());
-        let away_ms = self.rng.log_uniform(300, self.speed.failover_ms * 3);
-        if self.rng.percent(50) {
-            let stop = self.stop(&Target::Replica {
-                which: Replica::FirstFollower,
-            });
-            steps.extend(stop.map(|it| Step::new(it, away_ms).until(IsrShrunk)));
-        } else {
-            // It takes writes that no follower has. As a rule, it is the next leader but one.
-            steps.extend(
-                self.cut_replication(&leader)
-                    .map(|it| Step::new(it, 1).until(NewLeader)),
-            );
-            let (fault, wait_ms) = (self.depose(&leader), self.short_delay_ms());
-            steps.extend(fault.map(|it| {
-                Step::new(it, away_ms)
-                    .until(NewLeader)
-                    .when(PreviousFault, wait_ms)
-            }));
-        }
-        let (fault, for_ms) = (self.depose(&leader), self.long_delay_ms());
-        steps.extend(fault.map(|it| Step::new(it, for_ms).until(NewLeader).when(IsrExpanded, 0)));
-        steps
-    }
-
     /// Deposes controllers or a coordinator, several times.
     pub fn coordination(&mut self) -> Vec<Step> {
         let target = self.rng.weighted(&[
@@ -449,18 +266,17 @@ impl<'a> Chains<'a> {
                 Target::TransactionCoordinator,
             ),
         ]);
-        let (mut steps, mut when) = (Vec::new(), PreviousFault);
+        let mut steps = Vec::new();
+        let mut when = PreviousFault;
         for _ in 0..self.rng.0.random_range(1..=3) {
-            let (wait_ms, for_ms) = (
-                self.long_delay_ms(),
-                self.long_delay_ms() + self.speed.failover_ms,
-            );
-            let step = self.depose(&target).map(|it| Step::new(it, for_ms));
-            steps.extend(step.map(|it| it.when(when, wait_ms)));
-            let of_controller = u32::from(target == Target::Controller);
-            when = self
-                .rng
-                .weighted(&[(2, PreviousHealed), (of_controller, NewController)]);
+            let wait_ms = self.long_delay_ms();
+            let for_ms = self.long_delay_ms() + self.speed.failover_ms;
+            if let Some(fault) = self.depose(&target) {
+                steps.push(Step::new(fault, for_ms).when(when, wait_ms));
+            }
+            let is_controller = u32::from(target == Target::Controller);
+            let triggers = [(2, PreviousHealed), (is_controller, NewController)];
+            when = self.rng.weighted(&triggers);
         }
         steps
     }
@@ -471,15 +287,15 @@ impl<'a> Chains<'a> {
         kinds.extend(self.rng.some(&self.offered, 0..=2));
         kinds.retain(|kind| fits_any_chain(*kind));
         let mut steps = Vec::new();
-        for at in 0..self.rng.0.random_range(2..=5) {
+        for position in 0..self.rng.0.random_range(2..=5) {
             let Some(kind) = self.rng.some(&kinds, 1..=1).pop() else {
                 break;
             };
-            let target = self.any_target(kind, at > 0);
+            let target = self.any_target(kind, position > 0);
             let Some(action) = self.aimed(kind, &target) else {
                 continue;
             };
-            let later = u32::from(at > 0);
+            let later = u32::from(position > 0);
             let when = self.rng.weighted(&[
                 (6, PreviousFault),
                 (1, Acknowledgement),
@@ -491,15 +307,13 @@ impl<'a> Chains<'a> {
             ]);
             let for_ms = self.rng.log_uniform(10, self.speed.failover_ms * 3);
             let step = Step::new(action, for_ms).when(when, self.short_delay_ms());
-            steps.push(
-                match self
-                    .rng
-                    .pick(&[None, None, Some(NextFault), Some(LastFault)])
-                {
-                    Some(until) => step.until(until),
-                    None => step,
-                },
-            );
+            let until = self
+                .rng
+                .pick(&[None, None, Some(NextFault), Some(LastFault)]);
+            steps.push(match until {
+                Some(until) => step.until(until),
+                None => step,
+            });
         }
         steps
     }
@@ -530,10 +344,9 @@ impl<'a> Chains<'a> {
 
     /// One broker is away for a long time.
     pub fn outage(&mut self, for_ms: u64) -> Vec<Step> {
-        let (leader, follower) = (self.leader(), self.follower());
-        let cut = self
-            .cut_replication(&follower)
-            .filter(|_| self.rng.percent(60));
+        let leader = self.leader();
+        let follower = self.follower();
+        let cut = self.usually(60, self.cut_replication(&follower));
         let target = self.rng.pick(&[leader, follower]);
         let action = cut.or_else(|| self.aimed(FaultKind::Kill, &target));
         Vec::from_iter(action.map(|it| Step::new(it, for_ms)))
@@ -544,10 +357,4 @@ impl<'a> Chains<'a> {
 /// are known, and a broker that other faults have cut off reports stale ones.
 pub(super) fn fits_any_chain(kind: FaultKind) -> bool {
     kind.can_be_chained() && kind != FaultKind::NewDisk
-}
-
-/// A leader that is merely frozen or cut off for a moment stays the leader.
-fn causes_election(step: &Step) -> bool {
-    let kind = step.action.kind();
-    step.timing.until == Some(NewLeader) || kind.stops_brokers() && kind != FaultKind::Pause
 }

@@ -16,126 +16,153 @@ const LEAD_IN_MS: u64 = 700;
 /// The most request faults of one plan.
 const REQUEST_FAULTS: usize = 8;
 
+/// A plan while its faults are being drawn.
+struct Draft<'a> {
+    plan: Plan,
+    chains: Chains<'a>,
+    capabilities: &'a Capabilities,
+    speed: Speed,
+}
+
+/// Adds the faults of a theme to a plan that has only its settings.
 pub(super) fn draw(
-    mut plan: Plan,
+    plan: Plan,
     rng: Rng,
-    (capabilities, facts): (&Capabilities, &Facts),
+    capabilities: &Capabilities,
+    facts: &Facts,
     theme: Theme,
     speed: Speed,
 ) -> Plan {
     let mut chains = Chains::new(rng, capabilities, facts, speed);
     if theme != Theme::Reassignment {
-        // Their topics have no broker to spare.
+        // The topics of the other themes have no broker to spare.
         chains.offered.retain(|kind| *kind != FaultKind::Reassign);
     }
-    let pace_ms = speed.slowest_ms();
-    let push = |plan: &mut Plan, chains: &mut Chains<'_>, mut steps: Vec<Step>| {
-        if facts.brokers == 1 && !capabilities.is_simulated {
-            steps.iter_mut().for_each(without_replication);
-        }
-        let chain = Chain::new(chains.partition, pace_ms * 3 / 2 + 1_500);
-        plan.push_chain(plan.end_ms().max(LEAD_IN_MS) + 100, chain, steps);
-        chains.next_chain();
+    let mut draft = Draft {
+        plan,
+        chains,
+        capabilities,
+        speed,
     };
-    let rounds = if capabilities.is_simulated { 4 } else { 2 };
     match theme {
         Theme::Calm => {}
-        Theme::Replication => {
-            for _ in 0..rounds {
-                let steps = chains.around_replication();
-                push(&mut plan, &mut chains, steps);
-            }
+        Theme::Replication => draft.add_chains(Chains::around_replication),
+        Theme::Reassignment => draft.add_chains(Chains::around_reassignment),
+        Theme::LostDisk => draft.add_chains(Chains::around_lost_disk),
+        Theme::Requests => draft.add_request_faults(),
+        Theme::Mixed => draft.add_mixed_faults(),
+        Theme::Services => draft.add_service_faults(),
+        Theme::Outage => draft.add_outage(),
+    }
+    draft.finish()
+}
+
+impl<'a> Draft<'a> {
+    fn add_chain(&mut self, mut steps: Vec<Step>) {
+        if self.chains.facts.brokers == 1 && !self.capabilities.is_simulated {
+            steps.iter_mut().for_each(without_replication);
         }
-        Theme::Reassignment => {
-            for _ in 0..rounds {
-                let steps = chains.around_reassignment();
-                push(&mut plan, &mut chains, steps);
-            }
-        }
-        Theme::LostDisk => {
-            for _ in 0..rounds {
-                let steps = chains.around_lost_disk();
-                push(&mut plan, &mut chains, steps);
-            }
-        }
-        Theme::Requests => {
-            // Real clients take longer to reconnect, and a real run longer to start and to end.
-            let steps = request_faults(&mut chains, if capabilities.is_simulated { 1 } else { 3 });
-            push(&mut plan, &mut chains, steps.clone());
-            if capabilities.is_simulated || chains.rng.percent(20) {
-                // A retry that meets a new leader is the harder case.
-                let during = steps
-                    .into_iter()
-                    .take(1)
-                    .map(|it| it.until(Trigger::LastFault));
-                let steps = during.chain(chains.failovers()).collect();
-                push(&mut plan, &mut chains, steps);
-                if chains.has_coordinator() {
-                    let steps = chains.coordination();
-                    push(&mut plan, &mut chains, steps);
-                }
-            }
-        }
-        Theme::Mixed => {
-            chains.kinds = chains.rng.some(&chains.offered, 1..=4);
-            for kind in chains.kinds.clone() {
-                alone(&mut plan, &mut chains, kind, speed);
-            }
-            for _ in 0..rounds {
-                let steps = chains.random();
-                push(&mut plan, &mut chains, steps);
-            }
-        }
-        Theme::Services => {
-            services::draw(
-                &mut plan,
-                &mut chains,
-                &capabilities.services,
-                &capabilities.kinds,
-            );
-        }
-        Theme::Outage => {
-            let steps = chains.outage(speed.failover_limit() * 1_000 + 2_000);
-            push(&mut plan, &mut chains, steps);
+        let patience_ms = self.speed.slowest_ms() * 3 / 2 + 1_500;
+        let at_ms = self.plan.end_ms().max(LEAD_IN_MS) + 100;
+        let chain = Chain::new(self.chains.partition, patience_ms);
+        self.plan.push_chain(at_ms, chain, steps);
+        self.chains.next_chain();
+    }
+
+    fn add_chains(&mut self, draw_chain: fn(&mut Chains<'a>) -> Vec<Step>) {
+        let count = if self.capabilities.is_simulated { 4 } else { 2 };
+        for _ in 0..count {
+            let steps = draw_chain(&mut self.chains);
+            self.add_chain(steps);
         }
     }
-    plan.fit_time();
-    if plan.faults.is_empty() {
-        plan.time_ms = if capabilities.is_simulated {
-            30_000
-        } else {
-            8_000
-        };
+
+    fn add_request_faults(&mut self) {
+        // Real clients take longer to reconnect, and a real run longer to start and to end.
+        let scale = if self.capabilities.is_simulated { 1 } else { 3 };
+        let steps = request_faults(&mut self.chains, scale);
+        let first = steps.first().cloned();
+        self.add_chain(steps);
+
+        let adds_failovers = self.capabilities.is_simulated || self.chains.rng.percent(20);
+        if !adds_failovers {
+            return;
+        }
+        // A retry that meets a new leader is the harder case.
+        let mut steps = Vec::from_iter(first.map(|step| step.until(Trigger::LastFault)));
+        steps.extend(self.chains.failovers());
+        self.add_chain(steps);
+        if self.chains.has_coordinator() {
+            let steps = self.chains.coordination();
+            self.add_chain(steps);
+        }
     }
-    plan
+
+    fn add_mixed_faults(&mut self) {
+        self.chains.kinds = self.chains.rng.some(&self.chains.offered, 1..=4);
+        for kind in self.chains.kinds.clone() {
+            // Each kind draws an action, needed or not, so that released seeds keep their plans.
+            let action = self.chains.action(kind);
+            if !fits_any_chain(kind) {
+                self.add_alone(action);
+            }
+        }
+        self.add_chains(Chains::random);
+    }
+
+    /// Adds a fault that overlaps no other, if the cluster must survive it.
+    fn add_alone(&mut self, action: Action) {
+        let at_ms = self.plan.end_ms() + self.speed.isr_shrink_ms;
+        let for_ms = self
+            .chains
+            .rng
+            .log_uniform(1_000, self.speed.failover_ms * 2);
+        let mut longer = self.plan.clone();
+        longer.push(at_ms, for_ms, action);
+        if self.chains.facts.promises(&longer) {
+            self.plan = longer;
+        }
+    }
+
+    fn add_service_faults(&mut self) {
+        let Capabilities {
+            services, kinds, ..
+        } = self.capabilities;
+        services::draw(&mut self.plan, &mut self.chains, services, kinds);
+    }
+
+    fn add_outage(&mut self) {
+        let beyond_failover_limit_ms = self.speed.failover_limit() * 1_000 + 2_000;
+        let steps = self.chains.outage(beyond_failover_limit_ms);
+        self.add_chain(steps);
+    }
+
+    fn finish(mut self) -> Plan {
+        self.plan.fit_time();
+        if self.plan.faults.is_empty() {
+            self.plan.time_ms = match self.capabilities.is_simulated {
+                true => 30_000,
+                false => 8_000,
+            };
+        }
+        self.plan
+    }
 }
 
 /// A single broker has no election and no change of its ISR, so waiting for one wastes real time.
 fn without_replication(step: &mut Step) {
     use Trigger::{IsrExpanded, IsrShrunk, LeaderAlone, NewController, NewLeader};
-    let never = |it: &Trigger| {
+    let never_fires = |trigger: &Trigger| {
         matches!(
-            it,
+            trigger,
             NewLeader | NewController | IsrShrunk | IsrExpanded | LeaderAlone
         )
     };
-    step.timing.until.take_if(|it| never(it));
-    if never(&step.timing.when) {
+    if step.timing.until.as_ref().is_some_and(never_fires) {
+        step.timing.until = None;
+    }
+    if never_fires(&step.timing.when) {
         step.timing.when = Trigger::PreviousHealed;
-    }
-}
-
-/// Adds a fault of a kind that random chains leave out.
-fn alone(plan: &mut Plan, chains: &mut Chains<'_>, kind: FaultKind, speed: Speed) {
-    let action = chains.action(kind);
-    if fits_any_chain(kind) {
-        return;
-    }
-    let mut longer = plan.clone();
-    let for_ms = chains.rng.log_uniform(1_000, speed.failover_ms * 2);
-    longer.push(plan.end_ms() + speed.isr_shrink_ms, for_ms, action);
-    if chains.facts.promises(&longer) {
-        *plan = longer;
     }
 }
 
@@ -145,35 +172,36 @@ fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
     let mut kinds = chains.offered.clone();
     kinds.retain(|kind| kind.is_of_the_wire() && kind.can_affect(Request::Produce));
     let kinds = chains.rng.some(&kinds, 3..=4);
-    let (mut writes, mut reads) = (Vec::new(), Vec::new());
+    let facts = chains.facts;
+    let mut on_writes = Vec::new();
+    let mut on_reads = Vec::new();
     for kind in kinds {
-        for request in chains
-            .facts
-            .requests
-            .iter()
-            .copied()
-            .filter(|it| kind.can_affect(*it))
-        {
+        for &request in &facts.requests {
+            if !kind.can_affect(request) {
+                continue;
+            }
             let mut action = chains.action(kind);
             action.aim_at(request, &mut chains.rng.0);
-            let list = if is_write(request) {
-                &mut writes
-            } else {
-                &mut reads
-            };
-            list.extend(on_every_broker(action));
+            match is_write(request) {
+                true => on_writes.extend(on_every_broker(action)),
+                false => on_reads.extend(on_every_broker(action)),
+            }
         }
     }
-    writes.shuffle(&mut chains.rng.0);
-    writes.truncate(REQUEST_FAULTS - 1);
-    writes.extend(chains.rng.some(&reads, 1..=2));
-    writes.shuffle(&mut chains.rng.0);
-    let step = |action| {
+
+    let mut actions = on_writes;
+    actions.shuffle(&mut chains.rng.0);
+    actions.truncate(REQUEST_FAULTS - 1);
+    actions.extend(chains.rng.some(&on_reads, 1..=2));
+    actions.shuffle(&mut chains.rng.0);
+
+    let mut steps = Vec::new();
+    for action in actions {
         let for_ms = chains.rng.0.random_range(1_500..=3_500) * scale;
         let wait_ms = chains.rng.0.random_range(800..=1_600) * scale;
-        Step::new(action, for_ms).when(Trigger::PreviousFault, wait_ms)
-    };
-    writes.into_iter().map(step).collect()
+        steps.push(Step::new(action, for_ms).when(Trigger::PreviousFault, wait_ms));
+    }
+    steps
 }
 
 fn is_write(request: Request) -> bool {
@@ -190,7 +218,8 @@ fn on_every_broker(action: Action) -> Vec<Action> {
     };
     let mut refusal = wire;
     if let WireFault::ErrorCode { lie, partition, .. } = &mut refusal {
-        (*lie, *partition) = (InjectedError::NotLeader, None);
+        *lie = InjectedError::NotLeader;
+        *partition = None;
     }
     let mut faults = vec![wire, refusal];
     faults.dedup();

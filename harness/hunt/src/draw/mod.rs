@@ -167,7 +167,7 @@ pub fn draw_trial(
     if let Some(application) = &cluster.application {
         let facts = validator.facts(&Settings::default())?;
         let rng = run_streams.get(MAIN_STREAM).clone();
-        let plan = application::draw(seed, rng, (cluster, &facts), application);
+        let plan = application::draw(seed, rng, &cluster.kinds, &facts, application);
         return cluster
             .finish(plan, validator)
             .map(|plan| Trial::new(plan, seed));
@@ -245,7 +245,8 @@ fn draw_plan(
     let plan = faults::draw(
         without_faults,
         rng,
-        (cluster, &facts),
+        cluster,
+        &facts,
         drawn.theme,
         drawn.speed,
     );

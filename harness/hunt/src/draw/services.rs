@@ -41,12 +41,11 @@ pub(super) fn draw(
         let Some(action) = (0..REDRAWS).find_map(|_| action(chains, services, kinds)) else {
             return;
         };
-        let (for_ms, holds) = (
-            chains.rng.0.random_range(3_000..=8_000),
-            action.kind().holds(),
-        );
+        let for_ms = chains.rng.0.random_range(3_000..=8_000);
+        let can_kill_meanwhile = action.kind().holds() && kinds.contains(&FaultKind::Kill);
         plan.push(at_ms, for_ms, action);
-        if holds && kinds.contains(&FaultKind::Kill) && chains.rng.percent(20) {
+        let kills_broker = can_kill_meanwhile && chains.rng.percent(20);
+        if kills_broker {
             // The next process finds what the last one has left unfinished in the store.
             let node = NodeId(chains.rng.0.random_range(1..=chains.facts.brokers));
             let target = Target::Node { node };
@@ -57,10 +56,8 @@ pub(super) fn draw(
 }
 
 fn action(chains: &mut Chains<'_>, services: &[Service], kinds: &[FaultKind]) -> Option<Action> {
-    let (service, is_of_sort) = (
-        chains.rng.some(services, 1..=1).pop()?,
-        chains.rng.pick(&SORTS),
-    );
+    let service = chains.rng.some(services, 1..=1).pop()?;
+    let is_of_sort = chains.rng.pick(&SORTS);
     let mut layout = Layout::new(chains.facts.brokers);
     layout.services.push(service.name.clone());
     let mut kinds = kinds.to_vec();

@@ -226,7 +226,10 @@ fn an_application_and_its_guarantee_are_not_optional() {
         ..Plan::default()
     };
     let changes = crate::cause::changes(&plan).into_iter();
-    assert_eq!(Vec::from_iter(changes.map(|it| it.0)), ["without --acks=1"]);
+    assert_eq!(
+        Vec::from_iter(changes.map(|change| change.description)),
+        ["without --acks=1"]
+    );
 }
 
 #[test]

@@ -80,7 +80,8 @@ impl Collector {
 
 impl<S: tracing::Subscriber> Layer<S> for Collector {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
-        let (machine, mut state) = (broker::sim::process::machine(), self.state());
+        let machine = broker::sim::process::machine();
+        let mut state = self.state();
         if machine == broker::sim::world::OUTSIDE {
             return;
         }

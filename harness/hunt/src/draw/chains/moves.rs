@@ -22,17 +22,21 @@ impl<'a> Chains<'a> {
             (20, Self::move_and_failure),
             (10, Self::move_and_any),
         ];
-        let steps = self.rng.weighted(&draws)(self);
+        let draw_chain = self.rng.weighted(&draws);
+        let steps = draw_chain(self);
         self.with_slow_disks(steps)
     }
 
     /// One of these changes, or of all if none is named.
     fn reassignment(&mut self, changes: &[Reassignment]) -> Option<Step> {
         let mut action = self.aimed(FaultKind::Reassign, &self.leader())?;
-        if let (Action::Reassign { change, .. }, false) = (&mut action, changes.is_empty()) {
+        if let Action::Reassign { change, .. } = &mut action
+            && !changes.is_empty()
+        {
             *change = self.rng.pick(changes);
         }
-        let (for_ms, wait_ms) = (self.long_delay_ms(), self.short_delay_ms());
+        let for_ms = self.long_delay_ms();
+        let wait_ms = self.short_delay_ms();
         Some(Step::new(action, for_ms).when(PreviousFault, wait_ms))
     }
 
@@ -44,7 +48,7 @@ impl<'a> Chains<'a> {
     fn held_move(&mut self) -> Vec<Step> {
         let step = self.reassignment(&[MoveLeader, MoveFollower, AddReplica, Cancel, AwayAndBack]);
         let which = Replica::Spare;
-        let hold = self.remove(&Target::Replica { which });
+        let hold = self.stop_replicating(&Target::Replica { which });
         let mut steps = Vec::from_iter(self.throughout(hold).into_iter().chain(step));
         if self.rng.percent(70) {
             let wait_ms = self.long_delay_ms();
@@ -58,11 +62,9 @@ impl<'a> Chains<'a> {
     fn move_of_absent_replica(&mut self) -> Vec<Step> {
         let step = self.reassignment(&[MoveFollower, RemoveReplica, AwayAndBack]);
         let which = Replica::LastFollower;
-        let away = self.remove(&Target::Replica { which });
-        let (when, wait_ms) = (
-            self.rng.pick(&[PreviousFault, IsrShrunk]),
-            self.short_delay_ms(),
-        );
+        let away = self.stop_replicating(&Target::Replica { which });
+        let when = self.rng.pick(&[PreviousFault, IsrShrunk]);
+        let wait_ms = self.short_delay_ms();
         let mut steps = Vec::from_iter(self.throughout(away));
         steps.extend(step.map(|it| it.when(when, wait_ms)));
         let wait_ms = self.long_delay_ms();
@@ -78,11 +80,10 @@ impl<'a> Chains<'a> {
             5..7 => Target::Controller,
             _ => self.follower(),
         };
-        let (stop, for_ms) = (self.stop(&target), self.long_delay_ms());
-        let (when, wait_ms) = (
-            self.rng.pick(&[PreviousFault, IsrExpanded]),
-            self.short_delay_ms(),
-        );
+        let stop = self.stop(&target);
+        let for_ms = self.long_delay_ms();
+        let when = self.rng.pick(&[PreviousFault, IsrExpanded]);
+        let wait_ms = self.short_delay_ms();
         steps.extend(stop.map(|it| Step::new(it, for_ms).when(when, wait_ms / 4)));
         steps
     }
