@@ -95,8 +95,8 @@ pub fn why_not(args: &RunOptions, open: Option<&OpenDriver>, kind: FaultKind) ->
         .err()
         .or_else(|| driven::why_not(open?, kind));
     let why = why.or_else(|| Some(crate::schedule_of(&args, 0).err()?.to_string()))?;
-    let rest = why.strip_prefix(&format!("--nemesis {kind}"));
-    let rest = rest.unwrap_or(&why).trim_start_matches(" is not possible:");
+    let flag = format!("--nemesis {kind}");
+    let rest = why.strip_prefix(&flag).unwrap_or(&why);
     Some(rest.trim_start_matches([':', ' ']).to_owned())
 }
 

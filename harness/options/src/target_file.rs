@@ -124,7 +124,7 @@ impl RunOptions {
         }
         for kind in self.nemesis().0 {
             if let Some(why) = self.why_not_on_target(kind) {
-                return Err(format!("--nemesis {kind} is not possible: {why}"));
+                return Err(format!("--nemesis {kind}: {why}"));
             }
         }
         let in_container = self.platform() == Platform::Docker;

@@ -183,6 +183,7 @@ const READERS_OF_FOREIGN_TEXT: &[&str] = &[
     // Key files, and the logs of brokers.
     "harness/security/src/",
     "harness/src/bundle/excerpts.rs",
+    "harness/cluster/src/runtime/data.rs",
     // The errors of Docker, serde and clap.
     "harness/cluster/src/runtime/docker/",
     "harness/cluster/src/runtime/driver/file.rs",
@@ -196,7 +197,11 @@ const READERS_OF_FOREIGN_TEXT: &[&str] = &[
 
 /// Rewording a message must not change what the program does.
 pub fn sentences(source: &Source) -> Vec<String> {
-    const TESTS: [&str; 5] = [".contains(", ".starts_with(", ".ends_with(", "== ", "!= "];
+    #[rustfmt::skip]
+    const TESTS: [&str; 10] = [
+        ".contains(", ".starts_with(", ".ends_with(", "== ", "!= ", ".strip_prefix(",
+        ".strip_suffix(", ".split_once(", ".trim_start_matches(", ".trim_end_matches(",
+    ];
     let mut readers = READERS_OF_FOREIGN_TEXT.iter();
     if readers.any(|path| source.path.starts_with(path)) {
         return Vec::new();

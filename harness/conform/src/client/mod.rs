@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use checker_history::conformance::Status;
 use futures_util::future::LocalBoxFuture;
+use harness_kafka::kafka::RequestError;
 use harness_kafka::schema::Message;
 use harness_kafka::secure::claim::Names;
 use kafka_protocol::messages::ApiKey;
@@ -279,13 +280,19 @@ impl Client {
             .await
         {
             Ok(conn) => Ok(Connection::new(conn, self.trace.clone())),
-            Err(error) => Err(Problem {
-                may_be_transient: true,
-                ..Problem::new(
-                    Status::Fails,
-                    error.to_string().trim_end_matches("; is it running?"),
-                )
-            }),
+            Err(error) => {
+                let why = match error {
+                    // Its own message ends in advice for the user, which a case does not give.
+                    RequestError::Unreachable { address, why } => {
+                        format!("broker {address} cannot be reached: {why}")
+                    }
+                    other => other.to_string(),
+                };
+                Err(Problem {
+                    may_be_transient: true,
+                    ..Problem::new(Status::Fails, why)
+                })
+            }
         }
     }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The error of a command that damages a file, on a disk without data.
+/// The error of a command that damages a file, on a disk without data. It is part of the
+/// protocol, which released agents speak, so it cannot be reworded.
 pub const NO_RECORDS: &str = "no file holds records yet";
 
 /// A command to a node's fault-injecting disk.

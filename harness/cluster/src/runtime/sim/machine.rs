@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -53,6 +53,8 @@ struct Running {
     stop: Option<oneshot::Sender<()>>,
     /// Set once the broker has started.
     metadata: Arc<OnceLock<MetadataHandle>>,
+    /// Set once it has shut down on request.
+    has_shut_down: Arc<AtomicBool>,
 }
 
 pub struct Machine {
@@ -153,12 +155,20 @@ impl Machine {
         };
         let (stop, stopped) = oneshot::channel();
         let metadata = Arc::new(OnceLock::new());
-        let main = serve(config, ground, stopped, metadata.clone());
+        let has_shut_down = Arc::new(AtomicBool::new(false));
+        let main = serve(
+            config,
+            ground,
+            stopped,
+            metadata.clone(),
+            has_shut_down.clone(),
+        );
         let process = Process::start(self.address(), move || mount.unmount(), main);
         self.broker = Some(Running {
             process,
             stop: Some(stop),
             metadata,
+            has_shut_down,
         });
     }
 
@@ -296,10 +306,15 @@ impl Machine {
             Fate::Lives if running.process.is_paused() => NodeState::Paused,
             Fate::Lives => NodeState::Running,
             Fate::Killed => NodeState::Stopped { code: Some(137) },
-            Fate::Ended(why) if why == STOPPED => NodeState::Stopped { code: Some(0) },
+            Fate::Ended(_) if self.has_shut_down() => NodeState::Stopped { code: Some(0) },
             Fate::Ended(_) => NodeState::Stopped { code: Some(1) },
             Fate::Panicked(_) => NodeState::Stopped { code: Some(101) },
         }
+    }
+
+    fn has_shut_down(&self) -> bool {
+        let running = self.broker.as_ref();
+        running.is_some_and(|running| running.has_shut_down.load(Ordering::Relaxed))
     }
 
     fn note_end(&mut self) {
@@ -311,7 +326,7 @@ impl Machine {
         let mut ended = self.ended.clone();
         let fate = self.broker.as_ref().map(|running| running.process.status());
         let (why, panicked) = match fate {
-            Some(Fate::Ended(why)) if why != STOPPED && !self.may_end => (why, false),
+            Some(Fate::Ended(why)) if !self.has_shut_down() && !self.may_end => (why, false),
             Some(Fate::Panicked(why)) => (why, true),
             _ => return ended,
         };
@@ -327,14 +342,13 @@ impl Machine {
     }
 }
 
-const STOPPED: &str = "it was asked to shut down";
-
 /// The broker's `main`.
 async fn serve(
     config: BrokerConfig,
     ground: Environment,
     stop: oneshot::Receiver<()>,
     metadata: Arc<OnceLock<MetadataHandle>>,
+    has_shut_down: Arc<AtomicBool>,
 ) -> String {
     let node = match Node::start_here(config, ground).await {
         Ok(node) => node,
@@ -347,7 +361,8 @@ async fn serve(
         error = node.failed() => return format!("it hit a fatal error: {error}"),
     }
     node.stop().await;
-    STOPPED.to_owned()
+    has_shut_down.store(true, Ordering::Relaxed);
+    "it was asked to shut down".to_owned()
 }
 
 fn config_of(node: NodeId, all: &[NodeId], common: &BrokerConfig) -> BrokerConfig {
