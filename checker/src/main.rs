@@ -11,6 +11,7 @@ use checker::command_line::{Check, Cli, Command, Generate, print};
 use checker_analysis::consume_counts::consume_counts;
 use checker_analysis::profile::{PROFILES, Profile};
 use checker_base::CheckError;
+use checker_base::duration::Limits;
 use checker_base::memory::LargeTables;
 use checker_base::text::{visible, without_runner_commands};
 use checker_history::compression::Output;
@@ -18,8 +19,8 @@ use checker_history::read::{Format, Source, copy, edn_file_to_jsonl, jsonl_to_ed
 use checker_report as report;
 use checker_simulate::generate;
 use checker_verdict::check_path;
-use clap::Parser;
 use clap::error::ErrorKind;
+use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use mimalloc::MiMalloc;
 
 #[global_allocator]
@@ -30,7 +31,7 @@ const BAD_INPUT: u8 = 65;
 const INTERNAL: u8 = 70;
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match parse_arguments() {
         Ok(cli) => cli,
         Err(error) => {
             let is_help = matches!(
@@ -52,6 +53,28 @@ fn main() -> ExitCode {
         Err(_) => {
             eprintln!("checker: internal error; please report it with the history");
             ExitCode::from(INTERNAL)
+        }
+    }
+}
+
+fn parse_arguments() -> Result<Cli, clap::Error> {
+    let matches = Cli::command().try_get_matches()?;
+    let cli = Cli::from_arg_matches(&matches)?;
+    if let Some((_, arguments)) = matches.subcommand() {
+        warn_of_implausible_limit(arguments);
+    }
+    Ok(cli)
+}
+
+/// Only the text as it was typed shows whether the duration had a unit.
+fn warn_of_implausible_limit(arguments: &ArgMatches) {
+    const LIMITS: Limits = Limits::seconds(0, u64::MAX).plausible_up_to_seconds(3_600);
+    let Ok(Some(texts)) = arguments.try_get_raw("recovery_limit") else {
+        return;
+    };
+    for text in texts.filter_map(|text| text.to_str()) {
+        if let Some(doubt) = LIMITS.doubt(text) {
+            print_error(&format!("--recovery-limit {text}: {doubt}"));
         }
     }
 }

@@ -15,7 +15,7 @@ use super::settings::Origin;
 const OF_MAIN_PHASE: [&str; 4] = ["random-reads", "idle-clients", "administer", "group-churn"];
 
 impl RunOptions {
-    fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
+    pub fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
         let external = self.runtime() == RuntimeName::External;
         let large_batch = self.get(&flags::WORKLOAD) == Workload::LargeBatch;
         let chosen =

@@ -95,6 +95,7 @@ pub struct Config {
     /// How the faults were chosen, for the history: `partition,kill`, `all` or `random`.
     pub nemesis: String,
     pub cluster: ClusterConfig,
+    /// The topic that the run creates. It is the default for a run on an existing topic.
     pub topic: TopicConfig,
     pub clients: ClientConfig,
     pub workload: WorkloadSpec,
@@ -144,6 +145,7 @@ pub struct ClusterConfig {
     pub target_file: Option<PathBuf>,
     pub image: Option<String>,
     pub broker_binary: Option<PathBuf>,
+    /// `--broker-config`, and the settings that compaction or an application needs.
     #[serde(serialize_with = "without_secrets")]
     pub broker_config: Vec<Setting>,
     /// See [`TargetCluster::spellings`].
@@ -172,7 +174,7 @@ pub struct TopicConfig {
     pub partitions: i32,
     pub replication_factor: i16,
     pub min_insync_replicas: i32,
-    /// `--topic-config`.
+    /// `--topic-config`, and the settings that compaction needs.
     #[serde(serialize_with = "without_secrets")]
     pub settings: Vec<Setting>,
 }

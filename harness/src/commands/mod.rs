@@ -71,6 +71,7 @@ pub fn main_in(
 
 fn duration_limits(flag: &str) -> Option<Limits> {
     match flag {
+        "for" => Some(crate::hunt::DURATIONS),
         "seconds" => Some(bench::CASE_DURATIONS),
         _ => flags::named(flag)?.duration_limits(),
     }

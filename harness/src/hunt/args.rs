@@ -13,6 +13,11 @@ use crate::dry_run::DryRun;
 use crate::runs::Sparing;
 use crate::runs::replay::MovedFiles;
 
+const DAY_SECONDS: u64 = 86_400;
+/// The values of `--for`.
+pub(crate) const DURATIONS: Limits =
+    Limits::seconds(0, 31 * DAY_SECONDS).plausible_up_to_seconds(DAY_SECONDS);
+
 /// The flags that only `hunt` has.
 #[derive(Clone, Debug, Default, Args)]
 pub struct HuntArgs {
@@ -97,8 +102,7 @@ flags::clap_args!(
 );
 
 fn parse_time(text: &str) -> Result<Duration, String> {
-    const MONTH_SECONDS: u64 = 31 * 86_400;
-    let time = Limits::seconds(0, MONTH_SECONDS).parse(text)?;
+    let time = DURATIONS.parse(text)?;
     match time.is_zero() {
         true => Err("give a duration above zero, such as 90s, 10m or 1h30m".to_owned()),
         false => Ok(time),

@@ -16,6 +16,7 @@ Examples:
 
 pub const FOOTER: &str = "\
 These are the common flags; --help lists all flags, what is drawn, and the exit codes.
+A switch is kept from being drawn by =false, as in --transactions=false.
 Exit codes: 0 no finding, 1 invalid, 2 inconclusive, 3 vacuous, 4 stalled, 5 infrastructure.";
 
 pub const EXIT_CODES: &str = "\
@@ -23,7 +24,7 @@ Exit codes:
    0  no finding: drawn plans were run, and nothing was found that is not accepted
    1  invalid: a run has a forbidden anomaly, or a conformance case fails
    2  inconclusive: the hunt was interrupted, or ran no drawn plan
-   3  vacuous: no run exercised enough to prove anything
+   3  vacuous: no drawn plan exercised enough to prove anything
    4  stalled: nothing is proven lost, but progress stopped in a run, or a broker exited
    5  infrastructure: there was no cluster, or the test bed failed in most runs
   64  usage: the command line is wrong

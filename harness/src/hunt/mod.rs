@@ -24,6 +24,7 @@ use harness_options::flags;
 use harness_options::settings::Origins;
 use harness_results::ci::FailOn;
 
+pub(crate) use args::DURATIONS;
 pub use args::{HuntArgs, HuntFlags, OnRunArgs};
 pub(crate) use stored_failure::{cause, quiet_shrink, shrink};
 

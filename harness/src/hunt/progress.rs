@@ -123,7 +123,8 @@ impl Terminal {
                 is_simulated,
             } => {
                 let is_in_hunt = self.hunt_time.is_some();
-                if !is_simulated || (!is_in_hunt && self.take_periodic_line()) {
+                if !is_simulated || (!is_in_hunt && self.is_periodic_line_due()) {
+                    self.restart_period();
                     let result = reproduced.unwrap_or("not reproduced");
                     let time = shown_time(elapsed);
                     to_stderr!("[{time:>6}] run {runs}, faults: {faults}, {result}");
@@ -140,10 +141,13 @@ impl Terminal {
         self.is_simulated = capabilities.is_simulated;
         self.has_application = capabilities.application.is_some();
         let kinds = Vec::from_iter(capabilities.kinds.iter().map(|kind| kind.name()));
+        let faults = match kinds.is_empty() {
+            true => "without faults".to_owned(),
+            false => format!("with: {}", kinds.join(", ")),
+        };
         self.say(&format!(
-            "hunting for up to {} from seed {first_seed}, with: {}",
+            "hunting for up to {} from seed {first_seed}, {faults}",
             shown_time(self.hunt_time.unwrap_or_default()),
-            kinds.join(", ")
         ));
         if self.is_simulated
             && !self.has_application
@@ -163,7 +167,8 @@ impl Terminal {
     }
 
     fn show_simulations(&mut self, progress: Progress) {
-        if self.take_periodic_line() {
+        if self.is_periodic_line_due() {
+            self.restart_period();
             self.say(&format!(
                 "{}, {}, {} of {} situations reached",
                 plural(progress.runs, "run", "runs"),
@@ -174,14 +179,12 @@ impl Terminal {
         }
     }
 
-    /// Whether such a line is due. If so, the next one is not for a while.
-    fn take_periodic_line(&mut self) -> bool {
-        let now = Instant::now();
-        if now < self.next_periodic_line {
-            return false;
-        }
-        self.next_periodic_line = now + self.period;
-        true
+    fn is_periodic_line_due(&self) -> bool {
+        Instant::now() >= self.next_periodic_line
+    }
+
+    fn restart_period(&mut self) {
+        self.next_periodic_line = Instant::now() + self.period;
     }
 
     fn warn_of_load(&mut self) {

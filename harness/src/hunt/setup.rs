@@ -45,6 +45,8 @@ pub(super) fn of(
     keep_flags_of_runs(&mut given, &job, origins);
     keep_flags_of_runs(&mut shared, &job, origins);
 
+    warn_of_ambush(&job);
+
     let shard = crate::runs::shard_of(&job).map_err(usage)?;
     let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
     let accepted = accepted.map_err(|why| (Exit::BadInput, why))?;
@@ -118,13 +120,71 @@ fn applicable(
     given: &Settings,
     origins: &Origins,
 ) -> Result<RunOptions, Refusal> {
+    let mut job = RunOptions::new(shared.clone()).sized();
+    let of_some_runs = flags_of_drawn_transactions(&job, origins);
     let origin = |name: &str| {
         let is_given = given.iter().any(|setting| setting.flag.name == name);
-        is_given.then(|| origins.stored(name).cloned().unwrap_or(Origin::Flag))
+        match origins.stored(name) {
+            _ if !is_given => None,
+            Some(file) => Some(file.clone()),
+            None if of_some_runs.contains(&name) => None,
+            None => Some(Origin::Flag),
+        }
     };
-    let mut job = RunOptions::new(shared.clone()).sized();
     job.drop_inapplicable(origin).map_err(usage)?;
     Ok(job)
+}
+
+/// The flags that apply only to the runs for which `--transactions` is drawn.
+fn flags_of_drawn_transactions(job: &RunOptions, origins: &Origins) -> Vec<&'static str> {
+    let may_be_drawn = job.idempotence()
+        && !job.is_given(&flags::TOPIC)
+        && !origins.is_turned_off(flags::TRANSACTIONS.name)
+        && application::of(job).is_none();
+    if !may_be_drawn {
+        return Vec::new();
+    }
+    let mut with_transactions = job.clone();
+    with_transactions.set(&flags::TRANSACTIONS, true);
+    let needs_only_transactions = |name: &&str| {
+        job.why_inapplicable(name).is_some() && with_transactions.why_inapplicable(name).is_none()
+    };
+    let names = flags::ALL.iter().map(|flag| flag.name);
+    names.filter(needs_only_transactions).collect()
+}
+
+/// Such an ambush is a list of chains, and gives way to those of a plan.
+fn warn_of_ambush(job: &RunOptions) {
+    let ambush = job.get(&flags::AMBUSH);
+    if ambush.is_some_and(|ambush| !ambush.watches_brokers()) {
+        to_stderr!(
+            "warning: this --ambush is left out of most runs, whose plans have their own chains \
+             of faults; `harness run --seeds N` repeats it"
+        );
+    }
+}
+
+/// A hunt must not pass for faults that it could never inject.
+fn check_single_broker(args: &RunOptions, kinds: &[FaultKind]) -> Result<(), Refusal> {
+    if args.get(&flags::BROKERS) > 1 {
+        return Ok(());
+    }
+    let layout = args.layout();
+    let objection = |kind: &FaultKind| {
+        let why = layout.rules_out(*kind)?;
+        Some(format!("--nemesis {kind} {why}"))
+    };
+    let objections = Vec::from_iter(kinds.iter().filter_map(objection));
+    if !kinds.is_empty() && objections.len() == kinds.len() {
+        return Err(usage(format!(
+            "{}; use kill or pause",
+            objections.join("; ")
+        )));
+    }
+    for objection in objections {
+        to_stderr!("warning: {objection}, so it is not drawn");
+    }
+    Ok(())
 }
 
 /// Removes the flags of the invocation, and the stored settings that do not apply to `job`.
@@ -194,6 +254,7 @@ fn open(
     )?;
     subject.args.validate().map_err(usage)?;
     if let Some(kinds) = typed {
+        check_single_broker(&subject.args, &kinds)?;
         return Ok((subject, kinds));
     }
     let mut kinds = survey::kinds(&subject)?;

@@ -5,6 +5,7 @@ use std::fmt::{self, Formatter};
 use std::time::Duration;
 
 use checker_base::text::plural;
+use harness_base::exit::Exit;
 use harness_base::invocation::called;
 use harness_base::program::quoted;
 use harness_hunt::hunt::{Clients, Group, Summary};
@@ -28,6 +29,12 @@ impl fmt::Display for Text<'_> {
         }
         if let Some(sentence) = &summary.conformance {
             writeln!(f, "Conformance was checked. {sentence}")?;
+        }
+        if summary.has_missed_cases {
+            writeln!(
+                f,
+                "Conformance was not checked: the hunt ended before the cases."
+            )?;
         }
         if let Some(sentence) = summary.excused.sentence() {
             writeln!(f, "{sentence}")?;
@@ -182,6 +189,12 @@ fn write_totals(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
         writeln!(
             f,
             "Inconclusive: no drawn plan ran to a verdict, so nothing was searched."
+        )?;
+    }
+    if summary.exit() == Exit::Vacuous {
+        writeln!(
+            f,
+            "Vacuous: no drawn plan exercised the cluster enough to be valid."
         )?;
     }
     if let Some(error) = &summary.error {

@@ -80,16 +80,16 @@ fn the_help_of_a_hunt_gives_the_range_of_each_drawn_flag_and_no_default() {
     }
 }
 
-/// A value for each flag that a hunt draws, or that limits load or time, with the flags it needs.
+/// A value for each flag that a hunt draws, or that limits load or time.
 const GIVEN: &str = "\
     time=20s; durability=replicated; brokers=4; broker-config=replica-lag-time-max-ms=900; \
     fast-aging; compaction; replication-factor=2; min-insync-replicas=1; ambush=full-disk; \
     partitions=7; messages=9; consumers=3; producers=3; batch=3; rate=33; size=120..130; \
     trickles=1; random-records; compression=lz4; random-versions; random-reads; transactions; \
-    transaction-version=1 transactions; client-library=own; transaction-kinds=poll transactions; \
-    transaction-timeout=7s transactions; processors=1 transactions; acks=1; no-idempotence; \
+    transaction-version=1; client-library=own; transaction-kinds=poll; \
+    transaction-timeout=7s; processors=1; acks=1; no-idempotence; \
     pipeline=3; new-producer-every=2; zombies; request-timeout=3s; members=3; \
-    group-protocol=consumer members=2; group-churn members=2; seek-by-time; offset-reset=earliest; \
+    group-protocol=consumer; group-churn; seek-by-time; offset-reset=earliest; \
     fetch-wait=300ms; idle-clients; administer; change-topics; delete-records; no-restart; \
     compare-replicas=off; topic-config=segment.ms=777; failover-limit=40s; recovery-limit=1m; \
     delivery-timeout=45s; hot=0.5; slow-consumers=1; sub-via=subscribe";
@@ -97,7 +97,7 @@ const GIVEN: &str = "\
 #[test]
 fn a_hunt_takes_every_flag_that_it_draws_and_those_of_load_and_time() {
     let cases = Vec::from_iter(GIVEN.split("; "));
-    let name_of = |case: &str| case.split(['=', ' ']).next().expect("a name").to_owned();
+    let name_of = |case: &str| case.split('=').next().expect("a name").to_owned();
     for flag in flags::ALL.iter().filter(|flag| flag.drawn_range.is_some()) {
         assert!(
             cases.iter().any(|case| name_of(case) == flag.name),
@@ -106,8 +106,7 @@ fn a_hunt_takes_every_flag_that_it_draws_and_those_of_load_and_time() {
         );
     }
     for case in cases {
-        let words = case.replace(' ', " --");
-        let plan = output_of(&format!("hunt --runtime sim --seed 1 --dry-run --{words}"));
+        let plan = output_of(&format!("hunt --runtime sim --seed 1 --dry-run --{case}"));
         let still_drawn = plan.lines().find(|line| line.contains("draw these flags"));
         let still_drawn = format!("{},", still_drawn.expect("others are drawn"));
         let name = name_of(case);
@@ -134,6 +133,34 @@ fn the_runs_of_a_hunt_have_its_flags_of_load_and_time() {
         run["flags"].to_string().contains("--delivery-timeout=45s"),
         "{run}"
     );
+}
+
+#[test]
+fn a_hunt_does_not_silently_leave_out_what_was_asked_for() {
+    let hunt = |flags: &str| harness(&format!("hunt --runtime sim --seed 1 --dry-run {flags}"));
+    for (flags, code, words) in [
+        (
+            "--brokers 1 --nemesis partition",
+            64,
+            "needs at least two brokers",
+        ),
+        (
+            "--brokers 1 --nemesis partition,kill",
+            0,
+            "so it is not drawn",
+        ),
+        ("--ambush blips", 0, "left out of most runs"),
+        (
+            "--processors 2 --transactions=false",
+            64,
+            "needs --transactions",
+        ),
+        ("--for 600000", 0, "write 600000ms"),
+    ] {
+        let printed = hunt(flags);
+        assert_eq!(printed.code, code, "{flags}");
+        assert!(printed.stderr.contains(words), "{}", printed.stderr);
+    }
 }
 
 #[test]
@@ -212,8 +239,9 @@ fn no_fault_of_a_drawn_schedule_lasts_longer_than_twelve_seconds() {
 
 #[test]
 fn a_compacted_topic_takes_pipelined_requests() {
-    let plan = output_of("--runtime sim --seed 1 --compaction --pipeline 5 --dry-run");
-    assert!(plan.contains("cleanup.policy=compact"), "{plan}");
+    let plan = output_of("--runtime sim --seed 1 --compaction --pipeline 5 --dry-run=toml");
+    assert!(plan.contains("compaction = true"), "{plan}");
+    assert!(plan.contains("pipeline = 5"), "{plan}");
 }
 
 #[test]

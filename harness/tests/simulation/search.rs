@@ -49,7 +49,7 @@ fn the_index_has_the_groups_of_its_hunt() {
     let hunt =
         format!("{HUNT} --runs 8 --no-shrink --seeded-bug hw-is-leo --nemesis partition,kill");
     let found = ok(dir.path(), &hunt, 1);
-    let index = ok(dir.path(), "index results", 1);
+    let index = ok(dir.path(), "index results", 0);
     let sizes = |groups: &Json, size: fn(&Json) -> (String, u64)| {
         let mut sizes = Vec::from_iter(groups.as_array().expect("groups").iter().map(size));
         sizes.sort();

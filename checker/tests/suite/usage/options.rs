@@ -294,3 +294,18 @@ fn an_option_of_the_other_model_causes_a_warning() {
         );
     }
 }
+
+#[test]
+fn an_implausible_limit_without_a_unit_causes_a_warning() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let history = written(dir.path(), "logs.jsonl", &logs(0.0));
+    let warning = |limit: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
+        command.args(["check", "--recovery-limit", limit]);
+        let output = command.arg(&history).output().expect("it runs");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    assert!(warning("30000").contains("write 30000ms if you mean milliseconds"));
+    assert_eq!(warning("30000s"), "");
+    assert_eq!(warning("30"), "");
+}

@@ -92,7 +92,7 @@ impl Hunt {
 
         // It is no drawn plan, so it counts as a run only if it is not valid.
         if verdict.verdict != Conclusion::Valid {
-            self.take_in_run(ran)?;
+            self.record_run(ran)?;
         }
         for reason in cases.iter().filter_map(|case| case.accepted.clone()) {
             self.summary.accepted.insert(reason, 1);

@@ -192,7 +192,7 @@ impl Hunt {
             return Ok(());
         };
         self.summary.speed = survey::adopt_speed(&ran, &mut self.capabilities);
-        self.take_in_workloads(ran)?;
+        self.take_in_trial(ran)?;
         if let Some(speed) = self.summary.speed {
             self.report(Event::Calibrated(speed));
         }
@@ -234,8 +234,10 @@ impl Hunt {
 
         executor.run_all(&subject, trials, |ran| {
             self.seeds_used += 1;
-            self.summary.count_drawn_plan(&ran);
-            self.take_in_workloads(ran)?;
+            let before = self.summary.tally();
+            let taken_in = self.take_in_trial(ran);
+            self.summary.count_drawn_plan(before);
+            taken_in?;
 
             let has_new_group = self.summary.groups.iter().any(Group::awaits_shrinking);
             let draws_less = self.capabilities.excluded != capabilities.excluded;
@@ -306,6 +308,7 @@ impl Hunt {
     fn end(self, searched: anyhow::Result<()>, was_interrupted: bool) -> anyhow::Result<Outcome> {
         let mut summary = self.summary;
         summary.interrupted = was_interrupted;
+        summary.has_missed_cases = self.are_cases_due;
         summary.error = searched.err().map(|error| format!("{error:#}"));
         summary.seconds = self.began.elapsed().as_secs_f64();
         summary.clients.list_unused_versions();

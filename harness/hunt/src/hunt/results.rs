@@ -31,7 +31,7 @@ enum Role {
 
 impl Hunt {
     /// Takes in a run, and the secondary workloads that shared its faults.
-    pub(super) fn take_in_workloads(&mut self, mut primary: Ran) -> anyhow::Result<()> {
+    pub(super) fn take_in_trial(&mut self, mut primary: Ran) -> anyhow::Result<()> {
         self.exclude_unsupported_faults(&primary);
 
         let secondaries = std::mem::take(&mut primary.secondaries);
@@ -40,12 +40,12 @@ impl Hunt {
                 primary.outcome.verdict.verdict,
                 Conclusion::Stalled | Conclusion::Infrastructure
             );
-        self.take_in_workload(primary, Role::Primary)?;
+        self.learn_from_workload(primary, Role::Primary)?;
         for secondary in secondaries {
             let role = Role::Secondary {
                 has_primary_broken_down,
             };
-            self.take_in_workload(secondary, role)?;
+            self.learn_from_workload(secondary, role)?;
         }
         Ok(())
     }
@@ -66,7 +66,7 @@ impl Hunt {
         }
     }
 
-    fn take_in_workload(&mut self, ran: Ran, role: Role) -> anyhow::Result<()> {
+    fn learn_from_workload(&mut self, ran: Ran, role: Role) -> anyhow::Result<()> {
         self.summary.clients.count(&ran);
         self.exclude_suspects(&ran);
 
@@ -79,13 +79,13 @@ impl Hunt {
         }
 
         if counts_as_run(&ran, role, was_refused) {
-            self.take_in_run(ran)?;
+            self.record_run(ran)?;
         }
         Ok(())
     }
 
     /// Counts, groups and stores a run. Fails if the hunt must give up.
-    pub(super) fn take_in_run(&mut self, mut ran: Ran) -> anyhow::Result<()> {
+    pub(super) fn record_run(&mut self, mut ran: Ran) -> anyhow::Result<()> {
         let conclusion = ran.outcome.verdict.verdict;
         // An interrupted run proves nothing but a violation.
         if ran.outcome.summary.interrupted && conclusion != Conclusion::Invalid {

@@ -29,6 +29,8 @@ pub struct Summary {
     pub runs: u64,
     /// The drawn plans that ran to a verdict about the cluster.
     pub drawn_plans: u64,
+    #[serde(skip)]
+    has_drawn_plan_passed: bool,
     pub seconds: f64,
     /// The total duration of the runs on their own clocks, simulated or real.
     pub run_seconds: f64,
@@ -45,6 +47,9 @@ pub struct Summary {
     /// The sentence of its conformance run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub conformance: Option<String>,
+    /// Whether it ended before the conformance cases that it was to run.
+    #[serde(skip)]
+    pub has_missed_cases: bool,
     /// What was checked of an application.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub application: Option<String>,
@@ -58,6 +63,14 @@ pub struct Summary {
     pub error: Option<String>,
     /// The page that lists its runs, which the caller writes.
     pub index: PathBuf,
+}
+
+/// The runs so far that say something about the cluster.
+#[derive(Clone, Copy)]
+pub(super) struct Tally {
+    judged: u64,
+    /// Those that were valid, or had only accepted findings.
+    passed: u64,
 }
 
 impl Summary {
@@ -97,13 +110,19 @@ impl Summary {
         }
     }
 
-    pub(super) fn count_drawn_plan(&mut self, ran: &Ran) {
-        let has_verdict = match ran.outcome.verdict.verdict {
-            Conclusion::Invalid => true,
-            Conclusion::Infrastructure => false,
-            _ => !ran.outcome.summary.interrupted,
-        };
-        self.drawn_plans += u64::from(has_verdict);
+    pub(super) fn tally(&self) -> Tally {
+        Tally {
+            judged: self.runs - self.of(Conclusion::Infrastructure),
+            passed: self.of(Conclusion::Valid) + self.accepted_runs,
+        }
+    }
+
+    /// Counts a drawn plan by what its workloads have added to the tally. One that was interrupted,
+    /// or whose settings the cluster refused, has added nothing.
+    pub(super) fn count_drawn_plan(&mut self, before: Tally) {
+        let now = self.tally();
+        self.drawn_plans += u64::from(now.judged > before.judged);
+        self.has_drawn_plan_passed |= now.passed > before.passed;
     }
 
     /// The number of runs with a verdict.
@@ -137,7 +156,6 @@ impl Summary {
             return exit_of(verdict);
         }
         let has_testbed_mostly_failed = self.of(Conclusion::Infrastructure) * 2 > self.runs;
-        let has_proven_something = self.of(Conclusion::Valid) + self.accepted_runs > 0;
         let is_application_unchecked =
             self.application.is_some() && self.of(Conclusion::Unknown) == self.runs;
 
@@ -145,7 +163,7 @@ impl Summary {
             Exit::Infrastructure
         } else if self.interrupted || !self.has_hunted() || is_application_unchecked {
             Exit::Unknown
-        } else if !has_proven_something {
+        } else if !self.has_drawn_plan_passed {
             Exit::Vacuous
         } else {
             Exit::Valid
@@ -155,7 +173,7 @@ impl Summary {
     /// The conformance cases and the calibration are only preparations.
     #[must_use]
     pub fn has_hunted(&self) -> bool {
-        self.drawn_plans > 0 && self.runs > 0
+        self.drawn_plans > 0
     }
 }
 
@@ -259,15 +277,34 @@ impl Group {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_valid_calibration_alone_does_not_pass() {
+    /// The exit code after a valid calibration, and plans with these verdicts. `None` stands for
+    /// a plan whose settings the cluster refused.
+    fn exit_after(plans: &[Option<Conclusion>]) -> Exit {
         let mut summary = Summary {
             runs: 1,
             verdicts: [(Conclusion::Valid.word(), 1)].into(),
             ..Summary::default()
         };
-        assert_eq!(summary.exit(), Exit::Unknown);
-        summary.drawn_plans = 1;
-        assert_eq!(summary.exit(), Exit::Valid);
+        for verdict in plans {
+            let before = summary.tally();
+            if let Some(verdict) = verdict {
+                summary.runs += 1;
+                *summary.verdicts.entry(verdict.word()).or_default() += 1;
+            }
+            summary.count_drawn_plan(before);
+        }
+        summary.exit()
+    }
+
+    #[test]
+    fn a_valid_calibration_alone_does_not_pass() {
+        assert_eq!(exit_after(&[]), Exit::Unknown);
+        assert_eq!(exit_after(&[None]), Exit::Unknown);
+        assert_eq!(
+            exit_after(&[Some(Conclusion::Infrastructure)]),
+            Exit::Unknown
+        );
+        assert_eq!(exit_after(&[Some(Conclusion::Vacuous)]), Exit::Vacuous);
+        assert_eq!(exit_after(&[None, Some(Conclusion::Valid)]), Exit::Valid);
     }
 }

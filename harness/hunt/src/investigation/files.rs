@@ -50,7 +50,7 @@ impl ShrinkFile {
     pub fn sentence(&self) -> String {
         let faults = plural(self.faults.len() as u64, "fault", "faults");
         let rate = match self.rate.runs {
-            0 => "no time was left to measure how often it fails".to_owned(),
+            0 => "the time for shrinking ran out before its failure rate was measured".to_owned(),
             _ => format!("fails in {} fresh runs", self.rate),
         };
         let end = if self.finished {

@@ -78,7 +78,7 @@ harness_base::flags! {
     /// Repeat a scripted scenario, whose faults wait for events such as an election, to hit moments
     /// that a timed schedule misses.
     AMBUSH: Optional<Ambush> = Flag::choice("ambush", "NAME")
-        .drawn("full-disk or none", |draw, rng| {
+        .drawn("full-disk, in some simulations", |draw, rng| {
             let percent = match draw.theme {
                 Theme::Calm => 25,
                 Theme::Replication | Theme::Mixed => 8,

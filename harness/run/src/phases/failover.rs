@@ -22,7 +22,7 @@ harness_base::flags! {
     /// 0 turns the check off.
     FAILOVER_LIMIT: Flag<Duration> = Flag::duration("failover-limit", FAILOVER_LIMITS)
         .default("0")
-        .drawn("four failovers and 12s, in a long outage", |draw, _| {
+        .drawn("12s more than four failovers take, in plans with a long outage", |draw, _| {
             if draw.theme == Theme::Outage {
                 draw.set(&FAILOVER_LIMIT, Duration::from_secs(draw.speed.failover_limit()));
             }
