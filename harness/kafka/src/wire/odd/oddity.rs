@@ -71,8 +71,13 @@ impl Oddity {
     #[must_use]
     pub fn truths(self) -> &'static [&'static str] {
         match self {
-            // A consumer may have a record before its producer has the acknowledgement.
-            Self::LaggingEnds => &["stale-watermark", "visible-above-watermark"],
+            // A consumer may have a record before its producer has the acknowledgement. The last
+            // stable offset is as stale as the high watermark, and may be requested just before it.
+            Self::LaggingEnds => &[
+                "stale-watermark",
+                "visible-above-watermark",
+                "read-past-lso",
+            ],
             Self::MovingStart => &["wrong-log-start", "read-below-log-start"],
             // The second copy does not match the request that is in flight by then.
             Self::Twice => &["answers-mixed-up"],
