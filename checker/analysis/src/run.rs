@@ -166,7 +166,8 @@ impl Searches {
         for find in &self.messages {
             find(context, &full_reads, &mut losses, findings);
         }
-        let (excuses, facts) = (context.excuses, context.facts);
+        let excuses = context.excuses;
+        let facts = context.facts;
         let accounts = Accounts::of(excuses, facts, &full_reads, &losses, findings);
         (full_reads, losses, accounts)
     }

@@ -131,7 +131,8 @@ impl Messages {
                 let parts = fates
                     .iter()
                     .map(|(count, [one, many])| plural(*count, one, many));
-                let (all, parts) = (grouped(self.acknowledged), joined(&Vec::from_iter(parts)));
+                let all = grouped(self.acknowledged);
+                let parts = joined(&Vec::from_iter(parts));
                 format!("of {all} acknowledged messages, {parts}")
             }
         }

@@ -107,7 +107,8 @@ impl MetadataState {
                 return Err(Rejected::InvalidAssignment(reason));
             }
         };
-        let (first_new, new) = (there.len(), self.lay_out(layout)?);
+        let first_new = there.len();
+        let new = self.lay_out(layout)?;
         let topic = Arc::make_mut(&mut self.image).topics.get_mut(&id);
         Arc::make_mut(topic.expect("it was found"))
             .partitions

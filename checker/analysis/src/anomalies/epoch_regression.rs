@@ -49,7 +49,8 @@ fn find(context: &Context, findings: &mut Findings) {
     for (key, responses) in watermarks.iter() {
         // By broker, its last response of each epoch that it has not exceeded since.
         let mut highest: FxHashMap<i64, Vec<&ListOffsetsResponse>> = FxHashMap::default();
-        let (mut seen, mut reported) = (0, FxHashMap::default());
+        let mut seen = 0;
+        let mut reported = FxHashMap::default();
         responses.after_settled(|response, settled| {
             for &earlier in &settled[seen..] {
                 if let Some((broker, epoch)) = earlier.sample.asked.zip(earlier.sample.epoch) {

@@ -93,7 +93,8 @@ pub(super) const EXCEPTIONS: &[(ProfileId, Rule)] = &[
 
 /// Finds lost writes.
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
-    let (facts, excuses) = (context.facts, context.excuses);
+    let facts = context.facts;
+    let excuses = context.excuses;
     let mut skips = None;
     for key in &facts.keys {
         let read_ok = key.messages.iter().filter(|message| message.read_ok());
@@ -161,7 +162,9 @@ fn is_unread(facts: &Facts, message: &Message) -> bool {
 /// rebalance had moved that consumer, or polled another message at its offset. Retention that came
 /// later does not excuse its loss.
 fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32), Moment> {
-    let (facts, excuses, jumps) = (context.facts, context.excuses, context.jumps());
+    let facts = context.facts;
+    let excuses = context.excuses;
+    let jumps = context.jumps();
     let rebalances = Rebalances::collect(facts);
     let was_moved = |jump: &Jump| {
         let about = excuses.of_jump_between_polls(&rebalances, jump);
@@ -182,7 +185,8 @@ fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32)
         if about.is_none_or(|it| it.dismissal.is_some()) {
             continue;
         }
-        let (key, polled) = (facts.key(jump.key), facts.history.op(jump.to_op).completed);
+        let key = facts.key(jump.key);
+        let polled = facts.history.op(jump.to_op).completed;
         let skipped = &key.log.order[jump.from.1 as usize + 1..jump.to.1 as usize];
         for &number in skipped
             .iter()

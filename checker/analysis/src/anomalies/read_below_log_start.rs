@@ -97,7 +97,8 @@ fn find(context: &Context, findings: &mut Findings) {
         let Some(start) = start.or_else(|| was_requested.then(requested).flatten()) else {
             continue;
         };
-        let (leader, span) = ((read.value.asked, term), (start.since, op.completed.seq));
+        let leader = (read.value.asked, term);
+        let span = (start.since, op.completed.seq);
         let about = (context.excuses).of_lower_log_start(read.key, leader, span, start.is_own);
         if !reported.insert((read.key, start.offset, about.inexcusable)) {
             continue;
@@ -119,7 +120,8 @@ fn find(context: &Context, findings: &mut Findings) {
 
 /// The log start offset in the last response of the read's broker before the read.
 fn own_start(context: &Context, read: &Read, term: Option<i64>) -> Option<Start> {
-    let (all, broker) = (&context.watermarks.of(read.key).answers, read.value.asked?);
+    let all = &context.watermarks.of(read.key).answers;
+    let broker = read.value.asked?;
     let invoked = context.facts.history.op(read.op).invoked.seq;
     let earlier = &all[..all.partition_point(|it| it.completed < invoked)];
     let response = earlier.iter().rfind(|it| it.sample.asked == Some(broker))?;
@@ -137,7 +139,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         .ops(finding, "ops")
         .pop()
         .ok_or("it names the deletion")?;
-    let (offset, start) = (integer(finding, "offset"), integer(finding, "log-start"));
+    let offset = integer(finding, "offset");
+    let start = integer(finding, "log-start");
     claim(
         has_returned(raw, read, finding, offset),
         "it returned that offset",

@@ -68,7 +68,8 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let fetched = uncovered_reads(context, reads.filter(|it| it.value.read_committed), end);
     let mut reported = None;
     for response in polled.chain(fetched) {
-        let (sample, read) = (response.sample, (response.sample.key, response.known_by));
+        let sample = response.sample;
+        let read = (response.sample.key, response.known_by);
         let is_above_watermark = sample
             .high_watermark
             .is_some_and(|it| it <= response.offset);

@@ -197,7 +197,8 @@ fn missed_by(
     committed: u32,
     behind: Option<i64>,
 ) -> Option<OpId> {
-    let (responses, ends) = (context.watermarks.of(sent.key), context.ends);
+    let responses = context.watermarks.of(sent.key);
+    let ends = context.ends;
     let missed = full_reads.of(sent.key).iter().find(|full_read| {
         !full_read.returned(sent.number)
             && (removal_for(context, full_read).of_message(sent.number, sent.offset)).is_none()
@@ -226,7 +227,8 @@ fn report(
     missing: &[(Sent, OpId)],
 ) {
     let (first, full_read) = missing[0];
-    let (sent, missed) = (facts.history.op(id), facts.history.op(full_read));
+    let sent = facts.history.op(id);
+    let missed = facts.history.op(full_read);
     let about = About::from(first.key).between(sent.invoked.seq, missed.completed.seq);
     let about = blaming(facts, about, &[id]);
     findings.add(Kind::TornTransaction, about, || {

@@ -183,7 +183,8 @@ fn unremoved(
     findings: &mut Findings,
 ) -> Vec<(u32, About)> {
     let mut removal = context.excuses.final_removal(key.key, full_reads);
-    let (mut vacancies, mut unseen) = (None, Vec::new());
+    let mut vacancies = None;
+    let mut unseen = Vec::new();
     for (number, message) in (0..).zip(&key.messages) {
         if !message.acknowledged() || message.read() || losses.ruling(key.key, number).is_some() {
             continue;

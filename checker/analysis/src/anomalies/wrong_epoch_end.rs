@@ -111,7 +111,8 @@ impl Response<'_, '_> {
     }
 
     fn fetched_witness(&self) -> Option<Witness> {
-        let (context, read) = (self.context, self.read);
+        let context = self.context;
+        let read = self.read;
         let history = context.facts.history;
         let reads = context.facts.random_reads();
         let is_witness = |record: &&Fetched| {
@@ -171,7 +172,8 @@ impl Response<'_, '_> {
 
     /// The highest possible log end offset, if the epoch was said to end beyond it.
     fn exceeded_log_end(&self) -> Option<i64> {
-        let (facts, key) = (self.context.facts, self.read.key);
+        let facts = self.context.facts;
+        let key = self.read.key;
         let responses = self.context.watermarks.of(key).answers.iter();
         let high_watermarks = responses.filter_map(|response| response.sample.high_watermark);
         let high_watermark = high_watermarks
@@ -195,7 +197,8 @@ fn neighbours<'r, T>(below: &'r [T], above: &'r [T]) -> impl Iterator<Item = &'r
 /// Whether the history counts everything that takes up an offset. It does not count transaction
 /// markers, the copies of a retried batch, or the records of other applications.
 fn are_all_records_known(context: &Context, key: KeyId) -> bool {
-    let (facts, history) = (context.facts, context.facts.history);
+    let facts = context.facts;
+    let history = context.facts.history;
     let has_other_writers = history.config.contains_key("topic");
     idempotent(history, facts.acks)
         && !has_other_writers

@@ -141,7 +141,8 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
 
 impl Fetched<'_, '_> {
     fn flaw(&self, full_reads: &FullReads) -> Option<Flaw> {
-        let (facts, json) = (self.context.facts, self.json);
+        let facts = self.context.facts;
+        let json = self.json;
         let key = facts.key(self.fetch.key);
         if let Some(why) = json["corrupt"].as_str() {
             return Some(Flaw::invented(format!("a changed record: {why}")));
@@ -186,11 +187,13 @@ impl Fetched<'_, '_> {
     }
 
     fn not_written(&self, message: &Message) -> Option<Flaw> {
-        let (facts, json) = (self.context.facts, self.json);
+        let facts = self.context.facts;
+        let json = self.json;
         let id = message
             .writer()
             .filter(|_| message.sends == 1 && !message.read())?;
-        let (writer, fetch) = (facts.history.op(id), facts.history.op(self.fetch.op));
+        let writer = facts.history.op(id);
+        let fetch = facts.history.op(self.fetch.op);
         let is_hidden = self.fetch.value.read_committed || !writer.transactional;
         let difference = if message.failed() && is_hidden && !facts.is_excused(id) {
             format!("message {json}, which was aborted or refused")
@@ -203,8 +206,10 @@ impl Fetched<'_, '_> {
     }
 
     fn other_message(&self, message: &Message) -> Option<Flaw> {
-        let (facts, json) = (self.context.facts, self.json);
-        let (key, values) = (facts.key(self.fetch.key), facts.history.values());
+        let facts = self.context.facts;
+        let json = self.json;
+        let key = facts.key(self.fetch.key);
+        let values = facts.history.values();
         let index = key.log.index_of(self.offset);
         let known = index
             .filter(|it| !key.log.has_conflict(*it))
@@ -232,7 +237,8 @@ impl Fetched<'_, '_> {
     }
 
     fn other_offset(&self, message: &Message) -> Option<Flaw> {
-        let (context, facts) = (self.context, self.context.facts);
+        let context = self.context;
+        let facts = self.context.facts;
         let key = facts.key(self.fetch.key);
         let index =
             Some(key.first(message)).filter(|it| *it != NONE && *it == key.last(message))?;
@@ -272,7 +278,8 @@ impl Fetched<'_, '_> {
         self.context.committed_at(self.fetch.key, self.offset)?;
         let first = (self.context.facts.random_reads()).at(self.fetch.key, self.offset)?;
         (first.value == message.value && first.timestamp != self.timestamp).then(|| {
-            let (now, before) = (self.timestamp, first.timestamp);
+            let now = self.timestamp;
+            let before = first.timestamp;
             let flaw = Flaw::new(format!("the timestamp {now}, which had been {before}"));
             flaw.shown_by("ops", Some(first.op))
         })

@@ -63,7 +63,8 @@ fn find(context: &Context, findings: &mut Findings) {
         .iter()
         .filter(is_refused)
     {
-        let (op, offset) = (history.op(fetch.op), fetch.value.at);
+        let op = history.op(fetch.op);
+        let offset = fetch.value.at;
         let Some(term) = context.serving_term(fetch) else {
             continue;
         };

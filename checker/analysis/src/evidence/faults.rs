@@ -96,7 +96,8 @@ impl Fault {
     /// `steps` are positions in the history's list. Returns `None` if it was never applied.
     fn of_steps(history: &History, steps: &[usize]) -> Option<Fault> {
         let all = || steps.iter().map(|&at| &history.nemesis[at]);
-        let (first, last) = (all().next()?, all().next_back()?);
+        let first = all().next()?;
+        let last = all().next_back()?;
         let mut effect = Effect::of_name(&first.fault);
         if effect == Effect::Shutdown && !all().any(is_graceful) {
             effect = Effect::Kill;
@@ -157,7 +158,8 @@ fn is_graceful(step: &NemesisStep) -> bool {
 
 /// The brokers that a fault's steps name. Through a supporting service it may hit any.
 fn brokers_of<'h>(steps: impl Iterator<Item = &'h NemesisStep>) -> Option<Vec<i64>> {
-    let (mut brokers, mut is_complete) = (Vec::new(), true);
+    let mut brokers = Vec::new();
+    let mut is_complete = true;
     for step in steps {
         // A chase goes on to the next leaders, and only its measurement says which those were.
         let killed = step.value["measured"]["killed"].as_array();

@@ -87,7 +87,8 @@ impl<'h> Probes<'h> {
     }
 
     fn denies(&self, id: OpId, key: KeyId) -> bool {
-        let (history, op) = (self.history, self.history.op(id));
+        let history = self.history;
+        let op = self.history.op(id);
         let samples = self.samples_of(id);
         if let Some(sample) = samples.iter().find(|it| it.key == key) {
             let both = sample.leader.zip(sample.asked);

@@ -30,7 +30,8 @@ pub const EXCEPTIONS: &[(ProfileId, Rule)] = &[rule(
 impl<'h> Context<'h> {
     /// The witness at an offset, with its number.
     pub(crate) fn committed_at(&self, key: KeyId, offset: i64) -> Option<(u32, &'h Message)> {
-        let (history, acks) = (self.facts.history, self.facts.acks);
+        let history = self.facts.history;
+        let acks = self.facts.acks;
         let key = self.facts.key(key);
         let index = key.log.index_of(offset)?;
         let message = key.at_index(index);
@@ -49,7 +50,8 @@ impl<'h> Context<'h> {
     /// The term in which a read's broker led the partition: by the leader epoch that fenced the
     /// request, or else by that broker's responses on either side of it.
     pub(crate) fn serving_term(&self, read: &Read) -> Option<i64> {
-        let (op, broker) = (self.facts.history.op(read.op), read.value.asked);
+        let op = self.facts.history.op(read.op);
+        let broker = read.value.asked;
         let all = &self.watermarks.of(read.key).answers;
         let (earlier, later) =
             all.split_at(all.partition_point(|it| it.completed < op.invoked.seq));
@@ -91,7 +93,8 @@ impl<'h> Context<'h> {
         read: &Read,
         within: Range<i64>,
     ) -> impl Iterator<Item = (i64, &'h Message)> {
-        let (key, removal) = (read.key, self.removal_for(read));
+        let key = read.key;
+        let removal = self.removal_for(read);
         let offsets = &self.facts.key(key).log.offsets;
         // Only the beginning of a log is deleted, so nothing after a returned record was.
         let returned = read.value.records.iter().map(|it| it.0).min();

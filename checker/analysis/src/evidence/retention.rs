@@ -61,10 +61,8 @@ impl Period {
         let mut limits = Retention::of(history)?;
         let mut periods = vec![Period::whole_run(limits)];
         for (op, settings) in changes(history, key) {
-            let (time, bytes) = (
-                settings.get("retention.ms"),
-                settings.get("retention.bytes"),
-            );
+            let time = settings.get("retention.ms");
+            let bytes = settings.get("retention.bytes");
             if time.or(bytes).is_none() || history.only_compacts() {
                 continue;
             }
@@ -75,7 +73,8 @@ impl Period {
             };
             limits.time = time.map_or(Some(limits.time), |it| limit(it, 1_000_000))?;
             limits.bytes = bytes.map_or(Some(limits.bytes), |it| limit(it, 1))?;
-            let (from, until) = (op.invoked.seq, None);
+            let from = op.invoked.seq;
+            let until = None;
             if op.outcome == Outcome::Ok {
                 let known = Faults::of(history).moment_of_recovery(history, op.completed, grace);
                 for earlier in periods.iter_mut().filter(|it| it.until.is_none()) {

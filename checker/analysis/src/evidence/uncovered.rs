@@ -48,13 +48,12 @@ pub(crate) fn uncovered_reads<'w>(
     reads: impl Iterator<Item = &'w Read>,
     end: End,
 ) -> impl Iterator<Item = Uncovered<'w>> {
-    let (history, watermarks) = (context.facts.history, context.watermarks);
+    let history = context.facts.history;
+    let watermarks = context.watermarks;
     let returned = reads.filter_map(|read| Some((read, read.highest_record()?)));
     returned.flat_map(move |(read, offset)| {
-        let (all, ended) = (
-            &watermarks.of(read.key).answers,
-            history.op(read.op).completed.seq,
-        );
+        let all = &watermarks.of(read.key).answers;
+        let ended = history.op(read.op).completed.seq;
         let later = all.iter().enumerate();
         let later = later.skip(all.partition_point(|it| it.completed < ended));
         let later = later.filter(move |(_, it)| it.invoked > ended && end(&it.sample).is_some());
@@ -71,7 +70,8 @@ pub(crate) fn uncovered_reads<'w>(
 impl Uncovered<'_> {
     /// What its ruling depends on.
     pub fn about(&self, context: &Context, end: End) -> About {
-        let (key, log) = (self.sample.key, context.facts.key(self.sample.key));
+        let key = self.sample.key;
+        let log = context.facts.key(self.sample.key);
         let about = (context.excuses).of_low_response(key, self.position, self.offset, end);
         // A crash explains it only if it took the record.
         let index = log
@@ -85,7 +85,8 @@ impl Uncovered<'_> {
 
     /// The details of a finding; `role` is the field name for the operation that knew the offset.
     pub fn details<'h>(&self, history: &'h History, role: &str) -> Details<'h> {
-        let (mut details, known_by) = (Details::new(history), history.op(self.known_by));
+        let mut details = Details::new(history);
+        let known_by = history.op(self.known_by);
         if !known_by.function.is_data() {
             details = details.json("request", history.function_name(known_by));
         }

@@ -226,7 +226,8 @@ fn rebalance(case: &Case) -> Claim {
 }
 
 fn late_commit(case: &Case) -> Claim {
-    let (history, op) = (case.history, case.op(0).ok_or("it names a commit")?);
+    let history = case.history;
+    let op = case.op(0).ok_or("it names a commit")?;
     let is_commit = matches!(op.function, Function::CommitOffsets | Function::Txn);
     claim(is_commit, "it committed offsets")?;
     claim(
@@ -251,7 +252,8 @@ fn may_be_in_transit(history: &History, op: &Op) -> bool {
 }
 
 fn late_end_txn(case: &Case) -> Claim {
-    let (history, sender) = (case.history, case.op(0).ok_or("it names a transaction")?);
+    let history = case.history;
+    let sender = case.op(0).ok_or("it names a transaction")?;
     claim(sender.transactional, "it is a transaction")?;
     claim(
         may_be_in_transit(history, sender),

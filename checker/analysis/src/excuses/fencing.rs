@@ -42,7 +42,8 @@ impl<'h> Fencing<'h> {
     /// `all` are the operations with its transactional id. Returns `None` if the history does not
     /// show when its producer or the transaction began.
     pub fn about(&self, excuses: &Excuses, fenced: OpId, all: &[OpId]) -> Option<(About, i64)> {
-        let (history, fenced) = (self.history, self.history.op(fenced));
+        let history = self.history;
+        let fenced = self.history.op(fenced);
         let earlier = all.iter().map(|&id| (id, history.op(id)));
         let earlier = earlier.filter(|(_, op)| op.invoked.seq <= fenced.completed.seq);
         let own = earlier

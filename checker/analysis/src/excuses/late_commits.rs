@@ -57,7 +57,8 @@ impl<'e> LateCommits<'e> {
         // Where a consumer resumed, any lower offset may have been the committed one.
         if observed.source == Source::Fetched {
             let arrivals = self.arrivals.entry(at).or_default();
-            (arrivals.count, arrivals.by) = (arrivals.count + 1, observed.completed);
+            arrivals.count += 1;
+            arrivals.by = observed.completed;
         }
         Some(Self::ruling(commit))
     }
@@ -65,7 +66,8 @@ impl<'e> LateCommits<'e> {
     /// Whether a group had the offset of the commit at that position before it first had the one of
     /// `proof`, and nothing else can have committed it.
     fn was_seen_to_arrive(&self, position: usize, proof: &Entry) -> bool {
-        let (commit, all) = (&self.entries[position], self.entries.iter().enumerate());
+        let commit = &self.entries[position];
+        let all = self.entries.iter().enumerate();
         let same = all.filter(|(at, it)| *at != position && it.offset == commit.offset);
         let is_alone = same.clone().all(|(_, it)| it.source != Source::Attempt);
         let mut fetched = same.filter(|(_, it)| it.source == Source::Fetched);
@@ -97,7 +99,8 @@ impl<'e> LateCommits<'e> {
         proof: &Entry,
         observed: &Entry,
     ) -> impl Iterator<Item = (usize, &'e Entry)> + use<'e> {
-        let (proof, observed) = (*proof, *observed);
+        let proof = *proof;
+        let observed = *observed;
         self.entries.iter().enumerate().filter(move |(_, commit)| {
             // A consumer resumes at the first record at or after the committed offset.
             let leads_there = match observed.source {

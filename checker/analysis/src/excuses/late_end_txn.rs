@@ -115,7 +115,8 @@ pub(crate) struct LateEndTxn {
 impl LateEndTxn {
     pub fn of(history: &History) -> Self {
         let end_txn = InTransit::of(history, "EndTxn", "end-txn");
-        let (mut late, mut producers) = (Self::default(), FxHashMap::default());
+        let mut late = Self::default();
+        let mut producers = FxHashMap::default();
         for (id, op) in history.iter().filter(|(_, op)| op.transactional) {
             let number = *producers.entry(producer(history, op)).or_insert_with(|| {
                 late.left.push(Vec::new());
@@ -125,7 +126,8 @@ impl LateEndTxn {
             if !left.is_empty() {
                 late.in_transit.insert(id, (number, left.len()));
             }
-            let (end, count) = (End::requested_by(history, op), end_txn.left_by(history, op));
+            let end = End::requested_by(history, op);
+            let count = end_txn.left_by(history, op);
             left.extend((count > 0).then_some(Left { by: id, end, count }));
         }
         late

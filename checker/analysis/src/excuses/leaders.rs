@@ -43,8 +43,10 @@ impl Excuses<'_> {
         earlier: &ListOffsetsResponse,
         response: &ListOffsetsResponse,
     ) -> About {
-        let (history, faults) = (self.facts.history, &self.timeline().faults);
-        let (from, to) = (earlier.invoked, response.completed);
+        let history = self.facts.history;
+        let faults = &self.timeline().faults;
+        let from = earlier.invoked;
+        let to = response.completed;
         let mut restarts = faults.restarts(response.sample.asked, from, to);
         let recent = restarts.rfind(|restart| {
             let started = restart.ended.map_or(-1, |it| it.time);

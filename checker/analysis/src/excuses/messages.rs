@@ -14,7 +14,8 @@ use crate::findings::About;
 impl<'h> Excuses<'h> {
     /// About a message that is missing. No removal is considered.
     pub fn of_message(&self, key: KeyId, message: &Message) -> About {
-        let (history, log) = (self.facts.history, self.facts.key(key));
+        let history = self.facts.history;
+        let log = self.facts.key(key);
         let writer = message.writer().map(|writer| history.op(writer));
         let sent = writer.filter(|_| !self.has_late_invocations);
         let last = Some(log.last(message)).filter(|it| *it != NONE && message.sends <= 1);
@@ -123,8 +124,10 @@ impl<'e> FinalRemoval<'e> {
 
     /// About a message that is not known to be in the log at the end, if its removal is ruled on.
     pub fn of(&mut self, number: u32) -> Option<About> {
-        let (excuses, key) = (self.excuses, self.key);
-        let (log, responses) = (excuses.facts.key(key), excuses.watermarks.of(key));
+        let excuses = self.excuses;
+        let key = self.key;
+        let log = excuses.facts.key(key);
+        let responses = excuses.watermarks.of(key);
         let message = &log.messages[number as usize];
         let last_read = self.full_reads.of(key).last();
         if last_read.is_some_and(|it| it.returned(number)) {
@@ -180,7 +183,8 @@ impl<'e> FinalRemoval<'e> {
         self.shown
             .take_if(|(known, _)| *known != response.completed);
         let (_, removal) = self.shown.get_or_insert_with(|| {
-            let (op, start) = (response.sample.op, response.sample.log_start.unwrap_or(0));
+            let op = response.sample.op;
+            let start = response.sample.log_start.unwrap_or(0);
             let removal = self.excuses.removal_shown_by(self.key, op, start);
             (response.completed, removal)
         });
@@ -189,8 +193,10 @@ impl<'e> FinalRemoval<'e> {
 
     /// The deleted offsets at which no message is known, for those that have no offset.
     pub fn vacancies(&self) -> Vacancies<'e> {
-        let (excuses, key) = (self.excuses, self.key);
-        let (log, responses) = (&excuses.facts.key(key).log, excuses.watermarks.of(key));
+        let excuses = self.excuses;
+        let key = self.key;
+        let log = &excuses.facts.key(key).log;
+        let responses = excuses.watermarks.of(key);
         let deleted = responses.log_start.max(responses.requested_below(u32::MAX));
         let deleted = deleted.unwrap_or(0);
         let known = log.offsets.iter().take_while(|it| *it < deleted).count();

@@ -30,7 +30,8 @@ impl Excuses<'_> {
     /// Looks for a broker that took over during a send, after the copy at `offset` was deleted.
     fn forgotten_producer(&self, key: KeyId, send: OpId, offset: i64) -> Option<Reason> {
         let send = self.facts.history.op(send);
-        let (began, ended) = (send.invoked.seq, send.completed.seq);
+        let began = send.invoked.seq;
+        let ended = send.completed.seq;
         // The responses during the send, and one on either side.
         let all = &self.watermarks.of(key).answers;
         let from = all.partition_point(|it| it.completed < began);

@@ -65,7 +65,8 @@ impl Deletions {
 
 impl Policy {
     fn of(excuses: &Excuses, key: KeyId) -> Self {
-        let (history, has_changes) = (excuses.facts.history, excuses.deletions().has_changes);
+        let history = excuses.facts.history;
+        let has_changes = excuses.deletions().has_changes;
         let periods = match has_changes {
             true => Period::all(history, key, excuses.recovery_limit),
             false => Retention::of(history).map(|limits| vec![Period::whole_run(limits)]),
@@ -214,7 +215,8 @@ impl<'h> Excuses<'h> {
     /// The highest log start offset that a leader can have had between two events. Each leader's
     /// next response bounds its own, and the last leader is taken to have deleted what others had.
     fn highest_log_start(&self, key: KeyId, since: u32, until: u32) -> i64 {
-        let (responses, timeline) = (self.watermarks.of(key), self.timeline());
+        let responses = self.watermarks.of(key);
+        let timeline = self.timeline();
         let of_last_leader = responses
             .log_start_of_last_leader(until)
             .unwrap_or(i64::MAX);

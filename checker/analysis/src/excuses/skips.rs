@@ -10,7 +10,8 @@ use crate::findings::About;
 impl<'h> Excuses<'h> {
     /// About a jump within one operation, or between two sends.
     pub fn of_jump(&self, jump: &Jump) -> About {
-        let (history, key) = (self.facts.history, self.facts.key(jump.key));
+        let history = self.facts.history;
+        let key = self.facts.key(jump.key);
         // Either end may be what replaced a lost record, and so may what follows the first.
         let indices = [jump.from.1, jump.to.1, jump.to.1.min(jump.from.1 + 1)];
         let messages = indices
@@ -42,7 +43,8 @@ impl<'h> Excuses<'h> {
         if self.facts.dialect == Dialect::Jepsen {
             return Some(about);
         }
-        let (history, log) = (self.facts.history, &self.facts.key(jump.key).log);
+        let history = self.facts.history;
+        let log = &self.facts.key(jump.key).log;
         let removal = self.removal(jump.key, history.op(jump.to_op).completed);
         let skipped = &log.order[jump.from.1 as usize + 1..jump.to.1 as usize];
         let mut compacted = skipped.iter().map(|&number| removal.of_compacted(number));
@@ -53,7 +55,8 @@ impl<'h> Excuses<'h> {
         }
         let position = log.offsets.at(jump.from.1) + 1;
         // It goes on at the log start offset, or at the first record that is left from there.
-        let (start, indices) = (removal.bound(), jump.from.1 + 1..jump.to.1);
+        let start = removal.bound();
+        let indices = jump.from.1 + 1..jump.to.1;
         let is_retained = |index: u32| {
             let number = log.order[index as usize];
             log.offsets.at(index) >= start && removal.of_compacted(number).is_none()
@@ -73,7 +76,8 @@ impl<'h> Excuses<'h> {
     /// a leader's log start offset goes from one request's offset to the next, but a follower's may
     /// be in between.
     fn resumes_within_request(&self, jump: &Jump, removal: &Removal) -> bool {
-        let (history, offsets) = (self.facts.history, &self.facts.key(jump.key).log.offsets);
+        let history = self.facts.history;
+        let offsets = &self.facts.key(jump.key).log.offsets;
         let passed = offsets.at(jump.from.1) + 2..=offsets.at(jump.to.1);
         if !removal.is_only_by_request()
             || removal.bound() <= *passed.end()

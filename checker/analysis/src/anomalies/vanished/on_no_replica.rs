@@ -21,7 +21,8 @@ use crate::kind::Kind;
 
 /// Finds messages that are on no replica, and that no other analysis has reported as lost.
 pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut Findings) {
-    let (facts, excuses) = (context.facts, context.excuses);
+    let facts = context.facts;
+    let excuses = context.excuses;
     if facts.history.audits.is_empty() {
         return;
     }

@@ -43,7 +43,8 @@ impl LateEndTxn {
 
     /// Gives each claim a request of its own, as far as they go. Returns whether there were any.
     pub fn share_out(&self) -> bool {
-        let (mut left, mut shares) = (self.left.clone(), FxHashMap::default());
+        let mut left = self.left.clone();
+        let mut shares = FxHashMap::default();
         let claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
         // A claim that any request meets must not take the one that another needs.
         let (any, particular): (Vec<_>, Vec<_>) =
@@ -77,7 +78,8 @@ fn can_be_split(facts: &Facts, id: OpId, requests: Requests) -> bool {
     let op = facts.history.op(id);
     let keys = BTreeSet::from_iter(facts.history.runs_of(op, RunKind::Send).map(|it| it.key));
     keys.into_iter().all(|key| {
-        let (records, mut needed) = (placed_records(facts, op, key), Requests::default());
+        let records = placed_records(facts, op, key);
+        let mut needed = Requests::default();
         let ended = |record: Placed| {
             if record.is_visible {
                 End::Commit
@@ -105,7 +107,8 @@ fn can_be_split(facts: &Facts, id: OpId, requests: Requests) -> bool {
 /// A transaction's records in one partition, in order. One is hidden if consumers read records on
 /// both sides of it, or a final read covered it, and compaction cannot have removed it.
 fn placed_records(facts: &Facts, op: &Op, key: KeyId) -> Vec<Placed> {
-    let (history, log) = (facts.history, facts.key(key));
+    let history = facts.history;
+    let log = facts.key(key);
     let last_read = facts.last_read(key).map(|it| log.log.offsets.at(it));
     let samples = history.samples.iter().filter(|it| it.key == key);
     let log_start = samples.filter_map(|it| it.log_start).max().unwrap_or(0);

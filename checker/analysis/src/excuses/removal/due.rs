@@ -70,8 +70,10 @@ pub(super) struct Sends {
 
 impl Sends {
     pub fn of(facts: &Facts, key: KeyId) -> Self {
-        let (history, log) = (facts.history, facts.key(key));
-        let (mut latest, mut latest_seq) = (NONE, 0);
+        let history = facts.history;
+        let log = facts.key(key);
+        let mut latest = NONE;
+        let mut latest_seq = 0;
         let all = (0..).zip(&log.log.order).map(|(index, &number)| {
             let message = &log.messages[number as usize];
             let is_committed = message.read() || facts.acks == Acks::All;
@@ -83,7 +85,8 @@ impl Sends {
                 && !log.log.has_conflict(index)
                 && !facts.compaction().may_have_removed(key, number, END)
             {
-                (latest, latest_seq) = (writer.0, history.op(writer).invoked.seq);
+                latest = writer.0;
+                latest_seq = history.op(writer).invoked.seq;
             }
             latest
         });
@@ -146,7 +149,8 @@ impl Excuses<'_> {
 
     /// The beginning of a log that consists of records that were sent by that time.
     fn sent_by(&self, excuse: Excuse, key: KeyId, time: i64) -> Due {
-        let (history, latest) = (self.facts.history, &self.sends(key).latest);
+        let history = self.facts.history;
+        let latest = &self.sends(key).latest;
         let is_old = |&send: &u32| send == NONE || history.op(OpId(send)).invoked.time <= time;
         let below = self.offset_at(key, latest.partition_point(is_old));
         Due {
@@ -158,7 +162,8 @@ impl Excuses<'_> {
 
     /// What a request without an offset may have deleted: nothing that was sent after its end.
     pub(super) fn due_by_request(&self, key: KeyId, request: OpId) -> Due {
-        let (history, latest) = (self.facts.history, &self.sends(key).latest);
+        let history = self.facts.history;
+        let latest = &self.sends(key).latest;
         let op = history.op(request);
         let is_earlier = |&send: &u32| {
             send == NONE || op.outcome != Outcome::Ok || !op.precedes(history.op(OpId(send)))
@@ -227,7 +232,8 @@ impl Excuses<'_> {
         if limits.is_size_unbounded() {
             return Some(Due::always(Excuse::RetentionBySize));
         }
-        let (facts, answers) = (self.facts, &self.watermarks.of(key).answers);
+        let facts = self.facts;
+        let answers = &self.watermarks.of(key).answers;
         let arrived = answers.partition_point(|it| it.completed <= at.seq);
         // No client knows the offsets of markers, or of other gaps, but the next response does.
         let near = &answers[arrived.saturating_sub(1)..answers.len().min(arrived + 1)];
@@ -247,7 +253,8 @@ impl Excuses<'_> {
     /// The event before which an election had not begun. The old leader can commit a record only
     /// while all of its ISR still follows it, so a clean election began after that record's send.
     pub(super) fn beginning(&self, key: KeyId, election: &Election) -> u32 {
-        let (history, offsets) = (self.facts.history, &self.facts.key(key).log.offsets);
+        let history = self.facts.history;
+        let offsets = &self.facts.key(key).log.offsets;
         if elects_uncleanly(history) || history.has_late_invocations() {
             return election.earliest;
         }
