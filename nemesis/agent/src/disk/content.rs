@@ -203,7 +203,9 @@ impl Content {
             let (mut at, end) = (note.at, note.at + note.wrote);
             while at < end {
                 let next = ((at / SECTOR + 1) * SECTOR).min(end);
-                if rng.random_bool(odds) {
+                let has_reached_disk = rng.random_bool(odds);
+                // A later truncation may have cut the sector off, and left nothing to keep.
+                if has_reached_disk && at < self.len {
                     kept.push((at, self.read(at, next - at)?));
                 }
                 at = next;
@@ -328,6 +330,20 @@ mod tests {
             whole > 5 && partly > 5 && none > 5,
             "{whole} {partly} {none}"
         );
+    }
+
+    /// Kafka writes to a preallocated index, and trims it when the segment rolls.
+    #[test]
+    fn a_torn_file_that_was_truncated_can_be_read_to_its_end() {
+        let mut rng = ChaCha8Rng::seed_from_u64(3);
+        for _ in 0..100 {
+            let mut content = content();
+            content.write(0, &[1; 4_096]).unwrap();
+            content.set_len(24).unwrap();
+            content.lose(Some(&mut rng)).unwrap();
+            assert_eq!(all(&content).len() as u64, content.len());
+            assert!(content.len() <= 24);
+        }
     }
 
     #[test]
