@@ -55,7 +55,7 @@ pub(crate) fn uncovered_reads<'w>(
         let all = &watermarks.of(read.key).answers;
         let ended = history.op(read.op).completed.seq;
         let later = all.iter().enumerate();
-        let later = later.skip(all.partition_point(|it| it.completed < ended));
+        let later = later.skip(all.partition_point(|response| response.completed < ended));
         let later = later.filter(move |(_, it)| it.invoked > ended && end(&it.sample).is_some());
         let low = later.take_while(move |(_, it)| end(&it.sample) <= Some(offset));
         low.map(move |(position, response)| Uncovered {
@@ -77,9 +77,9 @@ impl Uncovered<'_> {
         let index = log
             .log
             .index_of(self.offset)
-            .filter(|it| !log.log.has_conflict(*it));
+            .filter(|index| !log.log.has_conflict(*index));
         let writer = index.and_then(|index| log.at_index(index).writer());
-        let sent = writer.map_or(0, |it| context.facts.history.op(it).invoked.seq);
+        let sent = writer.map_or(0, |writer| context.facts.history.op(writer).invoked.seq);
         about.between(sent, about.missed)
     }
 

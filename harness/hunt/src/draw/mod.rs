@@ -151,7 +151,7 @@ pub trait Validator {
 /// # Errors
 /// The validator's last objection, if it accepts no drawn plan.
 pub fn draw(seed: u64, cluster: &Capabilities, validator: &dyn Validator) -> Result<Plan, String> {
-    draw_trial(seed, cluster, validator).map(|it| it.plan)
+    draw_trial(seed, cluster, validator).map(|trial| trial.plan)
 }
 
 /// Like [`draw`], with the workloads that share the plan's faults.

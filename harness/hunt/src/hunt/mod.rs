@@ -283,7 +283,7 @@ impl Hunt {
             return Duration::ZERO;
         }
         let left = self.deadline.saturating_duration_since(Instant::now());
-        // Runs of an application are slow, and its first bug is the one to mend.
+        // Runs of an application are slow, and its first bug is the one to fix.
         let takes_all = limits.stops_at_first_failure || self.capabilities.application.is_some();
         let share = if takes_all { left } else { left / SHRINK_SHARE };
         share.min(investigation::usual_time(self.capabilities.is_simulated))

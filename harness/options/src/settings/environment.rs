@@ -25,11 +25,11 @@ pub fn layer(clap: &Command, variables: &[(String, String)]) -> Result<Layer, Se
         };
         let Some((command, long)) = meant(clap, name) else {
             let all: Vec<String> = every(clap);
-            let mend = match nearest(&name.to_ascii_lowercase(), all.iter().map(String::as_str)) {
+            let advice = match nearest(&name.to_ascii_lowercase(), all.iter().map(String::as_str)) {
                 Some(near) => format!("did you mean {}?", near.to_ascii_uppercase()),
                 None => "`harness config` lists them".to_owned(),
             };
-            return Err(wrong(format!("no such setting; {mend}")));
+            return Err(wrong(format!("no such setting; {advice}")));
         };
         let arg = flag(clap, command, &long).expect("it was found by its name");
         let (values, switch) = (split(value, is_list(arg)), is_switch(arg));

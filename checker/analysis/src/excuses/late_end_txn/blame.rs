@@ -48,12 +48,12 @@ impl LateEndTxn {
         let claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
         // A claim that any request meets must not take the one that another needs.
         let (any, particular): (Vec<_>, Vec<_>) =
-            claimed.iter().partition(|it| it.1 == End::Either);
+            claimed.iter().partition(|(_, end)| *end == End::Either);
         for (op, end) in particular.into_iter().chain(any) {
             let (producer, count) = self.in_transit[&op];
             let fitting = left[producer][..count].iter_mut().rev();
-            let fitting = fitting.filter(|it| it.can(end));
-            let request = fitting.min_by_key(|it| it.end == End::Either);
+            let fitting = fitting.filter(|request| request.can(end));
+            let request = fitting.min_by_key(|request| request.end == End::Either);
             let sender = request.map(|request| {
                 request.count -= 1;
                 request.by
@@ -76,7 +76,7 @@ struct Placed {
 /// and its marker needs an offset.
 fn can_be_split(facts: &Facts, id: OpId, requests: Requests) -> bool {
     let op = facts.history.op(id);
-    let keys = BTreeSet::from_iter(facts.history.runs_of(op, RunKind::Send).map(|it| it.key));
+    let keys = BTreeSet::from_iter(facts.history.runs_of(op, RunKind::Send).map(|run| run.key));
     keys.into_iter().all(|key| {
         let records = placed_records(facts, op, key);
         let mut needed = Requests::default();
@@ -96,8 +96,8 @@ fn can_be_split(facts: &Facts, id: OpId, requests: Requests) -> bool {
             }
             needed = needed.plus(ended(pair[0]), 1);
         }
-        let last = records.last().map(|it| ended(*it));
-        if let Some(end) = last.filter(|it| *it == End::against(op)) {
+        let last = records.last().map(|record| ended(*record));
+        if let Some(end) = last.filter(|end| *end == End::against(op)) {
             needed = needed.plus(end, 1);
         }
         requests.cover(needed)
@@ -109,31 +109,34 @@ fn can_be_split(facts: &Facts, id: OpId, requests: Requests) -> bool {
 fn placed_records(facts: &Facts, op: &Op, key: KeyId) -> Vec<Placed> {
     let history = facts.history;
     let log = facts.key(key);
-    let last_read = facts.last_read(key).map(|it| log.log.offsets.at(it));
-    let samples = history.samples.iter().filter(|it| it.key == key);
-    let log_start = samples.filter_map(|it| it.log_start).max().unwrap_or(0);
+    let last_read = facts.last_read(key).map(|index| log.log.offsets.at(index));
+    let samples = history.samples.iter().filter(|sample| sample.key == key);
+    let log_start = samples
+        .filter_map(|sample| sample.log_start)
+        .max()
+        .unwrap_or(0);
     let was_passed = |offset: i64| {
-        let mut reads = history.drains.iter().filter(|it| it.key == key);
-        let is_covered = reads.any(|it| (it.from..it.to).contains(&offset));
+        let mut reads = history.drains.iter().filter(|read| read.key == key);
+        let is_covered = reads.any(|read| (read.from..read.to).contains(&offset));
         offset >= log_start && (is_covered || Some(offset) < last_read)
     };
     let runs = history
         .runs_of(op, RunKind::Send)
-        .filter(|it| it.key == key);
+        .filter(|run| run.key == key);
     let records = runs.flat_map(|run| facts.messages_of(run));
     let placed = records
         .filter(|&(_, number)| number != NONE)
         .filter_map(|(record, number)| {
             let message = &log.messages[number as usize];
             let polled = (message.index != NONE).then(|| log.log.offsets.at(message.index));
-            let offset = record.offset().filter(|it| *it >= 0).or(polled)?;
+            let offset = record.offset().filter(|offset| *offset >= 0).or(polled)?;
             let is_visible = message.read();
             let would_stay = || facts.compaction().would_stay(key, number);
             (is_visible || was_passed(offset) && would_stay())
                 .then_some(Placed { offset, is_visible })
         });
     let mut placed = Vec::from_iter(placed);
-    placed.sort_unstable_by_key(|it| it.offset);
+    placed.sort_unstable_by_key(|record| record.offset);
     placed
 }
 
