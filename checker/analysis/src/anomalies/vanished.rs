@@ -13,11 +13,13 @@
 //! from its start to at least every reported high watermark, including one that the leader with the
 //! highest epoch reported after the acknowledgement. If reported high watermarks lag
 //! ([`crate::evidence::reported_watermarks`]), the consumer must have polled beyond that and
-//! received nothing.
+//! received nothing. If the beginning of the log was deleted, other messages must have all the
+//! deleted offsets that it could have got: see [`taken_offsets`].
 
 mod on_no_replica;
+mod taken_offsets;
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, OnceCell};
 
 use checker_history::History;
 use serde_json::{Map, Value as Json};
@@ -36,6 +38,7 @@ use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{despite_compaction, field, has, message};
+use taken_offsets::TakenOffsets;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "vanished",
@@ -91,6 +94,14 @@ fn find(
             };
             Vec::from_iter(of_key.iter().map(first))
         });
+        let taken_offsets = Vec::from_iter(of_key.iter().map(|_| OnceCell::new()));
+        let was_not_deleted = |at: usize, message: &Message| {
+            let taken = taken_offsets[at].get_or_init(|| {
+                let start = of_key[at].drain.from.max(responses.log_start.unwrap_or(0));
+                TakenOffsets::below(context, key.key, start.max(removals[at].bound()))
+            });
+            taken.exclude(message)
+        };
         for (number, message) in (0..).zip(&key.messages) {
             let proven = full_reads.proven_at(key.key, number);
             if proven == UNPROVEN {
@@ -105,7 +116,11 @@ fn find(
                         Some(offset) => {
                             (full_read.drain.from..full_read.drain.to).contains(&offset)
                         }
-                        None => covers_whole_log(full_read, proven, responses, ends),
+                        None => {
+                            reaches_end_of_log(full_read, proven, responses, ends)
+                                && (begins_at_zero(full_read, responses)
+                                    || was_not_deleted(at, message))
+                        }
                     };
                 let excuse = || removals[at].excuse(message, offset?);
                 if !is_missed || repeats.counts(findings, excuse()) {
@@ -144,6 +159,22 @@ pub(super) fn covers_whole_log(
     responses: &KeyResponses,
     ends: &ReportedWatermarks,
 ) -> bool {
+    begins_at_zero(full_read, responses) && reaches_end_of_log(full_read, proven, responses, ends)
+}
+
+/// A log starts at 0 if nothing was deleted.
+fn begins_at_zero(full_read: &FullRead, responses: &KeyResponses) -> bool {
+    responses.log_start.is_none_or(|start| start == 0)
+        && !responses.was_requested(0, full_read.completed)
+        && full_read.drain.from == 0
+}
+
+fn reaches_end_of_log(
+    full_read: &FullRead,
+    proven: u32,
+    responses: &KeyResponses,
+    ends: &ReportedWatermarks,
+) -> bool {
     let requested_since = responses
         .answers
         .iter()
@@ -155,11 +186,7 @@ pub(super) fn covers_whole_log(
             // In a run that was cut off, the last broker to respond may have been deposed.
             newest && watermark.is_some_and(|next| responses.is_from_leader(position, next))
         });
-    // A log starts at 0 if nothing was deleted.
     requested_since
-        && responses.log_start.is_none_or(|start| start == 0)
-        && !responses.was_requested(0, full_read.completed)
-        && full_read.drain.from == 0
         && responses
             .highest_watermark
             .is_some_and(|watermark| full_read.drain.to >= watermark)
