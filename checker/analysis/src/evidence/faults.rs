@@ -113,7 +113,10 @@ impl Fault {
             && first.value["partition"].is_string()
             && !measured.is_null()
             && measured["finished"].is_null();
-        if last.step == FaultStage::Skipped || was_refused {
+        // A move that Metadata never showed is skipped, and may still have happened.
+        let was_skipped = last.step == FaultStage::Skipped
+            || effect != Effect::Move && all().any(|step| step.step == FaultStage::Skipped);
+        if was_skipped || was_refused {
             return None;
         }
         let goes_on = is_verified_move && measured["finished"] == false;
@@ -183,8 +186,12 @@ fn steps_by_fault(history: &History) -> Vec<Vec<usize>> {
     for (at, step) in history.nemesis.iter().enumerate() {
         let name = (step.fault.as_str(), step.id.as_str());
         let is_again = |stage| step.step == FaultStage::Asked && stage != FaultStage::Asked;
-        let known = open.get(&name).filter(|&&(_, stage)| {
-            !matches!(stage, FaultStage::Verified | FaultStage::Skipped) && !is_again(stage)
+        // A fault that found nothing to act on is healed all the same.
+        let is_healing = matches!(step.step, FaultStage::Healed | FaultStage::Verified);
+        let known = open.get(&name).filter(|&&(_, stage)| match stage {
+            FaultStage::Verified => false,
+            FaultStage::Skipped => is_healing,
+            _ => !is_again(stage),
         });
         let fault = known.map_or(faults.len(), |&(fault, _)| fault);
         if fault == faults.len() {
