@@ -2,7 +2,8 @@
 //!
 //! A TPROXY rule hands new connections to the proxy's socket without rewriting any packet, so the
 //! rules of other faults still match them. Established connections are reset, so that they return
-//! through the proxy. After the fault the proxy forwards them unchanged, and new ones bypass it.
+//! through the proxy. After the fault the proxy forwards them unchanged, so that a later fault need
+//! not reset them, and new ones bypass it.
 //!
 //! The proxy itself is part of the harness, which registers it with [`provide`].
 
@@ -73,6 +74,11 @@ pub trait Proxy: Send {
 
     /// The counters [`SEEN`] and [`HIT`] of each active fault.
     fn counters(&self) -> Vec<RuleStatus>;
+
+    /// The senders of the connections that pass through it.
+    fn senders(&self) -> Vec<SocketAddrV4> {
+        Vec::new()
+    }
 }
 
 /// Starts a proxy on a listening socket.
@@ -98,6 +104,8 @@ struct Response {
     /// The proxy's port on the loopback interface.
     port: u16,
     counters: Vec<RuleStatus>,
+    #[serde(default)]
+    senders: Vec<SocketAddrV4>,
 }
 
 /// Serves requests on a thread of the holder. The proxy starts with the first fault.
@@ -143,6 +151,7 @@ fn execute(
         error: None,
         port: *port,
         counters: proxy.counters(),
+        senders: proxy.senders(),
     })
 }
 
@@ -188,6 +197,7 @@ pub(crate) fn begin(command: &Intercept) -> io::Result<()> {
         return Err(io::Error::other(why));
     };
     let senders = established.into_iter().map(|(_, sender)| sender);
+    let senders = senders.filter(|sender| !response.senders.contains(sender));
     let Err(error) = kernel.install(&command.tag, &rules(command, response.port, senders)) else {
         return Ok(());
     };

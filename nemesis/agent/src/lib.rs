@@ -19,6 +19,8 @@ pub mod link;
 mod netlink;
 mod nfqueue;
 mod nft;
+#[doc(hidden)]
+pub mod pattern;
 pub mod pressure;
 mod probe;
 pub mod process;

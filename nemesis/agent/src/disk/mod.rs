@@ -1,5 +1,5 @@
 //! `nemesis-agent disk`: a FUSE file system that injects power loss, torn writes, a full disk, I/O
-//! errors, slow fsyncs and corruption.
+//! errors, slow fsyncs and corruption, and that stops or parks threads at chosen points.
 //!
 //! Its files are stored in a backing directory. The parent controls it with JSON lines on standard
 //! input and output. When standard input closes, it unmounts itself and exits.
@@ -7,9 +7,13 @@
 //! A killed broker loses nothing, as with a page cache. Only a power loss discards data that was
 //! neither synced nor written back, which happens after half a minute.
 
+mod breakpoints;
 mod content;
+mod lock;
 mod mount;
+mod point;
 mod protocol;
+mod threads;
 mod tree;
 mod volume;
 
@@ -25,9 +29,11 @@ use nix::mount::{MntFlags, umount2};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 
+use self::lock::locked;
 use self::mount::Mounted;
+pub use self::point::{Operation, PointReport, PointRequest, covers_point};
 pub use self::protocol::{DiskOrder, DiskReport, NO_RECORDS};
-use self::volume::{Volume, WRITE_BACK_EVERY, locked};
+use self::volume::{Volume, WRITE_BACK_EVERY};
 
 /// The mount's source name, by which stale mounts are found.
 pub const SOURCE: &str = "nemesis-disk";
@@ -94,7 +100,13 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
     });
     answer(&Ok(()), &volume)?;
     for line in io::stdin().lock().lines() {
-        let done = match serde_json::from_str(&line?) {
+        let line = line?;
+        if let Ok(request) = serde_json::from_str::<PointRequest>(&line) {
+            let report = locked(&volume.breakpoints).execute(request);
+            print_line(&report)?;
+            continue;
+        }
+        let done = match serde_json::from_str(&line) {
             Ok(DiskRequest::Order(order)) => {
                 let done = volume.execute(&order);
                 // The kernel caches pages only of mapped files. It writes the dirty ones back to
@@ -122,7 +134,11 @@ fn answer(done: &io::Result<()>, volume: &Volume) -> io::Result<()> {
         (Err(error), _) => reply.error = Some(error.to_string()),
         (_, Err(error)) => reply.error = Some(error.to_string()),
     }
-    let mut line = serde_json::to_vec(&reply)?;
+    print_line(&reply)
+}
+
+fn print_line(response: &impl Serialize) -> io::Result<()> {
+    let mut line = serde_json::to_vec(response)?;
     line.push(b'\n');
     let mut output = io::stdout().lock();
     output.write_all(&line)?;

@@ -5,6 +5,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -16,8 +17,10 @@ use fuser::{
     TimeOrNow, WriteFlags,
 };
 
+use super::lock::locked;
+use super::point::{Access, Operation};
 use super::tree::{Kind, Node, ROOT, Tree};
-use super::volume::{Volume, locked};
+use super::volume::Volume;
 
 /// Disables caching.
 const TTL: Duration = Duration::ZERO;
@@ -58,25 +61,75 @@ fn attributes(number: u64, node: &Node) -> FileAttr {
     }
 }
 
+/// The work of an operation. It gets an error if the operation is to fail instead.
+trait Work: FnOnce(&Arc<Volume>, Result<(), Errno>) + Send + 'static {}
+
+impl<F: FnOnce(&Arc<Volume>, Result<(), Errno>) + Send + 'static> Work for F {}
+
 impl Mounted {
-    fn entry(&self, number: Result<u64, Errno>, reply: ReplyEntry) {
-        let tree = locked(&self.0.tree);
-        let found = number.and_then(|number| Ok(attributes(number, tree.node(number)?)));
-        match found {
-            Ok(attributes) => reply.entry(&TTL, &attributes, GENERATION),
-            Err(error) => reply.error(error),
-        }
+    fn path(&self, inode: INodeNo) -> PathBuf {
+        locked(&self.0.tree).path(inode.0)
     }
 
-    /// Changes directory entries, and deletes the files that become unreachable.
-    fn names(&self, change: impl FnOnce(&mut Tree) -> Result<(), Errno>, reply: ReplyEmpty) {
-        let mut tree = locked(&self.0.tree);
-        let done = change(&mut tree);
-        self.0.sweep(&mut tree);
-        match done {
-            Ok(()) => reply.ok(),
-            Err(error) => reply.error(error),
-        }
+    /// Does the work of an operation on a path, at once unless a fault waits at its point.
+    fn at_point(&self, request: &Request, operation: Operation, path: PathBuf, work: impl Work) {
+        let access = Access {
+            operation,
+            path,
+            renamed_to: None,
+            thread: request.pid(),
+        };
+        self.after_wait(&access, work);
+    }
+
+    fn after_wait(&self, access: &Access, work: impl Work) {
+        let wait = locked(&self.0.breakpoints).reach(access);
+        let Some(wait) = wait else {
+            return work(&self.0, Ok(()));
+        };
+        let volume = self.0.clone();
+        let caller = access.thread;
+        // The few threads that serve requests must stay free for the others.
+        thread::spawn(move || work(&volume, wait.block(caller)));
+    }
+
+    fn remove(&self, request: &Request, entry: (INodeNo, &OsStr), is_dir: bool, reply: ReplyEmpty) {
+        let (parent, name) = entry;
+        let operation = match is_dir {
+            true => Operation::Rmdir,
+            false => Operation::Unlink,
+        };
+        let name = name.to_owned();
+        let path = self.path(parent).join(&name);
+        self.at_point(request, operation, path, move |volume, allowed| {
+            let remove =
+                |tree: &mut Tree| allowed.and_then(|()| tree.remove(parent.0, &name, is_dir));
+            change_names(volume, remove, reply);
+        });
+    }
+}
+
+fn reply_with_entry(volume: &Volume, number: Result<u64, Errno>, reply: ReplyEntry) {
+    let tree = locked(&volume.tree);
+    let found = number.and_then(|number| Ok(attributes(number, tree.node(number)?)));
+    match found {
+        Ok(attributes) => reply.entry(&TTL, &attributes, GENERATION),
+        Err(error) => reply.error(error),
+    }
+}
+
+/// Changes directory entries, and deletes the files that become unreachable.
+fn change_names(
+    volume: &Volume,
+    change: impl FnOnce(&mut Tree) -> Result<(), Errno>,
+    reply: ReplyEmpty,
+) {
+    let mut tree = locked(&volume.tree);
+    let done = change(&mut tree);
+    volume.sweep(&mut tree);
+    match done {
+        Ok(()) => reply.ok(),
+        Err(error) => reply.error(error),
     }
 }
 
@@ -97,7 +150,7 @@ impl Filesystem for Mounted {
 
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let found = locked(&self.0.tree).find(parent.0, name);
-        self.entry(found, reply);
+        reply_with_entry(&self.0, found, reply);
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
@@ -110,7 +163,7 @@ impl Filesystem for Mounted {
 
     fn setattr(
         &self,
-        _: &Request,
+        request: &Request,
         ino: INodeNo,
         mode: Option<u32>,
         uid: Option<u32>,
@@ -126,12 +179,12 @@ impl Filesystem for Mounted {
         _: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        let set = || {
+        let set = move |volume: &Volume| {
             if let Some(size) = size {
-                let content = locked(&self.0.tree).content(ino.0)?;
-                self.0.set_len(&content, size)?;
+                let content = locked(&volume.tree).content(ino.0)?;
+                volume.set_len(&content, size)?;
             }
-            let mut tree = locked(&self.0.tree);
+            let mut tree = locked(&volume.tree);
             if let (Some(time), Ok(content)) = (mtime, tree.content(ino.0)) {
                 locked(&content).changed = match time {
                     TimeOrNow::SpecificTime(time) => time,
@@ -144,9 +197,15 @@ impl Filesystem for Mounted {
             node.owner.1 = gid.unwrap_or(node.owner.1);
             Ok(attributes(ino.0, node))
         };
-        match set() {
+        let work = move |volume: &Arc<Volume>, allowed: Result<(), Errno>| match allowed
+            .and_then(|()| set(volume))
+        {
             Ok(attributes) => reply.attr(&TTL, &attributes),
             Err(error) => reply.error(error),
+        };
+        match size {
+            Some(_) => self.at_point(request, Operation::Truncate, self.path(ino), work),
+            None => work(&self.0, Ok(())),
         }
     }
 
@@ -160,21 +219,25 @@ impl Filesystem for Mounted {
         reply: ReplyEntry,
     ) {
         let node = Node::dir(permissions(mode), owner(request));
-        let made = locked(&self.0.tree).add(parent.0, name, node);
-        self.entry(made, reply);
+        let name = name.to_owned();
+        let path = self.path(parent).join(&name);
+        self.at_point(request, Operation::Mkdir, path, move |volume, allowed| {
+            let made = allowed.and_then(|()| locked(&volume.tree).add(parent.0, &name, node));
+            reply_with_entry(volume, made, reply);
+        });
     }
 
-    fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.names(|tree| tree.remove(parent.0, name, false), reply);
+    fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.remove(request, (parent, name), false, reply);
     }
 
-    fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.names(|tree| tree.remove(parent.0, name, true), reply);
+    fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.remove(request, (parent, name), true, reply);
     }
 
     fn rename(
         &self,
-        _: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         newparent: INodeNo,
@@ -186,13 +249,33 @@ impl Filesystem for Mounted {
             return reply.error(Errno::EINVAL);
         }
         let replace = !flags.contains(RenameFlags::RENAME_NOREPLACE);
-        let (from, to) = ((parent.0, name), (newparent.0, newname));
-        self.names(|tree| tree.rename(from, to, replace), reply);
+        let access = Access {
+            operation: Operation::Rename,
+            path: self.path(parent).join(name),
+            renamed_to: Some(self.path(newparent).join(newname)),
+            thread: request.pid(),
+        };
+        let name = name.to_owned();
+        let newname = newname.to_owned();
+        self.after_wait(&access, move |volume, allowed| {
+            let from = (parent.0, name.as_os_str());
+            let to = (newparent.0, newname.as_os_str());
+            let rename = |tree: &mut Tree| allowed.and_then(|()| tree.rename(from, to, replace));
+            change_names(volume, rename, reply);
+        });
     }
 
-    fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, request: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        // The name has been looked up, so the file must outlive a deletion during the wait.
         locked(&self.0.tree).opened(ino.0);
-        reply.opened(NO_HANDLE, DIRECT);
+        let path = self.path(ino);
+        self.at_point(request, Operation::Open, path, move |volume, allowed| {
+            if let Err(error) = allowed {
+                locked(&volume.tree).closed(ino.0);
+                return reply.error(error);
+            }
+            reply.opened(NO_HANDLE, DIRECT);
+        });
     }
 
     fn create(
@@ -205,21 +288,25 @@ impl Filesystem for Mounted {
         _: i32,
         reply: ReplyCreate,
     ) {
-        let create = || {
-            let mode = permissions(mode);
-            let number = self.0.create(parent.0, name, mode, owner(request))?;
-            let tree = locked(&self.0.tree);
-            Ok(attributes(number, tree.node(number)?))
-        };
-        match create() {
-            Ok(found) => reply.created(&TTL, &found, GENERATION, NO_HANDLE, DIRECT),
-            Err(error) => reply.error(error),
-        }
+        let owner = owner(request);
+        let name = name.to_owned();
+        let path = self.path(parent).join(&name);
+        self.at_point(request, Operation::Create, path, move |volume, allowed| {
+            let created = allowed.and_then(|()| {
+                let number = volume.create(parent.0, &name, permissions(mode), owner)?;
+                let tree = locked(&volume.tree);
+                Ok(attributes(number, tree.node(number)?))
+            });
+            match created {
+                Ok(found) => reply.created(&TTL, &found, GENERATION, NO_HANDLE, DIRECT),
+                Err(error) => reply.error(error),
+            }
+        });
     }
 
     fn read(
         &self,
-        _: &Request,
+        request: &Request,
         ino: INodeNo,
         _: FileHandle,
         offset: u64,
@@ -228,29 +315,40 @@ impl Filesystem for Mounted {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        let content = locked(&self.0.tree).content(ino.0);
-        match content.and_then(|content| self.0.read(&content, offset, u64::from(size))) {
-            Ok(bytes) => reply.data(&bytes),
-            Err(error) => reply.error(error),
-        }
+        let path = self.path(ino);
+        self.at_point(request, Operation::Read, path, move |volume, allowed| {
+            let content = allowed.and_then(|()| locked(&volume.tree).content(ino.0));
+            match content.and_then(|content| volume.read(&content, offset, u64::from(size))) {
+                Ok(bytes) => reply.data(&bytes),
+                Err(error) => reply.error(error),
+            }
+        });
     }
 
     fn write(
         &self,
-        _: &Request,
+        request: &Request,
         ino: INodeNo,
         _: FileHandle,
         offset: u64,
         data: &[u8],
-        _: WriteFlags,
+        flags: WriteFlags,
         _: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let content = locked(&self.0.tree).content(ino.0);
-        match content.and_then(|content| self.0.write(&content, offset, data)) {
-            Ok(()) => reply.written(data.len() as u32),
-            Err(error) => reply.error(error),
+        let data = data.to_vec();
+        let work = move |volume: &Arc<Volume>, allowed: Result<(), Errno>| {
+            let content = allowed.and_then(|()| locked(&volume.tree).content(ino.0));
+            match content.and_then(|content| volume.write(&content, offset, &data)) {
+                Ok(()) => reply.written(data.len() as u32),
+                Err(error) => reply.error(error),
+            }
+        };
+        // The kernel writes mapped pages back whenever it likes, even after a kill.
+        match flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            true => work(&self.0, Ok(())),
+            false => self.at_point(request, Operation::Write, self.path(ino), work),
         }
     }
 
@@ -272,23 +370,30 @@ impl Filesystem for Mounted {
             tree.closed(ino.0);
             Ok(())
         };
-        self.names(close, reply);
+        change_names(&self.0, close, reply);
     }
 
-    fn fsync(&self, _: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let volume = self.0.clone();
-        // An fsync is slow, and must not block other requests.
-        thread::spawn(move || {
-            let content = locked(&volume.tree).content(ino.0);
-            match content.and_then(|content| volume.sync(&content)) {
-                Ok(()) => reply.ok(),
-                Err(error) => reply.error(error),
-            }
+    fn fsync(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        let path = self.path(ino);
+        self.at_point(request, Operation::Fsync, path, move |volume, allowed| {
+            let volume = volume.clone();
+            // An fsync is slow, and must not block other requests.
+            thread::spawn(move || {
+                let content = allowed.and_then(|()| locked(&volume.tree).content(ino.0));
+                match content.and_then(|content| volume.sync(&content)) {
+                    Ok(()) => reply.ok(),
+                    Err(error) => reply.error(error),
+                }
+            });
         });
     }
 
-    fn fsyncdir(&self, _: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.names(|tree| tree.dir_synced(ino.0), reply);
+    fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        let path = self.path(ino);
+        self.at_point(request, Operation::Fsync, path, move |volume, allowed| {
+            let sync = |tree: &mut Tree| allowed.and_then(|()| tree.dir_synced(ino.0));
+            change_names(volume, sync, reply);
+        });
     }
 
     fn readdir(

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -15,6 +16,8 @@ use super::content::Content;
 
 /// The inode number of the root directory.
 pub const ROOT: u64 = 1;
+
+const DEPTH_MAX: usize = 64;
 
 type Names = BTreeMap<OsString, u64>;
 
@@ -33,6 +36,8 @@ pub struct Node {
     pub owner: (u32, u32),
     pub made: SystemTime,
     opens: u32,
+    /// The directory and the name that it was given last.
+    entry: Option<(u64, OsString)>,
     /// For a directory, the time of its oldest change that is not durable.
     dirty: Option<Instant>,
 }
@@ -55,6 +60,7 @@ impl Node {
             owner,
             made,
             opens: 0,
+            entry: None,
             dirty: None,
         }
     }
@@ -148,18 +154,30 @@ impl Tree {
         self.names(dir)?.get(name).copied().ok_or(Errno::ENOENT)
     }
 
+    /// The path of an inode from the root. A deleted file keeps its last name.
+    pub fn path(&self, number: u64) -> PathBuf {
+        let entry_of = |number: u64| self.nodes.get(&number)?.entry.as_ref();
+        let entries = std::iter::successors(entry_of(number), |(dir, _)| entry_of(*dir));
+        // After a power loss, the entries of two directories may name each other.
+        let names = Vec::from_iter(entries.take(DEPTH_MAX).map(|(_, name)| name));
+        let mut path = PathBuf::from("/");
+        path.extend(names.into_iter().rev());
+        path
+    }
+
     /// The next inode number.
     pub fn next(&self) -> u64 {
         self.next
     }
 
-    pub fn add(&mut self, dir: u64, name: &OsStr, node: Node) -> Result<u64, Errno> {
+    pub fn add(&mut self, dir: u64, name: &OsStr, mut node: Node) -> Result<u64, Errno> {
         let number = self.next;
         let names = self.names_mut(dir)?;
         if names.contains_key(name) {
             return Err(Errno::EEXIST);
         }
         names.insert(name.to_owned(), number);
+        node.entry = Some((dir, name.to_owned()));
         self.next += 1;
         self.nodes.insert(number, node);
         Ok(number)
@@ -195,6 +213,7 @@ impl Tree {
             }
         }
         self.names_mut(to_dir)?.insert(to_name.to_owned(), number);
+        self.node_mut(number)?.entry = Some((to_dir, to_name.to_owned()));
         if (dir, name) != (to_dir, to_name) {
             self.names_mut(dir)?.remove(name);
         }
@@ -249,13 +268,20 @@ impl Tree {
     /// Simulates a power loss. Returns the number of entries that were added or removed by it.
     pub fn lose(&mut self) -> u64 {
         let mut lost = 0;
-        for node in self.nodes.values_mut() {
+        let mut entries = Vec::new();
+        for (&dir, node) in &mut self.nodes {
             (node.opens, node.dirty) = (0, None);
             if let Kind::Dir { now, durable } = &mut node.kind {
                 let (now_set, old): (BTreeSet<_>, BTreeSet<_>) =
                     (now.iter().collect(), durable.iter().collect());
                 lost += now_set.symmetric_difference(&old).count() as u64;
                 *now = durable.clone();
+                entries.extend(now.iter().map(|(name, &child)| (child, dir, name.clone())));
+            }
+        }
+        for (child, dir, name) in entries {
+            if let Some(node) = self.nodes.get_mut(&child) {
+                node.entry = Some((dir, name));
             }
         }
         lost
@@ -319,7 +345,9 @@ mod tests {
         tree.file_synced();
         assert_eq!(names(&tree, ROOT), ["b", "d"]);
         assert!(tree.sweep().is_empty());
+        assert_eq!(tree.path(a), PathBuf::from("/b"));
         assert_eq!(tree.lose(), 3 + 1);
+        assert_eq!(tree.path(a), PathBuf::from("/a"));
         assert_eq!(names(&tree, ROOT), ["a"]);
         assert_eq!(tree.find(ROOT, "a".as_ref()).unwrap(), a);
         assert_eq!(

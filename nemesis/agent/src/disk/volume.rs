@@ -3,7 +3,7 @@
 use std::fs::OpenOptions;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fuser::Errno;
@@ -11,7 +11,9 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use super::breakpoints::Breakpoints;
 use super::content::{Content, Lost};
+use super::lock::locked;
 use super::protocol::{DiskOrder, DiskReport, NO_RECORDS};
 use super::tree::{Node, Tree};
 
@@ -38,6 +40,7 @@ struct Wrong {
 #[derive(Debug)]
 pub struct Volume {
     pub tree: Mutex<Tree>,
+    pub(super) breakpoints: Mutex<Breakpoints>,
     wrong: Mutex<Wrong>,
     report: Mutex<DiskReport>,
     rng: Mutex<ChaCha8Rng>,
@@ -46,11 +49,6 @@ pub struct Volume {
 
 fn no_records() -> io::Error {
     io::Error::other(NO_RECORDS)
-}
-
-/// Ignores poisoning: continuing matters more than any update that a panic left incomplete.
-pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Volume {
@@ -62,6 +60,7 @@ impl Volume {
         );
         Self {
             tree: Mutex::new(Tree::new(ordered, owner)),
+            breakpoints: Mutex::default(),
             wrong: Mutex::default(),
             report: Mutex::default(),
             rng: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
