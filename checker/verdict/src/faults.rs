@@ -64,6 +64,13 @@ const NAMES: &[(&str, &str)] = &[
     ("reassign", "reassignment"),
     ("upgrade", "broker upgrade"),
     ("add-broker", "added broker"),
+    ("elect-leaders", "leader election"),
+    ("kill-at-point", "aimed kill"),
+    ("power-loss-at-point", "aimed power loss"),
+    ("io-error-at-point", "I/O error"),
+    ("park-at-point", "parked thread"),
+    ("hold-request", "held request"),
+    ("hold-response", "held response"),
 ];
 
 fn known_name(kind: &str) -> Option<&'static str> {

@@ -9,21 +9,21 @@
 //!
 //! For all kinds: every requested fault that had a target took effect, and at least one did; client
 //! operations overlapped each; and if leaders had to change, acknowledged messages were at risk
-//! ([`crate::exercise`]).
+//! ([`crate::exercise`]). A point of a disk at which a fault waits must occur at some time.
 //!
 //! If the `config` announces a `nemesis` or a number of `faults`, then faults that were never
 //! requested count as missing, a run without faults must have been available, and no partition may
 //! have been idle.
 
 use checker_analysis::Watermarks;
-use checker_base::text::duration;
+use checker_base::text::{clip, duration};
 use checker_history::application::APPLICATION_FINISHED;
-use checker_history::{History, Op, RunKind};
+use checker_history::{History, NemesisStep, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::Criterion;
 use crate::exercise::{Partitions, operations_in_faults};
-use crate::faults::{Fault, acknowledged_in, is_of};
+use crate::faults::{Fault, acknowledged_in, fault_label, is_of};
 
 const ACKNOWLEDGED_INSIDE: f64 = 0.10;
 const ACKNOWLEDGED_OUTSIDE: f64 = 0.95;
@@ -47,9 +47,14 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         criteria.extend(available(&Tally::of(history, faults)));
         return criteria;
     }
+    criteria.extend(points_occur(history, faults));
     criteria.push(effective(faults));
     criteria.extend(operations_in_faults(history, faults));
-    let drastic = |fault: &&Fault| is_of(&fault.window.fault, &["partition", "kill", "pause"]);
+    // A kill at a point is about that moment, however little traffic it meets.
+    let drastic = |fault: &&Fault| {
+        let kind = &fault.window.fault;
+        is_of(kind, &["partition", "kill", "pause"]) && kind != "kill-at-point"
+    };
     if !faults.iter().any(|fault| drastic(&fault)) {
         return criteria;
     }
@@ -154,6 +159,35 @@ fn available(tally: &Tally) -> Option<Criterion> {
                 )
             },
         )
+    })
+}
+
+/// Unmet if a fault waited for a point of a disk that no broker ever reached. A hunt gives each
+/// fault a list of rare points, so a list counts only if no fault has reached any.
+fn points_occur(history: &History, faults: &[Fault]) -> Option<Criterion> {
+    let has_reached_point =
+        |fault: &Fault| fault.window.fault.ends_with("-at-point") && fault.effective.is_some();
+    let has_any_reached = faults.iter().any(has_reached_point);
+    let names_one_point = |step: &&NemesisStep| step.value["point"].is_string();
+    let steps = history.nemesis.iter();
+    let mut steps = steps.filter(|step| !has_any_reached || names_one_point(step));
+    let (step, why) = steps.find_map(|step| {
+        let places = [&step.value, &step.value["measured"]];
+        let why = places
+            .into_iter()
+            .find_map(|place| place["never-occurred"].as_str())?;
+        Some((step, why))
+    })?;
+    Some(Criterion {
+        name: "points-occur".to_owned(),
+        achieved: 0.0,
+        required: 1.0,
+        met: false,
+        says: format!(
+            "{} waited in vain: {}",
+            fault_label(&step.id, &step.fault),
+            clip(why, 600)
+        ),
     })
 }
 

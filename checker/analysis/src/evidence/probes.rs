@@ -51,10 +51,9 @@ impl<'h> Probes<'h> {
         let mut healthy_since = None;
         for op in all[first..].iter().map(|&it| self.history.op(it)) {
             let since = *healthy_since.get_or_insert(op.completed);
-            let mut faults = self
-                .faults
-                .iter()
-                .filter(|it| !it.is_planned && it.effect != Effect::Move);
+            let mut faults = self.faults.iter().filter(|fault| {
+                !fault.is_planned && !matches!(fault.effect, Effect::Move | Effect::Election)
+            });
             if op.outcome != Outcome::Ok
                 || faults.any(|it| it.overlaps(since.seq, op.completed.seq))
             {

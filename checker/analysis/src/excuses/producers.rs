@@ -52,7 +52,7 @@ impl Excuses<'_> {
     fn absence(&self, key: KeyId, broker: i64, from: u32, to: u32) -> Option<Event> {
         let timeline = self.timeline();
         let keeps_away = |fault: &&Fault| match fault.effect {
-            Effect::None | Effect::Clock | Effect::Move => false,
+            Effect::None | Effect::Clock | Effect::Move | Effect::Election => false,
             Effect::Network => true,
             _ => fault.may_hit(Some(broker)),
         };

@@ -61,6 +61,9 @@ pub struct Digest {
     /// See [`Verdict::excused`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub excused: BTreeMap<String, u64>,
+    /// The signatures of its suspicions, without those that its hunt has accepted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspicions: Vec<String>,
     /// The user's reasons for accepting its findings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,
@@ -73,6 +76,9 @@ pub struct Digest {
     /// The published bugs that its incidents name as their likely causes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub tickets: BTreeSet<String>,
+    /// The known bugs whose signatures its hunt has found in it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub resembles: BTreeSet<String>,
     /// The conformance cases that make it invalid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_cases: Vec<String>,
@@ -120,6 +126,8 @@ impl Digest {
         let faults = with_findings.flat_map(|history| &history.nemesis);
         let cases = bad.iter().flat_map(|verdict| &verdict.cases);
         let failed_cases = cases.filter(|case| case.is_failure());
+        let suspicions = run["suspicions"].as_array().into_iter().flatten();
+        let signatures = suspicions.filter_map(|suspicion| suspicion["signature"].as_str());
         Digest {
             schema: SCHEMA,
             name: name.to_owned(),
@@ -138,12 +146,14 @@ impl Digest {
             command: command(run),
             findings: verdict.map_or_else(Vec::new, |verdict| findings::of(verdict, history)),
             excused: verdict.map(|it| it.excused.clone()).unwrap_or_default(),
+            suspicions: signatures.map(str::to_owned).collect(),
             accepted: Vec::new(),
             known: Vec::new(),
             fault_kinds: faults.map(|step| step.fault.clone()).collect(),
             tickets: incidents
                 .filter_map(|incident| incident.ticket.clone())
                 .collect(),
+            resembles: BTreeSet::new(),
             failed_cases: failed_cases.map(|case| case.name.clone()).collect(),
             tolerated: false,
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),

@@ -1,5 +1,7 @@
 //! Chooses the faults that an incident's story mentions, and says what each did.
 
+mod aimed;
+
 use std::cmp::Reverse;
 
 use checker_analysis::Kind;
@@ -18,7 +20,12 @@ const FAULTS_MAX: usize = 3;
 /// recovered.
 const AFTERMATH_NS: i64 = 10_000_000_000;
 
-const POWER_LOSSES: [&str; 3] = ["lose-unsynced", "torn-writes", "blackout"];
+const POWER_LOSSES: [&str; 4] = [
+    "lose-unsynced",
+    "torn-writes",
+    "blackout",
+    "power-loss-at-point",
+];
 
 /// A fault around an incident.
 pub(super) struct Suspect<'a> {
@@ -114,7 +121,7 @@ impl<'a> Suspect<'a> {
     }
 
     pub fn is_crash(&self) -> bool {
-        (self.is_power_loss() || self.is(&["kill", "chase"])) && !self.is_of_service()
+        (self.is_power_loss() || self.is(&["kill", "chase", "io-error"])) && !self.is_of_service()
     }
 
     /// Whether it ends a broker's process.
@@ -181,6 +188,7 @@ impl<'a> Suspect<'a> {
             "stop",
             "upgrade",
             "reassign",
+            "io-error",
             "partition",
             "one-way",
             "port-partition",
@@ -195,7 +203,8 @@ impl<'a> Suspect<'a> {
     fn can_have_deposed(&self, scope: &Scope) -> bool {
         scope.change.is_some_and(|it| {
             let is_in_time = self.fault.asked <= it.new.first.seq;
-            is_in_time && self.can_depose() && self.brokers().contains(&it.old.broker)
+            let hits_leader = self.can_depose() && self.brokers().contains(&it.old.broker);
+            is_in_time && (hits_leader || self.is(&["elect-leaders"]))
         })
     }
 
@@ -255,6 +264,9 @@ impl<'a> Suspect<'a> {
 
     fn action(&self) -> String {
         let (kind, whom) = (self.fault.window.fault.as_str(), self.targets());
+        if let Some(action) = aimed::action(kind, self.value, &whom) {
+            return action;
+        }
         match (kind, self.value["shape"].as_str()) {
             (_, Some("isolate")) if self.is_only("controller") => {
                 format!("cut {whom} off from the controller")

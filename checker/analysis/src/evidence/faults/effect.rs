@@ -9,6 +9,8 @@ pub(crate) enum Effect {
     Clock,
     /// It gains or loses replicas.
     Move,
+    /// It is asked to hand over its leaderships, and goes on replicating.
+    Election,
     /// Packets or requests are lost or delayed, maybe also those of other brokers.
     Network,
     /// It is paused or slow.
@@ -41,12 +43,16 @@ const WORDS: &[(Effect, &str)] = &[
         "power unsynced torn blackout reboot hard-reset",
     ),
     (Effect::PowerLoss, "sync-error read-error disk-full"),
-    (Effect::Kill, "kill crash chase oom out-of-memory"),
+    (
+        Effect::Kill,
+        "kill crash chase oom out-of-memory io-error-at-point",
+    ),
     (Effect::Clock, "clock skew"),
     (Effect::Move, "reassign move- add-broker decommission"),
+    (Effect::Election, "elect-leaders"),
     (
         Effect::Slowness,
-        "pause freeze sigstop cpu memory slow-disk",
+        "pause freeze sigstop cpu memory slow-disk park",
     ),
     (Effect::Shutdown, "stop shutdown restart upgrade sigterm"),
     (
@@ -110,21 +116,27 @@ mod tests {
             (Effect::Move, "reassign add-broker reassign-partition"),
             (
                 Effect::Network,
-                "partition loss client-partition stop-partition drop-response netsplit",
+                "partition loss client-partition stop-partition drop-response netsplit \
+                 hold-request",
             ),
-            (Effect::Slowness, "pause pause-partition-leader slow-disk"),
+            (
+                Effect::Slowness,
+                "pause pause-partition-leader slow-disk park-at-point",
+            ),
             (
                 Effect::Shutdown,
                 "stop rolling-restart stop-partition-leader",
             ),
             (
                 Effect::Kill,
-                "kill kill-partition-leader KillLeader chase kill-consumer-coordinator oom",
+                "kill kill-partition-leader KillLeader chase kill-consumer-coordinator oom \
+                 kill-at-point io-error-at-point",
             ),
             (
                 Effect::PowerLoss,
-                "lose-unsynced power-loss blackout hard-reset",
+                "lose-unsynced power-loss blackout hard-reset power-loss-at-point",
             ),
+            (Effect::Election, "elect-leaders"),
             (Effect::Damage, "new-disk truncation"),
             (Effect::Unknown, "something-else"),
         ] {
