@@ -2,6 +2,7 @@
 //! node can have decides whether it is one for Kafka or for HTTP.
 
 use std::io;
+use std::net::SocketAddrV4;
 
 use broker::net::TcpListener;
 use nemesis_core::agent::RuleStatus;
@@ -67,5 +68,9 @@ impl Proxy for InAgent {
         let kafka = self.kafka.iter().flat_map(PeerProxy::counters);
         let http = self.http.iter().flat_map(|it| peers::as_rules(it.status()));
         kafka.chain(http).collect()
+    }
+
+    fn senders(&self) -> Vec<SocketAddrV4> {
+        self.kafka.iter().flat_map(PeerProxy::senders).collect()
     }
 }

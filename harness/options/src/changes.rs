@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use nemesis_core::{Capability, FaultKind};
+use nemesis_core::{Action, Capability, Fault, FaultKind};
 
-use super::{Choice, RunOptions, flags, schedule_spec};
+use super::{Choice, RunOptions, RuntimeName, flags, schedule_spec};
 
 impl RunOptions {
     fn has_fault(&self, kind: FaultKind) -> bool {
@@ -43,13 +43,28 @@ impl RunOptions {
                      [upgrade] in the target file"
                 }
                 () if self.has_existing_topic()
-                    && [FaultKind::Reassign, FaultKind::AddBroker].contains(&kind) =>
+                    && (kind.needs(Capability::Reassignments) || kind == FaultKind::AddBroker) =>
                 {
                     "a topic that the run creates: that of --topic is never moved"
                 }
                 () => continue,
             };
             return Err(format!("--nemesis {kind} needs {needs}"));
+        }
+        let moves_coordinators = |fault: &Fault| {
+            matches!(
+                fault.action,
+                Action::ElectLeaders {
+                    coordinators: true,
+                    ..
+                }
+            )
+        };
+        let is_external = self.runtime() == RuntimeName::External;
+        if is_external && self.faults.iter().flatten().any(moves_coordinators) {
+            let why = "elect-leaders moves the coordinators only on a cluster that the harness \
+                       starts; remove `coordinators` from the schedule";
+            return Err(why.to_owned());
         }
         Ok(())
     }

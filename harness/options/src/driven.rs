@@ -8,6 +8,7 @@ use harness_base::threads::block_on;
 use harness_cluster::runtime::docker::ComposeDriver;
 use harness_run::OpenDriver;
 use harness_security::secrets;
+use nemesis_core::Capability;
 use nemesis_core::{Action, FaultKind, Listener};
 
 use crate::RunOptions;
@@ -31,7 +32,8 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
     }
     let Some(open) = args.resolve(0).open_driver(lock)? else {
         // These faults may name any broker, so the schedule needs their number.
-        let names_brokers = |it: &FaultKind| it.is_of_the_wire() || *it == FaultKind::Reassign;
+        let names_brokers =
+            |kind: &FaultKind| kind.is_of_the_wire() || kind.needs(Capability::Reassignments);
         if !args.is_given(&flags::BROKERS) && kinds(args).iter().any(names_brokers) {
             let brokers = args
                 .resolve(0)

@@ -138,6 +138,15 @@ impl Plan {
         }
         plan.faults.retain(|fault| !ids.contains(&fault.id));
         plan.renumber();
+        for chain in &mut plan.chains {
+            // The first fault would be healed only after the one that waits for that.
+            if let [first, second, ..] = &mut chain.faults[..]
+                && first.until == Some(Trigger::Recovered)
+                && second.when == Trigger::PreviousHealed
+            {
+                second.when = Trigger::PreviousFault;
+            }
+        }
         plan
     }
 

@@ -54,6 +54,7 @@ pub fn run_file(args: &RunOptions, seed: u64, start: &Start, outcome: &Outcome) 
     file.pressure = json!({"before": start.pressure, "after": environment::pressure()});
     file.testbed_failures.clone_from(&summary.testbed_failures);
     file.exits.clone_from(&summary.exits);
+    file.suspicions.clone_from(&summary.suspicions);
     file.notes = summary.notes.clone();
     file
 }

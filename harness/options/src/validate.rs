@@ -167,7 +167,8 @@ impl RunOptions {
         if let (Some(kind), false) = (wanted.0.iter().find(needs_driver), self.is_driven()) {
             return Err(format!(
                 "--nemesis {kind} needs control of the brokers (--driver FILE, --compose FILE, \
-                 --target FILE); --bootstrap offers only request faults, client faults and reassign"
+                 --target FILE); --bootstrap offers only request faults, client faults, \
+                 reassign and elect-leaders"
             ));
         }
         if self.get(&flags::SEEDED_BUG).is_some() {

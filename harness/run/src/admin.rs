@@ -1,5 +1,7 @@
 //! Administers the run's own topic for the nemesis, over the Kafka protocol.
 
+mod elections;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,10 +9,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use harness_kafka::kafka::{Brokers, PartitionView, RequestError, is_permanent};
 use harness_workload::traffic::{Clients, reread};
-use nemesis_core::{Admin, AdminError, NodeId, PartitionState};
+use nemesis_core::{Admin, AdminError, NodeId, PartitionState, TopicState};
 use serde_json::Value as Json;
 
 use crate::roles::{node, state_of};
+pub(crate) use elections::Elections;
 
 const METADATA_WITHIN: Duration = Duration::from_secs(1);
 const WITHIN: Duration = Duration::from_secs(2);
@@ -18,6 +21,7 @@ const WITHIN: Duration = Duration::from_secs(2);
 pub(crate) struct TopicAdmin {
     brokers: Arc<Brokers>,
     clients: Clients,
+    elections: Elections,
     replication_factor: usize,
     min_in_sync: usize,
     recovery_limit: Duration,
@@ -28,6 +32,7 @@ impl TopicAdmin {
     pub fn new(
         brokers: Arc<Brokers>,
         clients: Clients,
+        elections: Elections,
         settings: &Json,
         recovery_limit: Duration,
     ) -> Self {
@@ -36,6 +41,7 @@ impl TopicAdmin {
         Self {
             brokers,
             clients,
+            elections,
             replication_factor,
             recovery_limit,
             // Below an unknown minimum, writes would be refused through no fault of the brokers.
@@ -120,6 +126,21 @@ impl Admin for TopicAdmin {
         let (topic, partitions) = (&self.clients.topic, [partition.cast_signed()]);
         let result = self.brokers.elect_preferred(topic, &partitions, WITHIN);
         result.await.map_err(classified)
+    }
+
+    async fn electable_topics(&self, with_coordinators: bool) -> Vec<TopicState> {
+        self.elections.topics(with_coordinators).await
+    }
+
+    async fn elect(
+        &self,
+        topic: &str,
+        replicas: &BTreeMap<u32, Vec<NodeId>>,
+    ) -> Result<(), AdminError> {
+        self.elections
+            .elect(topic, replicas)
+            .await
+            .map_err(classified)
     }
 
     async fn read(&self, partition: u32) -> u32 {

@@ -255,6 +255,10 @@ impl Config {
         self.nemesis.split(',').any(|it| it == kind.name())
     }
 
+    pub(crate) fn moves_replicas(&self) -> bool {
+        self.has_fault(FaultKind::Reassign) || self.has_fault(FaultKind::AddBroker)
+    }
+
     /// Reads the target file, unless the cluster is external or of the reference broker.
     pub fn target(&self) -> Result<Option<TargetCluster>, SourceError> {
         let file = match (self.cluster.target, &self.cluster.target_file) {
@@ -348,11 +352,10 @@ impl Config {
     /// The checker's profile: the guarantees that these settings give.
     pub(crate) fn profile(&self) -> &'static str {
         // A sole replica that syncs cannot lose a write to another leader, unless it is moved.
-        let moves = self.has_fault(FaultKind::Reassign) || self.has_fault(FaultKind::AddBroker);
         let sole_replica = self.topic.replication_factor == 1
             && self.cluster.durability == DurabilityName::Fsync
             && !self.is_external()
-            && !moves;
+            && !self.moves_replicas();
         match self.workload.acks {
             _ if self.workload.transactions => "txn",
             Acks::Zero => "at-most-once",

@@ -27,6 +27,7 @@ mod leftovers;
 mod locks;
 mod outcome;
 mod phases;
+mod points;
 mod real;
 mod recovery;
 mod replicas;
@@ -38,6 +39,7 @@ mod sharing;
 mod shutdown;
 mod simulated;
 mod source;
+mod suspicions;
 pub mod testbed;
 
 use harness_base::notice::{self, Scope};

@@ -1,5 +1,6 @@
 //! The result of a run.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use checker_history::History;
 use checker_verdict::Verdict;
 use harness_base::folder::Folder;
 use harness_base::history;
+use harness_results::stored::Suspicion;
 use harness_workload::clients::ProtocolViolation;
 use nemesis_core::executor::ExecutedFault;
 use serde_json::{Map, Value as Json, json};
@@ -60,6 +62,10 @@ pub struct Summary {
     pub panics: Vec<String>,
     /// Protocol violations and failed recoveries, which no client operation shows.
     pub violations: Vec<ProtocolViolation>,
+    /// Signs of a bug in the logs or the errors of a real run.
+    pub suspicions: Vec<Suspicion>,
+    /// The points at which brokers used their fault-injecting disks.
+    pub points: BTreeSet<String>,
     /// The topics that the run created.
     pub topics: Vec<String>,
     /// Those that it created under the names of an application file.

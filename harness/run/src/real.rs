@@ -38,12 +38,13 @@ use crate::event::{Event, Observer};
 use crate::leftovers::journal_dir;
 use crate::outcome::{self, Outcome, Summary};
 use crate::phases::Session;
+use crate::points::PointCounts;
 use crate::settings::{self, ConfigEvent};
 use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::source::ClusterSource;
 use crate::testbed::{self, Testbed, Topic};
-use crate::{footprint, setup};
+use crate::{footprint, setup, suspicions};
 
 const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 
@@ -137,10 +138,15 @@ pub async fn run_on(
             None => cluster.insert(RealCluster::start(config, schedule, source, &folder).await?),
         };
         let run = RealRun::new(config, schedule, cluster, (&folder, &session.sharing));
+        let with_disks = run.cluster().filter(|_| session.sharing.is_primary());
+        let points_before = PointCounts::of(with_disks.as_deref()).await;
         let ended = session
             .unless_crashed(&cluster.testbed, session.run(&cluster.testbed, &run, began))
             .await;
         let ended = ended.map(|it| summary = it);
+        summary.points = PointCounts::of(with_disks.as_deref())
+            .await
+            .since(&points_before);
         session.sharing.await_secondaries().await;
         run.tidy_up(&mut summary).await;
         ended.map_err(anyhow::Error::msg)
@@ -184,6 +190,12 @@ pub async fn run_on(
     }
     written.context("the history is incomplete")?;
     drop(logs);
+    summary.suspicions = suspicions::of_clients(config, folder.path(), &schedule.faults);
+    let executed = summary.executed.as_deref().unwrap_or_default();
+    summary.suspicions.extend(suspicions::of_restarts(executed));
+    summary
+        .suspicions
+        .extend(suspicions::in_logs(config, folder.path()));
     let mut setup = setup.await?;
     setup["settings"] = setup::compared(config, schedule, &summary.settings);
     summary.setup = Some(setup);

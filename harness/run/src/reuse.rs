@@ -31,6 +31,7 @@ use crate::real::{self, RealCluster};
 use crate::sharing::Sharing;
 use crate::shutdown::ShutdownSignal;
 use crate::source::ClusterSource;
+use crate::suspicions;
 
 const WITHIN: Duration = Duration::from_secs(10);
 
@@ -187,7 +188,8 @@ impl ReusedCluster {
                     );
                     run.inspect(move |_| sharing.leave())
                 });
-        let outcome: anyhow::Result<Vec<_>> = tokio.block_on(join_all(each)).into_iter().collect();
+        let mut outcome: anyhow::Result<Vec<_>> =
+            tokio.block_on(join_all(each)).into_iter().collect();
         let is_healthy = is_reusable
             && outcome.as_ref().is_ok_and(|all| {
                 let topics = Vec::from_iter(all.iter().flat_map(|it| it.summary.topics.clone()));
@@ -196,6 +198,13 @@ impl ReusedCluster {
         for folder in outcome.iter().flatten().filter_map(|it| it.folder.as_ref()) {
             copy_logs(&running.folder, &logs, folder).context("the brokers' logs")?;
             concealed::wipe_logs(folder.path());
+        }
+        // All these runs have the same logs.
+        if let Some(primary) = outcome.iter_mut().flatten().next()
+            && let Some(folder) = &primary.folder
+        {
+            let found = suspicions::in_logs(config, folder.path());
+            primary.summary.suspicions.extend(found);
         }
         if !is_healthy {
             running.settings = Json::Null;

@@ -146,6 +146,7 @@ fn run_one(
         object["replay"] = json!(stored.replay);
         object["report"] = json!(report);
         object["folder"] = json!(stored.folder.path());
+        object["suspicions"] = json!(outcome.summary.suspicions);
         object["power"] = json!(stored.confidence.map(|it| it.to_json()));
         to_stdout!("{object}");
     } else {
@@ -153,6 +154,10 @@ fn run_one(
             print_not_checked(verdict);
         }
         print_verdict(verdict, "");
+        for suspicion in &outcome.summary.suspicions {
+            let place = stored.folder.shown(&suspicion.place);
+            to_stdout!("suspicion: {} ({place})", suspicion.signature);
+        }
         if let Some(confidence) = stored.confidence.filter(|it| it.has_bound()) {
             to_stdout!("confidence: {}", confidence.sentence());
         }

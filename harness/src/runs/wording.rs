@@ -89,6 +89,7 @@ fn effect(step: &Step) -> String {
         None | Some(Target::Node { .. } | Target::Service { .. }) => nodes.clone(),
         Some(role) => format!("{nodes} ({role})"),
     };
+    let point = step.value["point"].as_str().unwrap_or_default();
     match (action, action.kind()) {
         (Action::Partition { shape, .. }, _) => match shape {
             Shape::Isolate { .. } => format!("isolated {who}"),
@@ -111,6 +112,10 @@ fn effect(step: &Step) -> String {
             let (from, to) = (&step.value["from"], &step.value["to"]);
             format!("reassigned partition {partition} from {from} to {to}")
         }
+        (_, FaultKind::KillAtPoint) => format!("killed {who} at `{point}`"),
+        (_, FaultKind::PowerLossAtPoint) => format!("cut the power of {who} at `{point}`"),
+        (_, FaultKind::IoErrorAtPoint) => format!("gave {who} an I/O error at `{point}`"),
+        (_, kind) if kind.is_hold() => format!("held {}", action.describe()),
         (_, FaultKind::Stop) => format!("shut down {who} gracefully"),
         _ => format!("took effect on {who}"),
     }

@@ -1,6 +1,7 @@
 //! Changes to a cluster in use: those that the brokers' administrative API makes, and those that
 //! need the operator's own commands.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -50,6 +51,46 @@ pub trait Admin: Send + Sync {
 
     /// Has a new consumer read the partition from its start. Returns the number of records.
     async fn read(&self, partition: u32) -> u32;
+
+    /// The topics whose leaders may be changed, this one first. Partitions that are being
+    /// reassigned are left out.
+    async fn electable_topics(&self, _with_coordinators: bool) -> Vec<TopicState> {
+        Vec::new()
+    }
+
+    /// Puts the replicas of some partitions of a topic in a new order, and elects the first.
+    async fn elect(
+        &self,
+        _topic: &str,
+        _replicas: &BTreeMap<u32, Vec<NodeId>>,
+    ) -> Result<(), AdminError> {
+        let why = "this cluster cannot change its leaders".to_owned();
+        Err(AdminError::Unsupported(why))
+    }
+}
+
+/// A topic according to the brokers that know its newest leader epochs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicState {
+    /// Its name.
+    pub name: String,
+    /// Whether it belongs to the coordinators.
+    pub is_internal: bool,
+    /// Its partitions, by their numbers.
+    pub partitions: BTreeMap<u32, PartitionState>,
+}
+
+impl TopicState {
+    /// Describes a topic that is not internal.
+    #[must_use]
+    pub fn new(name: String, partitions: BTreeMap<u32, PartitionState>) -> Self {
+        Self {
+            name,
+            is_internal: false,
+            partitions,
+        }
+    }
 }
 
 /// A change that the commands of a target file or a driver make.

@@ -51,4 +51,8 @@ pub enum Capability {
     SecondRelease,
     /// There are commands that add and decommission a broker.
     MembershipCommands,
+    /// The disks can make a thread wait at a chosen point.
+    DiskPoints,
+    /// Requests between brokers can be held.
+    Holds,
 }

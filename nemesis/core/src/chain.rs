@@ -38,6 +38,10 @@ pub enum Trigger {
     Acknowledgement,
     /// A broker that did not respond does so again.
     BrokerBack,
+    /// A fault of the chain has held a request or a response, or has parked a thread.
+    Held,
+    /// The other faults have been healed, and every ISR is complete. It cannot start a fault.
+    Recovered,
 }
 
 impl Trigger {
@@ -54,12 +58,14 @@ impl Trigger {
         Self::LeaderAlone,
         Self::Acknowledgement,
         Self::BrokerBack,
+        Self::Held,
+        Self::Recovered,
     ];
 
     /// Whether a fault's start can wait for it.
     #[must_use]
     pub fn can_start(self) -> bool {
-        !matches!(self, Self::NextFault | Self::LastFault)
+        !matches!(self, Self::NextFault | Self::LastFault | Self::Recovered)
     }
 
     /// Whether a fault's end can wait for it.
@@ -83,6 +89,8 @@ impl fmt::Display for Trigger {
             Self::LeaderAlone => "the leader is alone in the ISR",
             Self::Acknowledgement => "a write is acknowledged",
             Self::BrokerBack => "a broker responds again",
+            Self::Held => "something is held",
+            Self::Recovered => "the cluster has recovered",
         })
     }
 }
@@ -159,6 +167,7 @@ impl Action {
                 Self::Impair { .. } | Self::DelayWatermark { .. },
                 Self::Impair { .. } | Self::DelayWatermark { .. },
             ) => true,
+            _ if self.kind().is_hold() || other.kind().is_hold() => false,
             _ if self.is_between_brokers() => other.is_between_brokers(),
             _ => self.takes_process_down() && other.takes_process_down(),
         }

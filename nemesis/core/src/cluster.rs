@@ -11,6 +11,7 @@ use async_trait::async_trait;
 
 use crate::admin::ClusterChange;
 pub use crate::agent::disk::{DiskOrder, DiskReport};
+use crate::agent::disk::{PointReport, PointRequest};
 use crate::agent::{AgentCommand, AgentReply, AgentRequest};
 use crate::clock::{ClockReading, Skew};
 use crate::node::{Listener, NodeId, Ports};
@@ -185,6 +186,20 @@ pub trait Cluster: Send + Sync {
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
         let _ = node;
         Ok(None)
+    }
+
+    /// Sends a request about its points to a node's fault-injecting disk.
+    async fn disk_points(
+        &self,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        let _ = request;
+        Err(ClusterError::Refused {
+            what: "watching the points of the disk".to_owned(),
+            node,
+            why: "this cluster's disks do not show them".to_owned(),
+        })
     }
 
     /// Sends a command to the Kafka proxy in front of a node, and returns its active faults.

@@ -11,6 +11,7 @@ mod chained;
 mod foreign_test;
 mod hold;
 mod manual;
+mod moment;
 mod observed;
 mod order;
 
@@ -29,7 +30,7 @@ use crate::chain::Chain;
 use crate::clients::ClientControl;
 use crate::cluster::{Cluster, ClusterError};
 use crate::effect::process::restart_exited;
-use crate::effect::{Context, Effect, Failure, Measured, NOTHING};
+use crate::effect::{Context, Effect, Failure, Measured, NOTHING, keep_active};
 use crate::fault::{Fault, Resolved};
 use crate::halt::{Halt, InterruptCheck};
 use crate::journal::{Journal, Lease, unix_ms};
@@ -391,7 +392,7 @@ impl FaultTask {
         if self.halt.now() {
             return (None, None);
         }
-        let Some(resolved) = resolved else {
+        let Some(mut resolved) = resolved else {
             let why = format!(
                 "no {} within {} s",
                 self.fault.describe(),
@@ -400,6 +401,15 @@ impl FaultTask {
             self.report_skipped(&why);
             return (Some(self.executed(Vec::new(), Some(why))), None);
         };
+        match self.await_moment(&context, &mut resolved).await {
+            Ok(None) => {}
+            Ok(Some(why)) => return (Some(self.executed(Vec::new(), Some(why))), None),
+            Err(error) => return (Some(self.executed(Vec::new(), None)), Some(error)),
+        }
+        if self.halt.now() {
+            resolved.effect.withdraw(&context).await;
+            return (None, None);
+        }
         let (skipped, error) = match self.execute(&context, &resolved, failed).await {
             Ok(skipped) => (skipped, None),
             Err(error) => (None, Some(error)),
@@ -472,7 +482,7 @@ impl FaultTask {
             hit.retain(|node| !effect.has_spared(*node));
             self.report(StepKind::Effective, &hit, about, Some(measured));
             self.mark(Progress::Active);
-            self.hold(until).await;
+            keep_active(effect.as_ref(), context, self.hold(until)).await;
         }
         match &applied {
             Ok(_) => {}

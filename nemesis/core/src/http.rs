@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::agent::pattern::matches;
+
 /// The methods that a fault may select.
 pub const METHODS: [&str; 7] = ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS"];
 
@@ -67,17 +69,6 @@ impl fmt::Display for HttpRequests {
     }
 }
 
-fn matches(pattern: &str, path: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let Some(mut rest) = parts.next().and_then(|first| path.strip_prefix(first)) else {
-        return false;
-    };
-    let Some(last) = parts.next_back() else {
-        return rest.is_empty();
-    };
-    parts.all(|part| rest.split_once(part).map(|it| rest = it.1).is_some()) && rest.ends_with(last)
-}
-
 /// What happens to an affected request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
@@ -124,27 +115,5 @@ impl HttpFault {
     #[must_use]
     pub fn new(requests: HttpRequests, effect: HttpEffect) -> Self {
         Self { requests, effect }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pattern_covers_the_whole_path() {
-        for pattern in [
-            "/b/t/0.log",
-            "*",
-            "/b/*",
-            "*.log",
-            "/b/*/*.log",
-            "/b/t/0.log*",
-        ] {
-            assert!(matches(pattern, "/b/t/0.log"), "{pattern}");
-        }
-        for pattern in ["/b", "/t/*", "*.index", "/b/*/*/*.log", "/b/t/0.l*.log"] {
-            assert!(!matches(pattern, "/b/t/0.log"), "{pattern}");
-        }
     }
 }

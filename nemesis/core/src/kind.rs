@@ -220,6 +220,18 @@ impl FaultKind {
         self.needs(Capability::FaultyDisks)
     }
 
+    /// Whether it acts when a thread reaches a point of its disk.
+    #[must_use]
+    pub fn is_at_points(self) -> bool {
+        self.needs(Capability::DiskPoints)
+    }
+
+    /// Whether it holds one request or response between brokers.
+    #[must_use]
+    pub fn is_hold(self) -> bool {
+        self.needs(Capability::Holds)
+    }
+
     /// Whether it acts on the network between nodes, or between nodes and clients.
     #[must_use]
     pub fn is_of_links(self) -> bool {

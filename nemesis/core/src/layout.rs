@@ -238,6 +238,9 @@ mod tests {
             "chase",
             "new-disk",
             "reassign",
+            "elect-leaders",
+            "hold-request",
+            "hold-response",
         ];
         assert_eq!(Vec::from_iter(names), expected);
     }

@@ -9,7 +9,7 @@
 //! * [`Capability`] and [`Layout`]: which faults make sense in a cluster.
 //! * [`executor`]: runs a schedule, and verifies each effect and each healing.
 //! * [`journal`]: active faults on disk, so that none outlives a harness that was killed.
-//! * [`wire`], [`http`] and [`clock`]: the parameters of request-level faults and of clock skew.
+//! * [`wire`], [`hold`], [`http`] and [`clock`]: the parameters of request faults and clock skew.
 //! * [`agent`]: the program that acts inside each node's network namespace.
 //! * [`compat`]: the released forms of the types that grow. Nothing else here uses them.
 //!
@@ -34,6 +34,7 @@ pub mod executor;
 pub mod fault;
 mod faults;
 mod halt;
+pub mod hold;
 pub mod http;
 pub mod journal;
 pub mod kind;
@@ -47,7 +48,7 @@ mod service;
 pub mod shape;
 pub mod wire;
 
-pub use admin::{Admin, AdminError, ClusterChange};
+pub use admin::{Admin, AdminError, ClusterChange, TopicState};
 pub use capability::Capability;
 pub use chain::{Chain, Timing, Trigger};
 pub use clients::{ApplicationControl, Client, ClientControl, ClientFault, FaultedClient};

@@ -14,10 +14,14 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use nemesis_core::agent::disk::{DiskReply, DiskRequest, DiskSpec, SOURCE, fusermount, unmount};
+use nemesis_core::agent::disk::{
+    DiskReply, DiskRequest, DiskSpec, PointReport, PointRequest, SOURCE, fusermount, unmount,
+};
 use nemesis_core::agent::{AgentCommand, Silence};
 use nemesis_core::{Cluster, ClusterError, DiskOrder, DiskReport, NodeId, Platform};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -75,7 +79,24 @@ fn allows_others(config: &str) -> bool {
 
 struct Pipes {
     input: ChildStdin,
-    output: BufReader<ChildStdout>,
+    output: Lines<BufReader<ChildStdout>>,
+    /// The responses that have not been read. A caller may be cancelled while it waits for its own.
+    unread: usize,
+}
+
+impl Pipes {
+    /// Reads the response to the last request.
+    async fn last_response<T: DeserializeOwned>(&mut self) -> Result<T, String> {
+        let mut line = String::new();
+        while self.unread > 0 {
+            let read = timeout(RESPONSE_TIMEOUT, self.output.next_line()).await;
+            let seconds = RESPONSE_TIMEOUT.as_secs();
+            let read = read.map_err(|_| format!("no response within {seconds} s"))?;
+            line = read.map_err(|error| error.to_string())?.unwrap_or_default();
+            self.unread -= 1;
+        }
+        serde_json::from_str(&line).map_err(|error| format!("{error}: {line:?}"))
+    }
 }
 
 /// One mounted FUSE disk.
@@ -120,15 +141,20 @@ impl Disk {
         let (Some(input), Some(output)) = (process.stdin.take(), process.stdout.take()) else {
             return Err("the agent has no standard input or output".to_owned());
         };
-        let output = BufReader::new(output);
+        let pipes = Pipes {
+            input,
+            output: BufReader::new(output).lines(),
+            // The disk reports once it is mounted.
+            unread: 1,
+        };
         let disk = Self {
             node,
             at: spec.at,
             process: Mutex::new(process),
-            pipes: Mutex::new(Pipes { input, output }),
+            pipes: Mutex::new(pipes),
             powered_off: AtomicBool::new(false),
         };
-        disk.receive().await?;
+        report_of(disk.pipes.lock().await.last_response().await?)?;
         Ok(disk)
     }
 
@@ -136,18 +162,24 @@ impl Disk {
         &self.at
     }
 
-    async fn receive(&self) -> Result<DiskReport, String> {
-        let mut pipes = self.pipes.lock().await;
-        read(&mut pipes.output).await
-    }
-
-    async fn send(&self, request: &DiskRequest) -> Result<DiskReport, String> {
+    async fn exchange<T: DeserializeOwned>(&self, request: &impl Serialize) -> Result<T, String> {
         let mut line = serde_json::to_vec(request).map_err(|error| error.to_string())?;
         line.push(b'\n');
         let mut pipes = self.pipes.lock().await;
         let sent = pipes.input.write_all(&line).await;
         sent.map_err(|error| format!("the disk is gone: {error}"))?;
-        read(&mut pipes.output).await
+        pipes.unread += 1;
+        pipes.last_response().await
+    }
+
+    async fn send(&self, request: &DiskRequest) -> Result<DiskReport, String> {
+        report_of(self.exchange(request).await?)
+    }
+
+    /// See [`Cluster::disk_points`].
+    pub async fn points(&self, request: &PointRequest) -> Result<PointReport, ClusterError> {
+        let report = self.exchange(request).await;
+        report.map_err(|why| refused("asking the disk about its points", self.node, why))
     }
 
     pub async fn report(&self) -> Result<DiskReport, ClusterError> {
@@ -201,20 +233,7 @@ impl Disk {
     }
 }
 
-async fn read(output: &mut BufReader<ChildStdout>) -> Result<DiskReport, String> {
-    let mut line = String::new();
-    match timeout(RESPONSE_TIMEOUT, output.read_line(&mut line)).await {
-        Ok(Ok(_)) => {}
-        Ok(Err(error)) => return Err(error.to_string()),
-        Err(_) => {
-            return Err(format!(
-                "no response within {} s",
-                RESPONSE_TIMEOUT.as_secs()
-            ));
-        }
-    }
-    let response: DiskReply =
-        serde_json::from_str(&line).map_err(|error| format!("{error}: {line:?}"))?;
+fn report_of(response: DiskReply) -> Result<DiskReport, String> {
     match (response.error, response.report) {
         (Some(error), _) => Err(error),
         (None, Some(report)) => Ok(report),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::{Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, Ports};
 
 use super::disks::Disk;
@@ -174,6 +175,21 @@ impl Disks {
         match self.0.get(&node) {
             Some(disk) => disk.obey(cluster, order).await,
             None => Err(refused(format!("{order:?}"), node, why)),
+        }
+    }
+
+    pub async fn points(
+        &self,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        match self.0.get(&node) {
+            Some(disk) => disk.points(request).await,
+            None => Err(refused(
+                "watching the points of the disk",
+                node,
+                "this run was started without support for disk faults",
+            )),
         }
     }
 

@@ -12,6 +12,7 @@ use std::{fs, io};
 
 use async_trait::async_trait;
 use harness_base::interrupt::{self, ChildKind};
+use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
     Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
@@ -345,6 +346,14 @@ impl<N: Network> Cluster for ProcessCluster<N> {
             NodeState::Stopped { .. } => self.layout.empty_host_dirs(node),
             _ => Err(refused("replacing the disk", node, "its broker is running")),
         }
+    }
+
+    async fn disk_points(
+        &self,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        self.disks.points(self.node(node)?.id, request).await
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {

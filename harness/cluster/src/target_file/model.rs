@@ -36,6 +36,7 @@ pub struct TargetFile {
     pub(crate) restart_delay: Duration,
     pub(super) timers: Vec<(String, RangeInclusive<u64>)>,
     pub(super) aging: Vec<(String, String)>,
+    pub(super) suspicious: Vec<String>,
     /// The broker of the second release, if `[upgrade]` changes anything.
     pub(super) upgraded: Option<Process>,
     pub(super) tasks: BTreeMap<Task, Vec<Template>>,
@@ -117,6 +118,12 @@ impl TargetFile {
     #[must_use]
     pub fn aging(&self) -> &[(String, String)] {
         &self.aging
+    }
+
+    /// The further patterns of log lines that raise a suspicion.
+    #[must_use]
+    pub fn suspicious(&self) -> &[String] {
+        &self.suspicious
     }
 
     /// The default number of brokers, if the file has one.

@@ -54,7 +54,7 @@ const PROCESS_KEYS: [&str; 9] = [
     "data",
     "user",
 ];
-const CLUSTER_KEYS: [&str; 14] = [
+const CLUSTER_KEYS: [&str; 15] = [
     "name",
     "ports",
     "brokers",
@@ -67,12 +67,20 @@ const CLUSTER_KEYS: [&str; 14] = [
     "service",
     "timers",
     "aging",
+    "suspicious",
     "upgrade",
     "membership",
 ];
 const SERVICE_KEYS: [&str; 5] = ["name", "count", "port", "proxy", "durable"];
 /// Files from before these keys may have a variable or a file of such a name.
-const NEWER_KEYS: [&str; 5] = ["aging", "ready", "standbys", "upgrade", "membership"];
+const NEWER_KEYS: [&str; 6] = [
+    "aging",
+    "ready",
+    "standbys",
+    "suspicious",
+    "upgrade",
+    "membership",
+];
 const UPGRADE_KEYS: [&str; 6] = ["image", "entrypoint", "command", "env", "files", "finish"];
 const ROLES: [&str; 4] = ["client", "replication", "controller", "admin"];
 
@@ -148,6 +156,7 @@ impl TargetFile {
             restart_delay: top.seconds("restart-delay-seconds")?.unwrap_or_default(),
             timers: top.timers()?,
             aging: top.aging()?,
+            suspicious: top.suspicious()?,
             shown: shown.clone(),
             text: text.clone(),
         })
@@ -231,6 +240,20 @@ impl<'a> Table<'a> {
             Ok((name.get_ref().to_string(), text))
         });
         settings.collect()
+    }
+
+    fn suspicious(&self) -> Parsed<Vec<String>> {
+        let example = r#"["Invariant violated", "my.broker.*Exception"]"#;
+        let patterns = self.get("suspicious", |value| self.list(value, example))?;
+        let pattern = |value| {
+            let text = self.string(value)?.trim_start_matches('*');
+            if text.trim().is_empty() {
+                let why = "this pattern matches every line of a log; give some text of the line";
+                return Err(self.file.error_at(value.span(), why));
+            }
+            Ok(text.to_owned())
+        };
+        patterns.into_iter().flatten().map(pattern).collect()
     }
 
     fn template(&self, value: &Value<'_>) -> Parsed<Template> {

@@ -75,9 +75,8 @@ impl Brokers {
         partitions: i32,
         within: Duration,
     ) -> Result<BTreeSet<i32>, RequestError> {
-        let request =
-            |mut conn: Conn| async move { conn.reassignments(topic, partitions, within).await };
-        self.on_any(within, request).await
+        self.reassignments_through(topic, partitions, &self.ids(), within)
+            .await
     }
 
     /// See [`Conn::elect_preferred`].
@@ -92,14 +91,60 @@ impl Brokers {
         self.on_any(within, request).await
     }
 
-    /// Tries each broker, because with ZooKeeper only the controller accepts these requests.
+    /// Gives partitions these orders of their replicas, and elects the first of each. Only the
+    /// brokers in `through` are asked, so that a frozen one costs no time.
+    pub async fn reorder_and_elect(
+        &self,
+        topic: &str,
+        replicas: &BTreeMap<i32, Vec<i32>>,
+        through: &[i32],
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let ids = |nodes: &Vec<i32>| nodes.iter().map(|&node| self.kafka_id(node)).collect();
+        let replicas = replicas
+            .iter()
+            .map(|(&partition, order)| (partition, ids(order)));
+        let replicas = &BTreeMap::from_iter(replicas);
+        let partitions = &Vec::from_iter(replicas.keys().copied());
+        let request = |mut conn: Conn| async move {
+            conn.reassign(topic, replicas, within).await?;
+            // That broker has accepted the order, so no other needs to be asked.
+            Ok(conn.elect_preferred(topic, partitions, within).await)
+        };
+        self.on_any_of(through, within, request).await?
+    }
+
+    /// Like [`Brokers::reassignments`], through some of the brokers.
+    pub async fn reassignments_through(
+        &self,
+        topic: &str,
+        partitions: i32,
+        through: &[i32],
+        within: Duration,
+    ) -> Result<BTreeSet<i32>, RequestError> {
+        let request =
+            |mut conn: Conn| async move { conn.reassignments(topic, partitions, within).await };
+        self.on_any_of(through, within, request).await
+    }
+
     async fn on_any<T, F: Future<Output = Result<T, RequestError>>>(
         &self,
         within: Duration,
         request: impl Fn(Conn) -> F,
     ) -> Result<T, RequestError> {
+        self.on_any_of(&self.ids(), within, request).await
+    }
+
+    /// Tries each broker, because with ZooKeeper only the controller accepts these requests.
+    async fn on_any_of<T, F: Future<Output = Result<T, RequestError>>>(
+        &self,
+        brokers: &[i32],
+        within: Duration,
+        request: impl Fn(Conn) -> F,
+    ) -> Result<T, RequestError> {
         let mut result = Err(self.unknown(-1));
-        let addresses = Vec::from_iter(self.addresses().map(|it| it.1));
+        let asked = self.addresses().filter(|(id, _)| brokers.contains(id));
+        let addresses = Vec::from_iter(asked.map(|(_, address)| address));
         for address in addresses {
             result = match self.open(address, within).await {
                 Ok(conn) => request(conn).await,

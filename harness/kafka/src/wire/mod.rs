@@ -3,7 +3,7 @@
 //! stale metadata.
 //!
 //! * [`proxy`], [`pump`]: the listeners, and forwarding on one connection
-//! * [`peers`]: the same for requests between brokers
+//! * [`peers`]: the same for requests between brokers; [`holds`]: which one is held
 //! * [`frame`], [`shapes`]: parsing untrusted input
 //! * [`response`], [`errors`]: synthetic responses; [`metadata_cache`]: stale metadata
 //! * [`upstream`]: TLS and SASL on behalf of clients; [`owner`]: which clients may use that
@@ -16,6 +16,7 @@ mod address;
 mod errors;
 mod frame;
 pub mod gross;
+mod holds;
 mod metadata_cache;
 pub mod odd;
 mod owner;
@@ -27,6 +28,7 @@ mod shapes;
 mod upstream;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -42,6 +44,7 @@ pub use address::Addresses;
 pub use proxy::{KafkaProxies, KafkaProxy};
 
 use frame::RequestHead;
+use holds::Holds;
 use metadata_cache::MetadataCache;
 
 /// The `client.id` whose requests no fault affects.
@@ -58,6 +61,9 @@ struct Active {
 
 struct State {
     active: Vec<Active>,
+    holds: Holds,
+    /// The senders of the open connections.
+    senders: BTreeSet<SocketAddr>,
     /// Workload clients that have sent a request through this proxy.
     callers: BTreeSet<Client>,
     rng: ChaCha8Rng,
@@ -107,6 +113,8 @@ impl Default for Wire {
     fn default() -> Self {
         let state = State {
             active: Vec::new(),
+            holds: Holds::default(),
+            senders: BTreeSet::new(),
             callers: BTreeSet::new(),
             // Which requests are hit depends on timing, which no seed reproduces.
             rng: ChaCha8Rng::seed_from_u64(0),
@@ -153,6 +161,7 @@ impl Wire {
             }
             WireOrder::End { tag } => {
                 state.active.retain(|active| active.tag != *tag);
+                state.holds.end(tag);
                 self.changed.send_replace(());
             }
             WireOrder::Status => {}
@@ -163,7 +172,8 @@ impl Wire {
             hit: active.hit,
             client: active.client,
         };
-        state.active.iter().map(status).collect()
+        let holds = state.holds.status().cloned();
+        state.active.iter().map(status).chain(holds).collect()
     }
 
     /// Counts a request or response that the fault affected.
@@ -199,7 +209,8 @@ impl Wire {
     }
 
     fn is_active(&self, tag: &str) -> bool {
-        self.state().active.iter().any(|active| active.tag == tag)
+        let state = self.state();
+        state.active.iter().any(|active| active.tag == tag) || state.holds.is_active(tag)
     }
 
     fn changes(&self) -> watch::Receiver<()> {

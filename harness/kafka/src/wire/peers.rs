@@ -2,7 +2,7 @@
 //! in the node's agent, on a simulated machine, or behind the links of plain processes.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use broker::net::{self, TcpListener, TcpStream};
 use broker::sim::process::{machine, on_machine};
 use nemesis_core::agent::RuleStatus;
 use nemesis_core::agent::intercept::{HIT, Intercept, SEEN};
+use nemesis_core::hold::Hold;
 use nemesis_core::{WireCommand, WireStatus};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::AbortHandle;
@@ -27,6 +28,8 @@ const CHECK_WITHIN: Duration = Duration::from_secs(3);
 /// The proxy of one broker. Dropping it closes the listener and all its connections.
 pub struct PeerProxy {
     address: SocketAddr,
+    /// Whether it forwards each connection to its original destination.
+    serves_all_ports: bool,
     wire: Arc<Wire>,
     serving: AbortHandle,
 }
@@ -61,6 +64,7 @@ impl PeerProxy {
         let serving = on_machine(machine(), serve(listener, address, destination, context));
         Ok(Self {
             address,
+            serves_all_ports: behind.is_none(),
             wire,
             serving: tokio::spawn(serving).abort_handle(),
         })
@@ -74,6 +78,11 @@ impl PeerProxy {
 
     /// Activates the command's fault.
     pub fn begin(&self, command: &Intercept) -> Result<(), String> {
+        if let Ok(hold) = serde_json::from_str::<Hold>(&command.fault) {
+            let port = self.serves_all_ports.then_some(command.at.port());
+            self.wire.state().holds.begin(&command.tag, hold, port);
+            return Ok(());
+        }
         let fault = serde_json::from_str(&command.fault);
         let fault = fault.map_err(|error| format!("not a request fault: {error}"))?;
         let tag = command.tag.clone();
@@ -88,6 +97,17 @@ impl PeerProxy {
                 self.wire.obey(&WireCommand::End { tag: active.tag });
             }
         }
+    }
+
+    /// The senders of the connections that pass through it.
+    #[must_use]
+    pub fn senders(&self) -> Vec<SocketAddrV4> {
+        let of_version_4 = |sender: &SocketAddr| match sender {
+            SocketAddr::V4(sender) => Some(*sender),
+            SocketAddr::V6(_) => None,
+        };
+        let state = self.wire.state();
+        state.senders.iter().filter_map(of_version_4).collect()
     }
 
     /// The counters of the active faults, as an agent reports them.

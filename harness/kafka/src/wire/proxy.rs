@@ -20,6 +20,7 @@ use tokio::time::sleep;
 
 use super::frame::Frames;
 use super::gross::Gross;
+use super::holds::Route;
 use super::odd::Odd;
 use super::pump::{AddressRewriter, Pump, reset};
 use super::upstream::Upstream;
@@ -164,9 +165,15 @@ impl ProxyContext {
             return;
         };
         let addresses = self.addresses.as_ref().and_then(Weak::upgrade);
-        let pump = Pump::new(&self.wire, addresses.as_deref(), self.odd.as_deref());
+        let route = Route {
+            sender: from.ip(),
+            port: behind.port,
+        };
+        let pump = Pump::new(&self.wire, route, addresses.as_deref(), self.odd.as_deref());
         let pump = pump.failing(self.gross.as_deref());
+        self.wire.state().senders.insert(from);
         pump.run(requests, to_client, broker).await;
+        self.wire.state().senders.remove(&from);
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::frame::{FRAME_BYTES_MAX, Frames, RequestHead, push};
 use super::gross::Gross;
+use super::holds::{Passing, Route};
 use super::metadata_cache::{CacheKey, MetadataCache};
 use super::odd::{Delivery, Odd, RequestInfo};
 use super::upstream::{Responses, ToBroker, Upstream};
@@ -100,6 +101,7 @@ impl Copy {
 /// Forwards one connection.
 pub struct Pump<'a> {
     wire: &'a Wire,
+    route: Route,
     addresses: Option<&'a dyn AddressRewriter>,
     odd: Option<&'a Odd>,
     gross: Option<&'a Gross>,
@@ -108,13 +110,15 @@ pub struct Pump<'a> {
 }
 
 impl<'a> Pump<'a> {
-    pub fn new(
+    pub(super) fn new(
         wire: &'a Wire,
+        route: Route,
         addresses: Option<&'a dyn AddressRewriter>,
         odd: Option<&'a Odd>,
     ) -> Self {
         Self {
             wire,
+            route,
             addresses,
             odd,
             gross: None,
@@ -199,6 +203,7 @@ impl<'a> Pump<'a> {
                 self.wire.register(*self.caller.get_or_init(|| client));
             }
             self.while_cut_off().await;
+            self.while_held(head, &frame, false).await;
             if let Some(session) = session.as_mut().filter(|session| session.is_due())
                 && log_in_again(session, broker, &expect).await.is_none()
             {
@@ -387,6 +392,7 @@ impl<'a> Pump<'a> {
                         let _ = timeout(linger, losing).await;
                         return Ending::Reset;
                     }
+                    self.while_held(head, &response, true).await;
                     // First, so that a cached response cannot lead clients past the proxy.
                     let response = match self.addresses {
                         Some(addresses) => addresses.rename(head, response).await,
@@ -465,6 +471,20 @@ impl<'a> Pump<'a> {
     /// Waits while a fault isolates this client from the broker.
     async fn while_cut_off(&self) {
         while let Some(tag) = self.wire.cuts_off(self.caller.get().copied()) {
+            self.while_active(&tag, FOREVER).await;
+        }
+    }
+
+    /// Waits if a fault holds this request, or this response to it.
+    async fn while_held(&self, head: RequestHead, frame: &Bytes, is_response: bool) {
+        let message = Passing {
+            route: self.route,
+            head,
+            frame,
+            is_response,
+        };
+        let hold = self.wire.state().holds.take(&message);
+        if let Some(tag) = hold {
             self.while_active(&tag, FOREVER).await;
         }
     }

@@ -46,7 +46,8 @@ harness_base::flags! {
 
     /// Which results exit with their code and so fail a CI job: verdicts (invalid,stalled) or their
     /// codes, anomalies (lost-write), excused (harmful findings that the settings or the protocol
-    /// allow), any, or none. Other results exit with 0.
+    /// allow), suspicion (such as an exception in a broker's log), any, or none. Other results exit
+    /// with 0.
     FAIL_ON: Optional<FailOn> =
         Flag::text("fail-on", "LIST", str::parse).of_invocation().in_hunts(InHunts::CommandLine);
 

@@ -98,11 +98,14 @@ fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
 /// A broker with a new disk catches up only after the outermost fault or the chain is healed. Until
 /// then no other fault may destroy data, or a correct cluster could lose all copies.
 fn keeps_a_copy(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
-    use FaultKind::{BitFlip, Blackout, LoseUnsynced, NewDisk, TornWrites, Truncation};
+    use FaultKind::{
+        BitFlip, Blackout, LoseUnsynced, NewDisk, PowerLossAtPoint, TornWrites, Truncation,
+    };
     let destructive = [
         NewDisk,
         LoseUnsynced,
         TornWrites,
+        PowerLossAtPoint,
         Blackout,
         BitFlip,
         Truncation,

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use nemesis_core::wire::Request;
-use nemesis_core::{Action, Fault, FaultKind};
+use nemesis_core::{Action, Capability, Fault, FaultKind};
 use serde_json::{Map, Value as Json, json};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
@@ -160,7 +160,7 @@ impl Reader<'_, '_> {
         };
         let why = match value.get_ref().as_str() {
             None | Some("") => "`topic` must be a name in quotes",
-            _ if action.kind() == FaultKind::Reassign => {
+            _ if action.kind().needs(Capability::Reassignments) => {
                 "only the run's own topic is ever moved; remove `topic`"
             }
             Some(name) => return Ok(Some(name.to_owned())),
@@ -174,7 +174,10 @@ impl Reader<'_, '_> {
         let optional: &[&str] = match action.kind() {
             kind if kind.is_of_the_wire() => &OPTIONAL_FOR_WIRE,
             kind if kind.is_of_http() => &OPTIONAL_FOR_HTTP,
+            kind if kind.is_hold() => &["target", "from", "partition"],
+            kind if kind.is_at_points() => &["target"],
             FaultKind::Reassign => &["replicas"],
+            FaultKind::ElectLeaders => &["partition", "except-partition"],
             _ => &OPTIONAL,
         };
         let more = self.times.iter().chain(optional).copied();

@@ -11,6 +11,7 @@ use checker_verdict::Conclusion;
 use harness_base::exit::{Exit, exit_of};
 
 const EXCUSED: &str = "excused";
+const SUSPICION: &str = "suspicion";
 const BAD: [Conclusion; 5] = [
     Conclusion::Invalid,
     Conclusion::Infrastructure,
@@ -25,6 +26,7 @@ pub struct FailOn {
     verdicts: Vec<Conclusion>,
     anomalies: Vec<String>,
     excused: bool,
+    suspicions: bool,
 }
 
 impl FailOn {
@@ -33,7 +35,7 @@ impl FailOn {
     pub fn matches(&self, run: &Digest) -> bool {
         let named = |name: &str| self.anomalies.iter().any(|one| one == name);
         self.verdicts.contains(&run.verdict) && !run.tolerated
-            || self.rejects(&run.excused)
+            || self.overrules(run)
             || run.findings.iter().any(|found| {
                 named(&found.name)
                     || glossary::anomaly(&found.name).is_some_and(|of| named(of.name))
@@ -46,11 +48,16 @@ impl FailOn {
         self.excused && !excused.is_empty()
     }
 
+    /// Whether a run fails the job as if it were invalid, whatever its verdict is.
+    fn overrules(&self, run: &Digest) -> bool {
+        self.rejects(&run.excused) || self.suspicions && !run.suspicions.is_empty()
+    }
+
     /// The exit code of the worst matching run.
     pub fn worst_exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
         let red = runs.into_iter().filter(|run| self.matches(run));
         let verdict = |run: &Digest| {
-            if self.rejects(&run.excused) {
+            if self.overrules(run) {
                 Conclusion::Invalid
             } else {
                 run.verdict
@@ -74,6 +81,7 @@ impl FromStr for FailOn {
             match (word, BAD.into_iter().find(meant)) {
                 (_, Some(verdict)) => list.verdicts.push(verdict),
                 (EXCUSED, None) => list.excused = true,
+                (SUSPICION, None) => list.suspicions = true,
                 ("any", None) => list.verdicts.extend(BAD),
                 ("none", None) => {
                     return Err("`none` cannot be combined with other values".to_owned());
@@ -89,10 +97,16 @@ impl FromStr for FailOn {
 fn unknown(word: &str) -> String {
     let verdicts = BAD.map(Conclusion::word);
     let anomalies = glossary::ANOMALIES.iter().map(|term| term.name);
-    let remedy = match nearest(word, verdicts.into_iter().chain([EXCUSED]).chain(anomalies)) {
+    let remedy = match nearest(
+        word,
+        verdicts
+            .into_iter()
+            .chain([EXCUSED, SUSPICION])
+            .chain(anomalies),
+    ) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!(
-            "use {}, excused, any, none, or a name from `harness list anomalies`",
+            "use {}, excused, suspicion, any, none, or a name from `harness list anomalies`",
             verdicts.join(", ")
         ),
     };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub use run::{DRAWN, Run, Setup, Setups, is_drawn, night};
-pub use run_file::RunFile;
+pub use run_file::{RunFile, Suspicion};
 
 #[derive(Default)]
 pub struct Found {

@@ -46,8 +46,33 @@ pub struct RunFile {
     /// Brokers that exited although no fault stopped them.
     #[serde(rename = "ended")]
     pub exits: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suspicions: Vec<Suspicion>,
     /// Measurements of each phase.
     pub notes: Map<String, Json>,
+}
+
+/// A sign of a bug that changes no verdict, such as an exception in a broker's log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Suspicion {
+    /// What all its occurrences have in common.
+    pub signature: String,
+    /// The file in the run's folder and the line of its first occurrence: `brokers/2.log:311`.
+    pub place: String,
+    /// What stands there.
+    pub text: String,
+}
+
+impl Suspicion {
+    #[must_use]
+    pub fn new(signature: String, place: String, text: String) -> Self {
+        Self {
+            signature,
+            place,
+            text,
+        }
+    }
 }
 
 impl RunFile {

@@ -1,5 +1,6 @@
 //! Runs the nemesis beside the clients, records its steps, and attributes its failures.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use checker_history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOCKED};
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 use super::Run;
 use super::changes::UpgradeReminders;
 use super::failover::FailoverWatch;
-use crate::admin::TopicAdmin;
+use crate::admin::{Elections, TopicAdmin};
 use crate::event::{Event, Observer};
 use crate::roles::MetadataRoles;
 use crate::sharing::{Secondary, Sharing};
@@ -124,10 +125,12 @@ impl Run<'_> {
             .all()
             .into_iter()
             .zip(of_application.clone());
-        let topics = of_others.into_iter().chain(self.topics_in_use());
+        let topics = BTreeSet::from_iter(of_others.into_iter().chain(self.topics_in_use()));
+        let elections = self.elections(clients, topics.clone());
         let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone())
             .with_topics(
                 topics
+                    .into_iter()
                     .chain(of_application.into_iter().map(Arc::from))
                     .collect(),
             )
@@ -137,6 +140,7 @@ impl Run<'_> {
         let admin = TopicAdmin::new(
             testbed.direct.clone(),
             clients.clone(),
+            elections,
             settings,
             spec.recovery_limit,
         );
@@ -161,6 +165,22 @@ impl Run<'_> {
         executor.clients = slots.map(|slots| slots as Arc<dyn ClientControl>);
         let shutdown = self.session.shutdown.clone();
         executor.with_interrupt_check(move || shutdown.is_requested())
+    }
+
+    fn elections(&self, clients: &Clients, mut others: BTreeSet<Arc<str>>) -> Elections {
+        others.extend(self.topics.iter().map(|clients| clients.topic.clone()));
+        let direct = &self.testbed.direct;
+        let addresses = direct
+            .addresses()
+            .map(|(id, address)| (id, address.to_owned()));
+        let connector = self.testbed.client_access.access.connector.clone();
+        let brokers = direct.at(addresses).secured(connector);
+        Elections::new(
+            brokers,
+            clients.topic.clone(),
+            others,
+            self.config.moves_replicas(),
+        )
     }
 
     /// Records each step of a fault in this run alone.

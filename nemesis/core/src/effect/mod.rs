@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::agent::{AgentCommand, AgentReply, AgentRequest, Probe, ProbeResult};
@@ -49,6 +49,16 @@ impl From<ClusterError> for Failure {
     }
 }
 
+/// The end of a fault's wait for its moment.
+pub(crate) enum Moment {
+    /// The fault waits for nothing.
+    Any,
+    /// It has come on this node, which is now the only target. The fields are for the history.
+    Reached(NodeId, Map<String, Value>),
+    /// It has not come, for this reason, and the fault is skipped.
+    Missed(String, Map<String, Value>),
+}
+
 /// A fault that has been resolved to nodes, and can be applied.
 #[async_trait]
 pub(crate) trait Effect: Send + Sync {
@@ -78,6 +88,15 @@ pub(crate) trait Effect: Send + Sync {
         Duration::ZERO
     }
 
+    /// Waits for the moment at which the fault must be applied. It ends early if the run does.
+    /// The history names no target before this, so that the wait excuses nothing.
+    async fn await_moment(&self, _: &Context) -> Result<Moment, Failure> {
+        Ok(Moment::Any)
+    }
+
+    /// Takes back what that wait has prepared, if the fault is not applied after all.
+    async fn withdraw(&self, _: &Context) {}
+
     /// Applies the fault. It must be idempotent.
     async fn apply(&self, context: &Context) -> Result<(), Failure>;
 
@@ -89,6 +108,14 @@ pub(crate) trait Effect: Send + Sync {
     /// Verifies by measurement that the fault has taken effect.
     async fn verify_active(&self, context: &Context) -> Measured;
 
+    /// Does what the fault repeats while it is active. It is cancelled at the fault's end.
+    async fn repeat(&self, _: &Context) {}
+
+    /// Returns when the active fault has held a request or parked a thread, and else never.
+    async fn until_held(&self, _: &Context) {
+        std::future::pending().await
+    }
+
     /// Reverts the fault. It must be idempotent, and work even if the fault was never applied.
     async fn heal(&self, context: &Context) -> Result<(), Failure>;
 
@@ -98,6 +125,23 @@ pub(crate) trait Effect: Send + Sync {
     /// Takes a last step after healing was verified, and may add to that measurement.
     async fn conclude(&self, _: &Context, _verified: &mut Value) -> Result<(), Failure> {
         Ok(())
+    }
+}
+
+/// Keeps a fault active until `end`.
+pub(crate) async fn keep_active(
+    effect: &dyn Effect,
+    context: &Context,
+    end: impl Future<Output = ()>,
+) {
+    let repeat = async {
+        effect.repeat(context).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        () = end => {}
+        () = repeat => {}
     }
 }
 

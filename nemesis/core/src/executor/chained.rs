@@ -4,10 +4,12 @@
 //! So a fault counts as effective once the runtime has carried out its commands, and the history
 //! records how many packets its rules matched. Healing is verified as usual, after the whole chain.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
+use futures_util::future::{FusedFuture as _, join_all};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,8 +19,9 @@ use super::{FaultTask, NemesisError, Outcome, Progress, StepKind};
 use crate::chain::{Chain, Timing, Trigger};
 use crate::cluster::NodeState;
 use crate::effect::process::state;
-use crate::effect::{Context, Failure, NOTHING};
+use crate::effect::{Context, Effect, Failure, NOTHING, keep_active};
 use crate::fault::{Action, Resolved};
+use crate::kind::FaultKind;
 use crate::node::NodeId;
 
 /// The cluster has recovered if two looks this far apart show full ISRs. Right after a restart,
@@ -33,6 +36,8 @@ struct Stage {
     /// The counts when it was applied or skipped.
     started: Option<Counts>,
     healed: bool,
+    /// It has held a request or parked a thread.
+    has_held: bool,
     /// Its action and nodes while it is active.
     active: Option<(Action, Vec<NodeId>)>,
 }
@@ -84,7 +89,8 @@ async fn steps(
         return Vec::new();
     }
     let (context, start) = (first.context.clone(), first.start);
-    let recovered = first.until_recovered().await;
+    // Otherwise two chains could together destroy more copies than either does.
+    let recovered = until_isrs_are_complete(&context).await;
     let (observed, seen) = watch::channel(Observed::default());
     let running = Running {
         chain,
@@ -158,10 +164,17 @@ impl Running<'_> {
         let Some(mut resolved) = task.fault.resolve(context, &task.tag).await else {
             return task.skip(format!("no {}", task.fault.describe()));
         };
+        match task.await_moment(context, &mut resolved).await {
+            Ok(None) => {}
+            Ok(Some(why)) => return Applied::Skipped(why),
+            Err(error) => return Applied::Failed(Vec::new(), error),
+        }
         if let Some(why) = self.obstacle(&task.fault.action, &resolved.changed).await {
+            resolved.effect.withdraw(context).await;
             return task.skip(why);
         }
         if task.halt.now() {
+            resolved.effect.withdraw(context).await;
             return Applied::Never;
         }
         let name = context.roles.partition_name(self.chain.partition);
@@ -214,9 +227,24 @@ impl Running<'_> {
                 if let Some(code) = effect.exit_code() {
                     measured["exit-code"] = json!(code);
                 }
-                task.report(StepKind::Effective, targets, &about, Some(&measured));
                 let end = self.end_of(at, counts, task.fault.for_ms);
-                task.halt.unless(end).await;
+                let mut end = pin!(end.fuse());
+                match self.await_hold(at, task, effect, end.as_mut()).await {
+                    None => {
+                        let mut hit = targets.clone();
+                        if task.fault.action.kind().is_hold() {
+                            hit.retain(|node| !effect.has_spared(*node));
+                        }
+                        task.report(StepKind::Effective, &hit, &about, Some(&measured));
+                        if !end.is_terminated() {
+                            task.halt.unless(keep_active(effect, context, end)).await;
+                        }
+                    }
+                    Some(why) => {
+                        about.insert("why".to_owned(), json!(skipped.insert(why)));
+                        task.report(StepKind::Skipped, targets, &about, None);
+                    }
+                }
                 about.extend(
                     self.packets(task, &resolved.changed)
                         .await
@@ -228,6 +256,32 @@ impl Running<'_> {
         healed.map_err(|failure| task.not_healed(failure))?;
         task.report(StepKind::Healed, targets, &about, None);
         error.map_or(Ok(skipped), Err)
+    }
+
+    /// If the fault is one that holds a request or parks a thread, waits until it has, and tells
+    /// the other faults. Returns the reason if it has not by its end.
+    async fn await_hold(
+        &self,
+        at: usize,
+        task: &mut FaultTask,
+        effect: &dyn Effect,
+        end: impl Future<Output = ()>,
+    ) -> Option<String> {
+        let kind = task.fault.action.kind();
+        if !kind.is_hold() && kind != FaultKind::ParkAtPoint {
+            return None;
+        }
+        let has_held = tokio::select! {
+            biased;
+            () = effect.until_held(&self.context) => true,
+            _ = task.halt.unless(end) => false,
+        };
+        if !has_held && let Err(Failure::NoTarget(why)) = effect.verify_active(&self.context).await
+        {
+            return Some(self.context.with_names(&why));
+        }
+        self.stages.send_modify(|stages| stages[at].has_held = true);
+        None
     }
 
     /// The packets that the rules of a network fault have matched.
@@ -301,6 +355,10 @@ impl Running<'_> {
             match trigger {
                 Trigger::NewController => self.until_new_controller().await,
                 Trigger::Acknowledgement => self.until_acknowledged().await,
+                Trigger::Held => {
+                    let is_held = |stages: &Vec<Stage>| stages.iter().any(|stage| stage.has_held);
+                    self.until_stage(is_held).await;
+                }
                 _ => drop(self.observed.subscribe().wait_for(is_seen).await),
             }
         };
@@ -317,9 +375,19 @@ impl Running<'_> {
                 self.until_stage(|it| it[next].started.is_some()).await;
             }
             Trigger::LastFault => self.until_stage(|it| it[last].started.is_some()).await,
+            Trigger::Recovered => return self.until_recovered().await,
             _ => return timeout(limit, event).await.is_ok(),
         }
         true
+    }
+
+    async fn until_recovered(&self) -> bool {
+        let are_others_healed = |stages: &Vec<Stage>| {
+            let mut faults = self.chain.faults.iter().zip(stages);
+            faults.all(|(timing, stage)| stage.healed || timing.until == Some(Trigger::Recovered))
+        };
+        self.until_stage(are_others_healed).await;
+        until_isrs_are_complete(&self.context).await
     }
 
     async fn until_new_controller(&self) {
@@ -351,25 +419,25 @@ impl FaultTask {
         self.report_skipped(&why);
         Applied::Skipped(why)
     }
+}
 
-    /// Waits until every ISR is complete. Otherwise two chains could together destroy more copies
-    /// than either does.
-    async fn until_recovered(&mut self) -> bool {
-        let deadline = Instant::now() + self.context.cluster.healing_limit();
-        let mut was_complete = false;
-        loop {
-            let sets = self.context.roles.replica_sets().await;
-            let mut sets = sets.iter().flatten().peekable();
-            let is_complete =
-                sets.peek().is_some() && sets.all(|set| set.in_sync.len() >= set.replicas.len());
-            if is_complete && was_complete {
-                return true;
-            }
-            was_complete = is_complete;
-            let again = Instant::now() + RECOVERY_POLL;
-            if again > deadline || !self.halt.sleep_until(again).await {
-                return false;
-            }
+/// Returns false if that takes too long, or the run ends first.
+async fn until_isrs_are_complete(context: &Context) -> bool {
+    let deadline = Instant::now() + context.cluster.healing_limit();
+    let mut halt = context.halt.clone();
+    let mut was_complete = false;
+    loop {
+        let sets = context.roles.replica_sets().await;
+        let mut sets = sets.iter().flatten().peekable();
+        let is_complete =
+            sets.peek().is_some() && sets.all(|set| set.in_sync.len() >= set.replicas.len());
+        if is_complete && was_complete {
+            return true;
+        }
+        was_complete = is_complete;
+        let again = Instant::now() + RECOVERY_POLL;
+        if again > deadline || !halt.sleep_until(again).await {
+            return false;
         }
     }
 }

@@ -73,9 +73,16 @@ impl ManualFaults {
                 "no broker had this role within {seconds} s ({what}); check that it exists"
             ));
         };
+        let missed = task.await_moment(&context, &mut resolved).await;
+        if let Some(why) = missed.map_err(|error| error.to_string())? {
+            // The history has this id now.
+            self.last_id = id;
+            return Err(why);
+        }
         for (other, its, _) in &self.active {
             let shared = its.changed.iter().find(|it| resolved.changed.contains(it));
             if let Some(node) = shared.filter(|_| fault.action.excludes(&other.fault.action)) {
+                resolved.effect.withdraw(&context).await;
                 let id = other.fault.id;
                 return Err(format!("{node:#} still has fault {id}; heal it first"));
             }

@@ -6,12 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use crate::agent::AgentCommand;
 use crate::agent::intercept::{HIT, Intercept, NOT_HTTP, SEEN};
@@ -20,6 +22,8 @@ use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::{Listener, NodeId};
 use crate::service::Service;
 use crate::wire::WireStatus;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct InterceptEffect {
     tag: String,
@@ -30,6 +34,10 @@ pub(super) struct InterceptEffect {
     request: String,
     /// In JSON.
     fault: String,
+    /// The only sender whose connections need the proxy, if there is one.
+    sender: Option<Ipv4Addr>,
+    /// A hold concerns only the nodes that have held something.
+    is_hold: bool,
     state: Mutex<State>,
 }
 
@@ -54,7 +62,18 @@ impl InterceptEffect {
             listeners,
             request,
             fault: fault.to_string(),
+            sender: None,
+            is_hold: false,
             state: Mutex::default(),
+        }
+    }
+
+    /// Makes it the effect of a hold, of the requests of one sender or of any.
+    pub fn holding(self, sender: Option<Ipv4Addr>) -> Self {
+        Self {
+            sender,
+            is_hold: true,
+            ..self
         }
     }
 
@@ -82,6 +101,11 @@ impl InterceptEffect {
             let mut peers = context.other_addresses(node)?;
             // The proxy's own connections come from the node's address.
             peers.retain(|peer| peer != at.ip());
+            if self.sender.as_ref() == Some(at.ip()) {
+                "it is itself the sender".clone_into(&mut why);
+                break;
+            }
+            peers.retain(|peer| self.sender.is_none_or(|sender| sender == *peer));
             if peers.is_empty() {
                 "no other node has an address of its own".clone_into(&mut why);
                 break;
@@ -130,7 +154,10 @@ impl Effect for InterceptEffect {
         let state = self.state();
         // Such as etcd, whose port speaks HTTP, but whose clients do not.
         let is_idle = state.counts.get(&node).is_some_and(|(seen, _)| *seen == 0);
-        state.refused.contains_key(&node) || is_idle && node.0 >= Service::FIRST_NODE
+        let has_hit = state.counts.get(&node).is_some_and(|(_, hit)| *hit > 0);
+        state.refused.contains_key(&node)
+            || is_idle && node.0 >= Service::FIRST_NODE
+            || self.is_hold && !has_hit
     }
 
     fn is_unsupported(&self) -> bool {
@@ -166,6 +193,12 @@ impl Effect for InterceptEffect {
 
     async fn verify_active(&self, context: &Context) -> Measured {
         affected(&self.counts(context).await, &self.request)
+    }
+
+    async fn until_held(&self, context: &Context) {
+        while self.counts(context).await.hit == 0 {
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {

@@ -13,6 +13,7 @@
 
 mod definition;
 mod intercept;
+mod points;
 mod register;
 
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ pub use self::impair::{Impairment, TRICKLE_KIB};
 use self::register::{Parameter, register};
 use crate::clients::Client;
 use crate::clock::Skew;
+use crate::hold::{HeldRequest, ResponseClass};
 use crate::http::HttpRequests;
 use crate::node::{Listener, NodeId};
 use crate::reassignment::Reassignment;
@@ -249,4 +251,91 @@ register! {
     };
     /// Adds a broker, and decommissions it later.
     AddBroker in add_broker = ADD_BROKER => AddBroker {};
+    /// Changes leaders through the administrative API, in bursts.
+    ElectLeaders in elect_leaders = ELECT_LEADERS => ElectLeaders {
+        /// The only partition. `None` means all those of the run.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        partition: Option<u32>,
+        /// A partition that keeps its leader.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        except_partition: Option<u32>,
+        /// Whether the partitions of the group and transaction coordinators take part.
+        #[serde(default)]
+        coordinators: bool,
+        /// The elections in one burst.
+        rounds: u32,
+        /// The time between them.
+        every_ms: u32,
+        /// The least time between two bursts.
+        rest_ms: u32,
+    };
+    /// Kills a broker just before an operation on its disk.
+    KillAtPoint in crash_at_point = KILL => KillAtPoint {
+        /// `None` means the broker that gets there first.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        /// Their patterns. The first point that occurs counts.
+        points: Vec<String>,
+        /// How many operations at these points pass first.
+        #[serde(default)]
+        skip: u32,
+        /// The longest wait for a point.
+        within_ms: u32,
+    };
+    /// Cuts the power of a broker just before an operation on its disk.
+    PowerLossAtPoint = crash_at_point::POWER_LOSS => PowerLossAtPoint {
+        /// `None` means the broker that gets there first.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        /// Their patterns. The first point that occurs counts.
+        points: Vec<String>,
+        /// How many operations at these points pass first.
+        #[serde(default)]
+        skip: u32,
+        /// The longest wait for a point.
+        within_ms: u32,
+        /// Whether some blocks of the unsynced writes survive.
+        torn: bool,
+    };
+    /// Fails one operation on a broker's disk, and restarts the broker later.
+    IoErrorAtPoint = crash_at_point::IO_ERROR => IoErrorAtPoint {
+        /// `None` means the broker that gets there first.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        /// Their patterns. The first point that occurs counts.
+        points: Vec<String>,
+        /// How many operations at these points pass first.
+        #[serde(default)]
+        skip: u32,
+        /// The longest wait for a point.
+        within_ms: u32,
+    };
+    /// Makes threads wait before operations on a disk, until others have taken their files away.
+    ParkAtPoint in park_at_point = PARK => ParkAtPoint {
+        /// `None` means every broker.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        /// Their patterns.
+        points: Vec<String>,
+        /// The longest wait of one thread.
+        park_ms: u32,
+    };
+    /// Holds one request between brokers before its receiver sees it.
+    HoldRequest in hold = REQUEST => HoldRequest {
+        /// The receiver. `None` means each node that may get such a request.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        #[serde(flatten)]
+        held: HeldRequest,
+    };
+    /// Holds the response to one request between brokers.
+    HoldResponse = hold::RESPONSE => HoldResponse {
+        /// The receiver of the request. `None` means each node that may get one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<Target>,
+        #[serde(flatten)]
+        held: HeldRequest,
+        #[serde(default)]
+        response: ResponseClass,
+    };
 }

@@ -99,6 +99,8 @@ pub(super) trait Parameter {
 
 impl Parameter for bool {}
 impl Parameter for u32 {}
+impl Parameter for Option<u32> {}
+impl Parameter for Vec<String> {}
 impl Parameter for Client {}
 impl Parameter for Reassignment {}
 impl Parameter for Skew {}

@@ -238,7 +238,7 @@ impl Action {
     #[must_use]
     pub fn is_between_brokers(&self) -> bool {
         let Self::Wire { wire, .. } = self else {
-            return false;
+            return self.kind().is_hold();
         };
         wire.share()
             .is_some_and(|(request, _)| request.is_between_brokers())
@@ -299,14 +299,7 @@ impl Behavior for Wire {
             if self.target.is_none() {
                 resolution.targets = receivers(resolution.context, request).await;
             }
-            let mut listeners = vec![request.listener()];
-            // With ZooKeeper, the controller is a broker and has no port of its own.
-            if matches!(
-                request,
-                Request::AlterPartition | Request::AllocateProducerIds
-            ) {
-                listeners.push(Listener::Replication);
-            }
+            let listeners = listeners(request);
             let (place, fault) = ((resolution.targets.clone(), listeners), json!(self.wire));
             let effect = InterceptEffect::new(resolution.tag, place, request.to_string(), &fault);
             return Some(Box::new(effect));
@@ -319,8 +312,21 @@ impl Behavior for Wire {
     }
 }
 
+/// Where a node may receive a request of another, in the order to try.
+pub(super) fn listeners(request: Request) -> Vec<Listener> {
+    let mut listeners = vec![request.listener()];
+    // With ZooKeeper, the controller is a broker and has no port of its own.
+    if matches!(
+        request,
+        Request::AlterPartition | Request::AllocateProducerIds
+    ) {
+        listeners.push(Listener::Replication);
+    }
+    listeners
+}
+
 /// The nodes that may receive a request: the brokers, or the controllers if they are a service.
-async fn receivers(context: &Context, request: Request) -> Vec<NodeId> {
+pub(super) async fn receivers(context: &Context, request: Request) -> Vec<NodeId> {
     let services = context.cluster.services();
     if request.listener() == Listener::Controller && !services.is_empty() {
         let leader = context.roles.controller().await;

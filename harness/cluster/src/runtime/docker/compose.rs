@@ -27,6 +27,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use bollard::Docker;
 use harness_security::Connector;
+use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
@@ -554,11 +555,26 @@ impl Driver for ComposeDriver {
             self.restarts.forget(node).await;
         }
         if matches!(order, DiskOrder::LosePower { .. }) {
-            // Until the kill arrives, a running broker would sync what it is about to lose. This
-            // fails if it has exited already.
-            let _ = self.control(node, ProcessCommand::Pause).await;
+            // A disk that has stopped at a point changes no more, and its threads cannot be frozen.
+            let points = session.disks.points(node, &PointRequest::List).await;
+            if points.unwrap_or_default().path.is_none() {
+                // Until the kill arrives, a running broker would sync what it is about to lose.
+                // This fails if it has exited already.
+                let _ = self.control(node, ProcessCommand::Pause).await;
+            }
         }
         session.disks.apply(cluster, node, order).await
+    }
+
+    async fn disk_points(
+        &self,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        if matches!(request, PointRequest::Fail { .. }) {
+            self.restarts.forget(node).await;
+        }
+        self.disks(node)?.disks.points(node, request).await
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {

@@ -38,6 +38,7 @@ use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::ContainerStateStatusEnum;
 use futures_util::future::join_all;
+use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
     ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId,
@@ -390,6 +391,14 @@ impl Cluster for Containers {
             NodeState::Stopped { .. } => self.replace_volumes(node).await,
             _ => Err(refused("replacing the disk", node, "its broker is running")),
         }
+    }
+
+    async fn disk_points(
+        &self,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        self.disks.points(node, request).await
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {

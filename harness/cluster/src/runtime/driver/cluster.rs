@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::wire::{WireOrder, WireStatus};
@@ -131,6 +132,14 @@ impl Cluster for Driven {
 
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
         self.driver.disk(self, node, order).await
+    }
+
+    async fn disk_points(
+        &self,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        self.driver.disk_points(node, request).await
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
+use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
@@ -223,6 +224,15 @@ pub trait Driver: Send + Sync {
         order: DiskOrder,
     ) -> Result<(), ClusterError> {
         Err(refused(format!("{order:?}"), node, NO_DISKS))
+    }
+
+    /// See [`Cluster::disk_points`].
+    async fn disk_points(
+        &self,
+        node: NodeId,
+        _request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        Err(refused("watching the points of the disk", node, NO_DISKS))
     }
 
     /// See [`Cluster::disk_report`].

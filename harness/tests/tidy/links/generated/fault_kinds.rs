@@ -16,11 +16,16 @@ const FIELDS: &[(&str, &str)] = &[
     ("change", "[what is moved](cluster-changes.md#reassignments)"),
     ("client", "a `producer` or a `consumer`, by its `number` from 0, which wraps around"),
     ("clients", "`true` also cuts the clients off"),
+    ("coordinators", "`true` also elects the leaders of the coordinators' topics, on a cluster \
+        that the harness starts"),
     ("deaf", "`true` drops the node's inbound packets, and `false` its outbound ones"),
     ("delay-ms", "the delay; for `http-delay-request`, counted from the retry's response"),
     ("down-ms", "how long each broker stays down"),
     ("drift-ppm", "how much faster the clock runs, in millionths; it may be negative"),
+    ("every-ms", "the time between the elections of one burst"),
+    ("except-partition", "a partition that keeps its leader"),
     ("finish", "`true` [finishes the upgrade](cluster-changes.md#rolling-upgrades) afterwards"),
+    ("from", "[the role](schedules.md#roles) of the sender; without it, any"),
     ("inbound-ms", "the delay of the followers' requests"),
     ("jitter-ms", "how much the delay varies"),
     ("jump-ms", "how far the clock jumps; it may be negative"),
@@ -37,22 +42,30 @@ const FIELDS: &[(&str, &str)] = &[
     ("order", "all brokers, in the order of the restart or the ring, or with the bridge in the \
         middle"),
     ("outbound-ms", "the delay of the leader's responses"),
-    ("partition", "the partition, counted from 0; for `error-code` optional, and of any topic"),
+    ("park-ms", "the longest time for which one thread is parked"),
+    ("partition", "the partition, counted from 0; for `error-code` and holds optional, and of any \
+        topic"),
     ("path", "the whole path of the affected requests, without its query; `*` is any text"),
     ("percent", "the share of the requests or packets that is affected"),
+    ("points", "[the points](aimed-faults.md#disk-points), in which `*` is any text"),
     ("replicas", "the brokers to ask for, instead of a `change`"),
     ("request", "[the type of the affected requests](request-faults.md#choosing-requests)"),
+    ("response", "`any`, or for replica-fetch `records`, `empty`, `error` or `diverging-epoch`"),
+    ("rest-ms", "the least time between two bursts of elections"),
+    ("rounds", "the elections in one burst"),
     ("shape", "the links that are cut"),
     ("side", "the brokers of the smaller side"),
+    ("skip", "how many such operations, requests or responses pass first"),
     ("spares", "the listeners that stay connected, such as `controller`"),
     ("status", "the HTTP status, from 400 to 599"),
     ("sync-ms", "the time that each fsync takes"),
-    ("target", "[a role](schedules.md#roles). Without it, a request fault hits every broker, and \
-        an HTTP fault every service"),
+    ("target", "[a role](schedules.md#roles). Without it, a request fault, a hold or a fault at \
+        points concerns every broker, and an HTTP fault every service"),
     ("threads-per-cpu", "the busy threads for each CPU of the machine"),
     ("times", "how many leaders are killed"),
     ("torn", "`true` lets some blocks of the unsynced writes survive"),
     ("wire", "what happens to the affected requests"),
+    ("within-ms", "the longest wait for one of the points"),
 ];
 
 /// The fields whose values choose the other fields.

@@ -1,0 +1,228 @@
+//! Suspicions: signs of a bug that change no verdict. A broker has logged an exception, a panic or
+//! a failed assertion, or a client has got a fatal error that no fault explains.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+
+use checker_base::text::{clip, visible};
+use harness_results::stored::Suspicion;
+use harness_security::secrets;
+use memchr::memmem::Finder;
+use nemesis_core::agent::pattern::{matches, without_numbers};
+use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{Fault, FaultKind};
+use serde_json::Value as Json;
+
+use crate::config::{CONFORM, Config};
+
+/// What the runtimes of Java, Rust, Go and C++ print about a bug. Plain ERROR lines and I/O
+/// exceptions are left out, because faults cause thousands of them.
+const PATTERNS: [&str; 10] = [
+    "java.lang.*Exception",
+    "java.lang.*Error",
+    "java.util.ConcurrentModificationException",
+    "java.util.NoSuchElementException",
+    "java.nio.Buffer*Exception",
+    "panicked at",
+    "panic: ",
+    "fatal error: ",
+    "Assert failure",
+    "Assertion * failed",
+];
+
+/// The errors after which a client cannot go on, each with the faults that can cause it in a
+/// correct cluster.
+const FATAL_ERRORS: [(&str, Explains); 3] = [
+    // A clock that jumps makes a transactional id expire.
+    ("INVALID_PRODUCER_ID_MAPPING", |kind| {
+        kind == FaultKind::Clock
+    }),
+    ("UNKNOWN_SERVER_ERROR", FaultKind::is_of_disks),
+    ("CORRUPT_MESSAGE", FaultKind::is_of_disks),
+];
+
+type Explains = fn(FaultKind) -> bool;
+
+/// The most characters of a signature, and of a quoted line.
+const SIGNATURE_LENGTH: usize = 120;
+const LINE_LENGTH: usize = 400;
+/// The most suspicions of one run. A message may have a part that is never the same.
+const SUSPICIONS_MAX: usize = 20;
+
+/// The conformance cases send wrong requests on purpose.
+fn provokes_errors(config: &Config) -> bool {
+    config.workload.flags.text(&CONFORM).is_some()
+}
+
+/// The first occurrence of each suspicion in the logs of a run's folder.
+pub(crate) fn in_logs(config: &Config, folder: &Path) -> Vec<Suspicion> {
+    if provokes_errors(config) {
+        return Vec::new();
+    }
+    let mut patterns = Vec::from(PATTERNS.map(str::to_owned));
+    if let Ok(Some(target)) = config.target() {
+        patterns.extend_from_slice(target.file.suspicious());
+    }
+    let entries = fs::read_dir(folder.join("brokers")).into_iter().flatten();
+    let mut logs = Vec::from_iter(entries.flatten().map(|entry| entry.file_name()));
+    logs.sort();
+    let mut found = Found::default();
+    for log in logs {
+        let name = format!("brokers/{}", log.to_string_lossy());
+        found.search(folder, &name, &patterns, signature_of_line);
+    }
+    found.into_list()
+}
+
+/// The first occurrence of each fatal error in a run's history that none of its faults explains.
+pub(crate) fn of_clients(config: &Config, folder: &Path, faults: &[Fault]) -> Vec<Suspicion> {
+    if provokes_errors(config) {
+        return Vec::new();
+    }
+    let mut unexplained = Vec::new();
+    for (code, explains) in FATAL_ERRORS {
+        if !faults.iter().any(|fault| explains(fault.action.kind())) {
+            unexplained.push(code.to_owned());
+        }
+    }
+    let mut found = Found::default();
+    found.search(folder, "history.jsonl", &unexplained, signature_of_event);
+    found.into_list()
+}
+
+/// A broker that exits after a fault within a chain is started once more, since another fault may
+/// be the cause. After a crash at a point, the cause may as well be its recovery.
+pub(crate) fn of_restarts(faults: &[ExecutedFault]) -> Option<Suspicion> {
+    faults.iter().find_map(|executed| {
+        let kind = executed.fault.action.kind();
+        let broker = executed.measured["verified"].get("started-again");
+        let broker = broker.filter(|_| kind.is_at_points())?;
+        let signature = format!("a broker exited at its first start after {kind}");
+        let text = format!(
+            "broker {broker} exited at its first start after fault {}",
+            executed.fault.id
+        );
+        Some(Suspicion::new(signature, "schedule.json".to_owned(), text))
+    })
+}
+
+/// What a line that has the beginning of a pattern comes to: its signature, and the text to quote.
+type Reader = fn(line: &str, pattern: &str) -> Option<(String, String)>;
+
+#[derive(Default)]
+struct Found(BTreeMap<String, Suspicion>);
+
+impl Found {
+    fn search(&mut self, folder: &Path, name: &str, patterns: &[String], read: Reader) {
+        let Ok(file) = File::open(folder.join(name)) else {
+            return;
+        };
+        let finders = Vec::from_iter(
+            patterns
+                .iter()
+                .map(|pattern| Finder::new(beginning(pattern))),
+        );
+        let lines = BufReader::new(file).split(b'\n').map_while(Result::ok);
+        for (number, line) in (1_u64..).zip(lines) {
+            let mut candidates = patterns.iter().zip(&finders);
+            let matched = candidates.find_map(|(pattern, finder)| {
+                finder.find(&line)?;
+                read(&secrets::hidden(&String::from_utf8_lossy(&line)), pattern)
+            });
+            if let Some((signature, text)) = matched
+                && self.0.len() < SUSPICIONS_MAX
+            {
+                let text = clip(&visible(text.trim()), LINE_LENGTH);
+                let suspicion = Suspicion::new(signature.clone(), format!("{name}:{number}"), text);
+                self.0.entry(signature).or_insert(suspicion);
+            }
+        }
+    }
+
+    fn into_list(self) -> Vec<Suspicion> {
+        self.0.into_values().collect()
+    }
+}
+
+fn beginning(pattern: &str) -> &str {
+    pattern.split('*').next().unwrap_or_default()
+}
+
+/// The line from the pattern on, without its numbers.
+fn signature_of_line(line: &str, pattern: &str) -> Option<(String, String)> {
+    // A frame of a stack trace only names a class.
+    if line.trim_start().starts_with("at ") {
+        return None;
+    }
+    let rest = &line[line.find(beginning(pattern))?..];
+    if !matches(&format!("{pattern}*"), rest) {
+        return None;
+    }
+    let mut words = Vec::from_iter(rest.split_whitespace().map(without_numbers));
+    // Lists of numbers differ in their lengths.
+    words.dedup();
+    let signature = clip(&visible(&words.join(" ")), SIGNATURE_LENGTH);
+    Some((signature, line.to_owned()))
+}
+
+fn signature_of_event(line: &str, code: &str) -> Option<(String, String)> {
+    let event: Json = serde_json::from_str(line).ok()?;
+    let errors = [&event["error"], &event["error"]["cause"]];
+    let error = errors.into_iter().find(|error| error["code"] == code)?;
+    let signature = format!("a client's `{}` got {code}", event["f"].as_str()?);
+    Some((
+        signature,
+        error["message"].as_str().unwrap_or(code).to_owned(),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn signature(line: &str) -> Option<String> {
+        let mut patterns = PATTERNS.iter();
+        patterns.find_map(|pattern| Some(signature_of_line(line, pattern)?.0))
+    }
+
+    #[test]
+    fn exceptions_that_differ_only_in_numbers_have_one_signature() {
+        let expected = "java.lang.IllegalStateException: no metadata for batch-N at offset N";
+        for line in [
+            "java.lang.IllegalStateException: no metadata for batch-a99131.0-3 at offset 17",
+            "Caused by: java.lang.IllegalStateException: no metadata for \
+             batch-0f3e11.1-0 at offset 4",
+        ] {
+            assert_eq!(signature(line).as_deref(), Some(expected));
+        }
+        let panic = signature("thread 'wal' panicked at log/src/space.rs:41:9:");
+        assert_eq!(panic.as_deref(), Some("panicked at log/src/space.rs:N:"));
+    }
+
+    #[test]
+    fn what_faults_cause_all_the_time_is_no_suspicion() {
+        for line in [
+            "[2026-01-01 10:00:00,000] ERROR Error processing append operation",
+            "org.apache.kafka.common.errors.NotEnoughReplicasException: The size of the ISR is 1",
+            "java.io.IOException: Connection to 2 was disconnected",
+            "\tat java.lang.Thread.dispatchUncaughtException(Thread.java:1997)",
+        ] {
+            assert_eq!(signature(line), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn only_the_error_of_an_operation_counts() {
+        let code = FATAL_ERRORS[0].0;
+        let event =
+            |field: &str| format!(r#"{{"f":"txn","{field}":{{"cause":{{"code":"{code}"}}}}}}"#);
+        let (signature, _) = signature_of_event(&event("error"), code).unwrap();
+        assert_eq!(
+            signature,
+            "a client's `txn` got INVALID_PRODUCER_ID_MAPPING"
+        );
+        assert_eq!(signature_of_event(&event("value"), code), None);
+    }
+}
