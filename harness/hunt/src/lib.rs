@@ -2,6 +2,7 @@
 //!
 //! * [`hunt`]: the loop that draws plans, runs them and keeps what fails. **Start here**
 //! * [`draw`]: a [`Plan`] as a function of a seed and of what the cluster offers
+//! * [`ledger`]: the points of the brokers' disks that it has seen and tried
 //! * [`Subject`], `executor`: the cluster under test, and how a plan becomes a run on it
 //! * [`groups`]: which failures probably have one cause; [`Accepted`]: those that a user knows
 //! * [`investigation`]: runs a failed plan again, for the next two
@@ -9,7 +10,8 @@
 //! * [`cause`]: which parts of a plan matter, and when its failure became certain
 //! * [`situations`]: the states of a partition that a run's faults reached
 //!
-//! Nothing here knows a seeded bug or a release of a broker.
+//! Nothing here knows a seeded bug or a release of a broker. The caller may give a list of known
+//! bugs, which only labels findings.
 
 mod accepted;
 pub mod cause;
@@ -22,6 +24,7 @@ mod fixtures;
 pub mod groups;
 pub mod hunt;
 pub mod investigation;
+pub mod ledger;
 mod promise;
 mod service;
 pub mod shrink;

@@ -1,0 +1,293 @@
+//! The ledger of a hunt: the points at which it has seen brokers use their disks, and what it has
+//! tried at each. Plans get the least tried, and a later hunt can continue it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use harness_base::source;
+use nemesis_core::FaultKind;
+use nemesis_core::agent::disk::Operation;
+use nemesis_core::executor::ExecutedFault;
+use serde::{Deserialize, Serialize};
+
+use crate::Plan;
+
+const FORMAT: u32 = 1;
+/// Waiting for a point in vain this often counts as one try. Otherwise the points that cannot be
+/// provoked would take all the time.
+const MISSES_PER_TRY: u64 = 4;
+
+/// The contents of the file of `--ledger`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    format: u32,
+    points: BTreeMap<String, Tries>,
+}
+
+/// What has happened at one point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct Tries {
+    kills: u64,
+    power_losses: u64,
+    errors: u64,
+    /// The faults that have parked a thread there.
+    parks: u64,
+    /// The crashes and errors that have waited for it in vain.
+    misses: u64,
+    /// The same for parks, which wait less long and restart no broker.
+    missed_parks: u64,
+}
+
+/// How much of a ledger has been tried.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Coverage {
+    pub seen: usize,
+    /// Those of them that change the disk.
+    pub changing: usize,
+    /// Those at which a broker was killed or lost power.
+    pub crashed: usize,
+    pub failed: usize,
+    pub parked: usize,
+}
+
+impl Default for Ledger {
+    fn default() -> Self {
+        Self {
+            format: FORMAT,
+            points: BTreeMap::new(),
+        }
+    }
+}
+
+impl Tries {
+    fn crashes(&self) -> u64 {
+        self.kills + self.power_losses
+    }
+
+    fn counter(&mut self, kind: FaultKind) -> &mut u64 {
+        match kind {
+            FaultKind::PowerLossAtPoint => &mut self.power_losses,
+            FaultKind::IoErrorAtPoint => &mut self.errors,
+            FaultKind::ParkAtPoint => &mut self.parks,
+            _ => &mut self.kills,
+        }
+    }
+
+    fn misses_of(&mut self, kind: FaultKind) -> &mut u64 {
+        match kind {
+            FaultKind::ParkAtPoint => &mut self.missed_parks,
+            _ => &mut self.misses,
+        }
+    }
+
+    /// A point at which no broker has crashed comes before one that only lacks one sort of crash.
+    fn rank(mut self, kind: FaultKind) -> (u64, u64) {
+        let own = *self.counter(kind);
+        let alike = match kind {
+            FaultKind::KillAtPoint | FaultKind::PowerLossAtPoint => self.crashes(),
+            _ => own,
+        };
+        (alike + *self.misses_of(kind) / MISSES_PER_TRY, own)
+    }
+}
+
+fn changes_disk(point: &str) -> bool {
+    Operation::of_point(point).is_some_and(Operation::changes_disk)
+}
+
+impl Ledger {
+    /// Reads a file. One that does not exist yet is an empty ledger.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let name = path.display();
+        let folder = path.parent().filter(|folder| *folder != Path::new(""));
+        if folder.is_some_and(|folder| !folder.is_dir()) {
+            return Err(format!(
+                "{name} cannot be written, because its folder does not exist"
+            ));
+        }
+        let text = match source::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            read => read.map_err(|error| format!("{name} cannot be read: {error}"))?,
+        };
+        let fix = "give the file that an earlier hunt has written, or a new name";
+        let ledger: Self = serde_json::from_str(&text)
+            .map_err(|error| format!("{name} is not a ledger of points: {error}; {fix}"))?;
+        match ledger.format {
+            FORMAT => Ok(ledger),
+            newer => Err(format!(
+                "{name} has format {newer}, and this release reads format {FORMAT}; {fix}"
+            )),
+        }
+    }
+
+    /// Replaces the file as a whole, so that an interrupt leaves the old or the new one.
+    pub fn write(&self, path: &Path) -> io::Result<()> {
+        let mut unfinished = path.as_os_str().to_owned();
+        unfinished.push(".new");
+        std::fs::write(&unfinished, serde_json::to_string_pretty(self)? + "\n")?;
+        std::fs::rename(&unfinished, path)
+    }
+
+    /// The points for faults of a kind, the least tried first. `shuffle` orders those that tie.
+    pub(crate) fn least_tried(
+        &self,
+        kind: FaultKind,
+        shuffle: impl FnOnce(&mut [&String]),
+    ) -> Vec<String> {
+        // A crash before a read leaves the same disk as one before the next change.
+        let includes_reads = matches!(kind, FaultKind::ParkAtPoint | FaultKind::IoErrorAtPoint);
+        let all = self.points.keys();
+        let mut points = Vec::from_iter(all.filter(|point| includes_reads || changes_disk(point)));
+        shuffle(&mut points);
+        points.sort_by_key(|&point| self.points[point].rank(kind));
+        points.into_iter().cloned().collect()
+    }
+
+    /// Takes in the points that occurred in a run, and what its faults did there.
+    pub(crate) fn record(&mut self, seen: &BTreeSet<String>, faults: &[ExecutedFault]) {
+        for point in seen {
+            self.points.entry(point.clone()).or_default();
+        }
+        for executed in faults {
+            let mut action = executed.fault.action.clone();
+            let kind = action.kind();
+            let Some(given) = action.points_mut() else {
+                continue;
+            };
+            let reached = reached(executed);
+            // The first point ends the wait of a crash for all the others.
+            let has_waited_for_all = reached.is_empty() || kind == FaultKind::ParkAtPoint;
+            let missed = given.iter().filter(|point| !reached.contains(point));
+            for point in missed.filter(|_| has_waited_for_all) {
+                if let Some(tries) = self.points.get_mut(point) {
+                    *tries.misses_of(kind) += 1;
+                }
+            }
+            for point in reached {
+                *self.points.entry(point).or_default().counter(kind) += 1;
+            }
+        }
+    }
+
+    /// `None` if it has no point.
+    #[must_use]
+    pub fn coverage(&self) -> Option<Coverage> {
+        let count = |is_counted: fn(&str, &Tries) -> bool| {
+            let points = self.points.iter();
+            points
+                .filter(|(point, tries)| is_counted(point, tries))
+                .count()
+        };
+        (!self.points.is_empty()).then(|| Coverage {
+            seen: self.points.len(),
+            changing: count(|point, _| changes_disk(point)),
+            crashed: count(|point, tries| changes_disk(point) && tries.crashes() > 0),
+            failed: count(|_, tries| tries.errors > 0),
+            parked: count(|_, tries| tries.parks > 0),
+        })
+    }
+}
+
+/// The points at which a fault has acted.
+fn reached(executed: &ExecutedFault) -> Vec<String> {
+    let measured = &executed.measured;
+    if let Some(parked) = measured["verified"]["parked"].as_object() {
+        return parked.keys().cloned().collect();
+    }
+    let point = measured["about"]["point"].as_str();
+    let point = point.filter(|_| executed.effective_ms.is_some());
+    Vec::from_iter(point.map(str::to_owned))
+}
+
+/// Gives each fault of a plan only the points at which it acted in a run, so that a repetition
+/// crashes where that run did.
+pub(crate) fn narrow_points(plan: &mut Plan, faults: &[ExecutedFault]) {
+    for fault in &mut plan.faults {
+        let executed = faults.iter().find(|executed| executed.fault.id == fault.id);
+        let reached = executed.map(reached).unwrap_or_default();
+        if let Some(points) = fault.action.points_mut().filter(|_| !reached.is_empty()) {
+            *points = reached;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const POINTS: [&str; 4] = [
+        "create /a [t]",
+        "fsync /a [t]",
+        "read /a [t]",
+        "write /a [t]",
+    ];
+
+    fn kill(points: &[&str], reached: Option<&str>) -> ExecutedFault {
+        let executed = json!({
+            "id": 1, "at-ms": 0, "for-ms": 1, "kind": "kill-at-point", "points": points,
+            "within-ms": 1, "targets": [], "effective-ms": reached.map(|_| 5),
+            "measured": {"about": {"point": reached}},
+        });
+        serde_json::from_value(executed).unwrap()
+    }
+
+    fn ledger() -> Ledger {
+        let mut ledger = Ledger::default();
+        ledger.record(&POINTS.map(str::to_owned).into(), &[]);
+        ledger
+    }
+
+    fn order(ledger: &Ledger, kind: FaultKind) -> Vec<String> {
+        ledger.least_tried(kind, |_| {})
+    }
+
+    #[test]
+    fn a_point_that_was_tried_or_often_missed_comes_last() {
+        let [create, fsync, _, write] = POINTS;
+        let mut ledger = ledger();
+        ledger.record(&BTreeSet::new(), &[kill(&[create, fsync], Some(create))]);
+        assert_eq!(
+            order(&ledger, FaultKind::KillAtPoint),
+            [fsync, write, create]
+        );
+        assert_eq!(order(&ledger, FaultKind::ParkAtPoint), POINTS);
+
+        let misses = vec![kill(&[fsync], None); 2 * MISSES_PER_TRY as usize];
+        ledger.record(&BTreeSet::new(), &misses);
+        assert_eq!(
+            order(&ledger, FaultKind::PowerLossAtPoint),
+            [write, create, fsync]
+        );
+        let coverage = ledger.coverage().unwrap();
+        assert_eq!(
+            (coverage.crashed, coverage.changing, coverage.seen),
+            (1, 3, 4)
+        );
+    }
+
+    #[test]
+    fn a_later_hunt_continues_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ledger.json");
+        assert_eq!(Ledger::read(&path), Ok(Ledger::default()));
+        ledger().write(&path).unwrap();
+        assert_eq!(Ledger::read(&path), Ok(ledger()));
+        std::fs::write(&path, "[[accepted]]").unwrap();
+        let why = Ledger::read(&path).unwrap_err();
+        assert!(why.contains("ledger.json is not a ledger"), "{why}");
+    }
+
+    #[test]
+    fn a_failed_plan_keeps_only_the_point_at_which_it_crashed() {
+        let executed = kill(&POINTS, Some(POINTS[1]));
+        let mut plan = Plan::default();
+        plan.faults.push(executed.fault.clone());
+        narrow_points(&mut plan, &[executed]);
+        assert_eq!(plan.faults[0].action.points_mut().unwrap(), &[POINTS[1]]);
+    }
+}
