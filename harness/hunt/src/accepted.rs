@@ -8,6 +8,7 @@ use checker_report::glossary;
 use checker_verdict::{Incident, Verdict};
 use harness_base::flag::Settings;
 use harness_base::source::{self, Text};
+use harness_results::stored::Suspicion;
 use harness_run::AcceptedCases;
 use nemesis_core::FaultKind;
 use serde::Deserialize;
@@ -32,6 +33,9 @@ struct Entry {
     /// Conformance cases, or their areas.
     #[serde(default)]
     cases: Vec<Spanned<String>>,
+    /// The suspicions whose signatures contain one of these texts.
+    #[serde(default)]
+    suspicions: Vec<Spanned<String>>,
     /// The entry holds only for plans that have all these fault kinds,
     #[serde(default)]
     faults: Vec<Spanned<String>>,
@@ -39,11 +43,21 @@ struct Entry {
     #[serde(default)]
     settings: Vec<Spanned<String>>,
     /// Every incident of the anomaly must contain this text.
-    signature: Option<String>,
+    signature: Option<Spanned<String>>,
     reason: Spanned<String>,
 }
 
 impl Entry {
+    /// Whether a run had the entry's faults and settings.
+    fn holds_for(&self, ran: &Ran, given: &Settings) -> bool {
+        let kinds = ran.trial.plan.kinds();
+        let has_fault =
+            |name: &Spanned<String>| kinds.iter().any(|kind| kind.name() == name.get_ref());
+        let mut settings = self.settings.iter();
+        self.faults.iter().all(has_fault)
+            && settings.all(|setting| has_setting(ran, given, setting.get_ref()))
+    }
+
     fn has(&self, anomaly: &str) -> bool {
         self.anomalies
             .iter()
@@ -53,13 +67,23 @@ impl Entry {
 }
 
 #[derive(Default)]
-pub struct Accepted(Vec<Entry>);
+pub struct Accepted {
+    entries: Vec<Entry>,
+    /// What is allowed in the file, but probably not meant. Each names its line.
+    pub warnings: Vec<String>,
+}
 
 impl Accepted {
     /// Reads the file. An error names its line.
     pub fn read(path: &Path) -> Result<Self, String> {
         let name = &path.display().to_string();
         let text = &source::read(path).map_err(|why| format!("{name} cannot be read: {why}"))?;
+        Self::parse(name, text)
+    }
+
+    /// Like [`Accepted::read`], for the text of a file with this name.
+    pub fn parse(name: &str, text: &str) -> Result<Self, String> {
+        let mut warnings = Vec::new();
         let wrong = |at, what: String| Text { name, text }.error_at(at, what).to_string();
         let file = toml::from_str::<File>(text);
         let mut file =
@@ -75,6 +99,19 @@ impl Accepted {
             // It is printed inside a line, where it cannot pass for a command of a CI runner.
             *entry.reason.get_mut() =
                 visible(&Vec::from_iter(entry.reason.get_ref().lines()).join(" "));
+            let is_blank = |text: &&Spanned<String>| text.get_ref().trim().is_empty();
+            for blank in entry
+                .signature
+                .iter()
+                .chain(&entry.suspicions)
+                .filter(is_blank)
+            {
+                let line = Text { name, text }.line(&blank.span());
+                warnings.push(format!(
+                    "{name}:{line}: an empty text matches everything, so this entry also hides \
+                     bugs that you do not know; quote a sentence of the incident or the suspicion"
+                ));
+            }
             for setting in &entry.settings {
                 validate(setting.get_ref()).map_err(|why| wrong(setting.span(), why))?;
             }
@@ -90,13 +127,14 @@ impl Accepted {
                 return Err(wrong(word.span(), why.to_owned()));
             }
             let anomalies = entry.anomalies.as_ref().map_or(&[][..], |it| it.get_ref());
-            if anomalies.is_empty() && entry.cases.is_empty() {
+            if anomalies.is_empty() && entry.cases.is_empty() && entry.suspicions.is_empty() {
                 return Err(wrong(
                     entry
                         .anomalies
                         .as_ref()
                         .map_or(entry.reason.span(), Spanned::span),
-                    "name at least one anomaly in `anomalies`, or a conformance case in `cases`"
+                    "name at least one anomaly in `anomalies`, a conformance case in `cases`, or a \
+                     text in `suspicions`"
                         .to_owned(),
                 ));
             }
@@ -113,25 +151,38 @@ impl Accepted {
                 return Err(unknown(word, "nemeses", known));
             }
         }
-        Ok(Self(file.accepted))
+        Ok(Self {
+            entries: file.accepted,
+            warnings,
+        })
     }
 
     /// The reason why this anomaly is accepted in this run under the hunt's flags, if it is.
     pub fn reason(&self, anomaly: &str, ran: &Ran, given: &Settings) -> Option<&str> {
-        let kinds = ran.trial.plan.kinds();
-        let has_fault =
-            |name: &Spanned<String>| kinds.iter().any(|kind| kind.name() == name.get_ref());
         let holds = |entry: &&Entry| {
             let is_for_cases = anomaly == NONCONFORMANCE && !entry.cases.is_empty();
-            let mut settings = entry.settings.iter();
             let mut signature = entry.signature.iter();
             entry.has(anomaly)
                 && !is_for_cases
-                && entry.faults.iter().all(has_fault)
-                && settings.all(|setting| has_setting(ran, given, setting.get_ref()))
-                && signature.all(|text| has_signature(&ran.outcome.verdict, anomaly, text))
+                && entry.holds_for(ran, given)
+                && signature
+                    .all(|text| has_signature(&ran.outcome.verdict, anomaly, text.get_ref()))
         };
-        let entry = self.0.iter().find(holds)?;
+        let entry = self.entries.iter().find(holds)?;
+        Some(entry.reason.get_ref())
+    }
+
+    /// The same for a suspicion.
+    pub(crate) fn reason_of_suspicion(
+        &self,
+        suspicion: &Suspicion,
+        ran: &Ran,
+        given: &Settings,
+    ) -> Option<&str> {
+        let is_part = |text: &Spanned<String>| suspicion.signature.contains(text.get_ref());
+        let holds =
+            |entry: &&Entry| entry.suspicions.iter().any(is_part) && entry.holds_for(ran, given);
+        let entry = self.entries.iter().find(holds)?;
         Some(entry.reason.get_ref())
     }
 
@@ -148,16 +199,22 @@ impl Accepted {
                 cases.patterns.push("all".to_owned());
             }
             (cases.signature, cases.reason) = (
-                entry.signature.clone().unwrap_or_default(),
+                entry
+                    .signature
+                    .clone()
+                    .map(Spanned::into_inner)
+                    .unwrap_or_default(),
                 entry.reason.get_ref().clone(),
             );
             cases
         };
-        self.0.iter().map(of_entry).collect()
+        self.entries.iter().map(of_entry).collect()
     }
 
     pub fn reasons(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|entry| entry.reason.get_ref().as_str())
+        self.entries
+            .iter()
+            .map(|entry| entry.reason.get_ref().as_str())
     }
 }
 

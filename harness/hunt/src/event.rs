@@ -6,6 +6,7 @@ use std::time::Duration;
 use checker_verdict::Verdict;
 use harness_base::flag::{Setting, Speed};
 use harness_base::folder::Folder;
+use harness_results::stored::Suspicion;
 
 use crate::draw::{Capabilities, Exclusion};
 
@@ -41,6 +42,8 @@ pub enum Event<'a> {
         verdict: &'a Verdict,
         folder: &'a Folder,
     },
+    /// The run that was just stored is the first with this suspicion.
+    Suspected(&'a Suspicion),
     RunEnded {
         verdict: &'a Verdict,
         seed: u64,

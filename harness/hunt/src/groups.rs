@@ -21,6 +21,8 @@ pub struct Symptoms {
     anomalies: Vec<String>,
     /// The published bugs that its incidents name.
     tickets: BTreeSet<String>,
+    /// The known bugs whose signatures it matches.
+    pub resembles: BTreeSet<String>,
     /// The conformance cases that fail.
     pub cases: Vec<String>,
     pub fault_kinds: Vec<FaultKind>,
@@ -41,6 +43,7 @@ impl Symptoms {
             verdict: run.verdict,
             anomalies,
             tickets: run.tickets.clone(),
+            resembles: run.resembles.clone(),
             cases: run.failed_cases.clone(),
             fault_kinds: Vec::from_iter(BTreeSet::from_iter(kinds)),
         })
@@ -63,7 +66,7 @@ impl Symptoms {
     pub fn cover(&self, needed: &[FaultKind], later: &Self) -> bool {
         let first_had_its_worst = self.anomalies.iter().any(|name| name == later.worst());
         // A published bug must not hide another bug with the same anomaly.
-        let names_same_bugs = self.tickets == later.tickets;
+        let names_same_bugs = self.tickets == later.tickets && self.resembles == later.resembles;
         let fails_same_cases = self.cases == later.cases;
         let had_needed_faults = sorts_of(needed).is_subset(&sorts_of(&later.fault_kinds));
         first_had_its_worst && names_same_bugs && fails_same_cases && had_needed_faults
@@ -86,11 +89,13 @@ enum Sort {
 
 fn sorts_of(kinds: &[FaultKind]) -> BTreeSet<Sort> {
     let of_kind = |kind: &FaultKind| -> &[Sort] {
-        if kind.is_power_loss() {
+        if *kind == FaultKind::KillAtPoint {
+            &[Sort::Outage]
+        } else if kind.is_power_loss() {
             &[Sort::Outage, Sort::Disk]
         } else if kind.is_of_disks() {
             &[Sort::Disk]
-        } else if kind.is_of_the_wire() {
+        } else if kind.is_of_the_wire() || kind.is_hold() {
             &[Sort::Request]
         } else if kind.is_of_clients() {
             &[Sort::Client]
@@ -161,6 +166,7 @@ mod tests {
             verdict: Conclusion::Invalid,
             anomalies: anomalies.iter().map(|name| (*name).to_owned()).collect(),
             tickets: BTreeSet::new(),
+            resembles: BTreeSet::new(),
             cases: Vec::new(),
             fault_kinds: fault_kinds.to_vec(),
         }

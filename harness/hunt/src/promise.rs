@@ -20,6 +20,8 @@ pub struct Facts {
     pub syncs: bool,
     /// Whether the cluster compares its logs after unclean restarts, as the reference broker does.
     pub recovers_uncleanly: bool,
+    /// Whether the harness has started the cluster, so that its internal topics may be changed.
+    pub is_started_here: bool,
     pub has_group: bool,
     pub transactions: bool,
     /// The requests that its clients and brokers send throughout a run.

@@ -16,6 +16,8 @@ impl Service {
     #[must_use]
     pub fn new(name: String, has_disk: bool, is_durable: bool) -> Self {
         let survives = |kind: &FaultKind| match *kind {
+            // A ledger has only the points of brokers.
+            _ if kind.is_at_points() => false,
             _ if kind.is_of_disks() && !has_disk => false,
             FaultKind::SlowDisk | FaultKind::Pause => true,
             // These destroy what was synced.

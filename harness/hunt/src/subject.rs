@@ -123,6 +123,7 @@ impl Subject {
             internal_min_isr: (args.is_our_broker() && uses_coordinators).then_some(2),
             syncs: is_started_here && args.durability() == DurabilityName::Fsync,
             recovers_uncleanly: args.is_our_broker(),
+            is_started_here,
             has_group: args.has_group(),
             transactions: args.get(&flags::TRANSACTIONS),
             requests,

@@ -39,6 +39,10 @@ pub struct HuntArgs {
     /// A TOML file of findings that are known, and do not fail the hunt.
     #[arg(long, value_name = "FILE")]
     pub accepted: Option<PathBuf>,
+    /// Continue this ledger of the disk points that were seen and tried, or begin it [default: a
+    /// new one in --out].
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub ledger: Option<PathBuf>,
     /// Do not run the cases of `harness conform`.
     #[arg(long, hide_short_help = true)]
     pub no_conform: bool,

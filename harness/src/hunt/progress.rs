@@ -98,6 +98,7 @@ impl Terminal {
                 let report = folder.shown("report.html");
                 self.say(&format!("{}{NEXT_LINE}{report}", verdict.headline()));
             }
+            Event::Suspected(suspicion) => self.say(&format!("suspicion: {}", suspicion.signature)),
             Event::RunEnded {
                 verdict,
                 seed,

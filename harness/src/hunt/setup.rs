@@ -8,6 +8,7 @@ use harness_base::program::quoted;
 use harness_base::seed;
 use harness_hunt::hunt::survey::{self, Choices};
 use harness_hunt::hunt::{Limits, Setup, application};
+use harness_hunt::ledger::Ledger;
 use harness_hunt::{Accepted, Refusal, Subject};
 use harness_kafka::secure::concealed;
 use harness_options::settings::{Origin, Origins};
@@ -19,6 +20,7 @@ use nemesis_core::FaultKind;
 use super::args::HuntArgs;
 
 const WORKLOADS_PER_RUN: u64 = 3;
+const KNOWN_KAFKA_BUGS: &str = include_str!("../../../targets/kafka/known-bugs.toml");
 
 fn usage(why: String) -> Refusal {
     (Exit::Usage, why)
@@ -50,6 +52,11 @@ pub(super) fn of(
     let shard = crate::runs::shard_of(&job).map_err(usage)?;
     let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
     let accepted = accepted.map_err(|why| (Exit::BadInput, why))?;
+    for warning in accepted.iter().flat_map(|accepted| &accepted.warnings) {
+        to_stderr!("warning: {warning}");
+    }
+    let ledger = args.ledger.as_deref().map(Ledger::read).transpose();
+    let ledger = ledger.map_err(|why| (Exit::BadInput, why))?;
     let workloads_per_run = workloads_per_run(args, &job)?;
     if ages_every_run(&job) && !turned_off.contains(&flags::FAST_AGING.name) {
         shared.set(&flags::FAST_AGING, true);
@@ -60,11 +67,27 @@ pub(super) fn of(
         let list = NemesisList(kinds.clone(), Choice::Named).to_string();
         given.insert(flags::NEMESIS.setting(&list).map_err(usage)?);
     }
+    if args.ledger.is_some() && !kinds.iter().any(|kind| kind.is_at_points()) {
+        let why = "--ledger needs a hunt that draws faults at disk points, such as kill-at-point, \
+                   which needs real brokers on disks that the harness mounts; remove --ledger";
+        return Err(usage(why.to_owned()));
+    }
+    let first_seed = job.get(&flags::SEED).unwrap_or_else(seed::fresh);
+    let out = job.get(&flags::OUT);
+    // Shards may share a folder.
+    let own_seed = shard
+        .seeds(first_seed, u64::MAX)
+        .next()
+        .unwrap_or(first_seed);
+    let new_ledger = || out.join(format!("ledger-{own_seed}.json"));
     Ok(Setup {
         command: command(args, &given, &turned_off),
+        known_bugs: known_bugs(&subject),
+        ledger_file: args.ledger.clone().unwrap_or_else(new_ledger),
         subject,
         choices: Choices {
-            first_seed: job.get(&flags::SEED).unwrap_or_else(seed::fresh),
+            first_seed,
+            ledger: ledger.unwrap_or_default(),
             kinds,
             turned_off,
             workloads_per_run,
@@ -79,8 +102,17 @@ pub(super) fn of(
         },
         shard,
         accepted: accepted.unwrap_or_default(),
-        out: job.get(&flags::OUT),
+        out,
     })
+}
+
+/// Any cluster but the reference broker's may be Apache Kafka, or share its code.
+fn known_bugs(subject: &Subject) -> Accepted {
+    if subject.args.is_our_broker() {
+        return Accepted::default();
+    }
+    let bugs = Accepted::parse("known-bugs.toml", KNOWN_KAFKA_BUGS);
+    bugs.expect("a test reads this file")
 }
 
 fn refuse_flags_of_single_runs(given: &Settings) -> Result<(), Refusal> {

@@ -7,8 +7,9 @@ use std::time::Duration;
 use checker_base::text::plural;
 use harness_base::exit::Exit;
 use harness_base::invocation::called;
+use harness_base::output::for_the_log;
 use harness_base::program::quoted;
-use harness_hunt::hunt::{Clients, Group, Summary};
+use harness_hunt::hunt::{Clients, Group, Summary, Suspected};
 use harness_hunt::investigation::SHRUNK;
 use harness_hunt::situations;
 use serde_json::json;
@@ -27,6 +28,8 @@ impl fmt::Display for Text<'_> {
                 write_clients(f, &summary.clients)?;
             }
         }
+        write_faults(f, summary)?;
+        write_points(f, summary)?;
         if let Some(sentence) = &summary.conformance {
             writeln!(f, "Conformance was checked. {sentence}")?;
         }
@@ -45,6 +48,9 @@ impl fmt::Display for Text<'_> {
         for (number, group) in (1..).zip(&summary.groups) {
             write_group(f, number, group)?;
         }
+        for (number, suspected) in (1..).zip(&summary.suspicions) {
+            write_suspicion(f, number, suspected)?;
+        }
         write_totals(f, summary)?;
         writeln!(f, "index: {}", summary.index.display())
     }
@@ -54,6 +60,51 @@ fn write_situations(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
     writeln!(f, "Situations, and the runs that reached them:")?;
     let with_count = |name| Some((name, *summary.situations.get(name)?));
     write_counts(f, situations::all(true, true).filter_map(with_count))
+}
+
+fn write_faults(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
+    if summary.faults.is_empty() {
+        return Ok(());
+    }
+    let faults = plural(summary.faults.values().sum(), "fault", "faults");
+    let changes = plural(summary.leader_changes, "leader change", "leader changes");
+    writeln!(
+        f,
+        "{faults} took effect, and the first workloads saw {changes}."
+    )
+}
+
+fn write_points(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
+    let (Some(points), Some(ledger)) = (&summary.points, &summary.ledger) else {
+        return Ok(());
+    };
+    writeln!(
+        f,
+        "Brokers crashed at {} of {} points that change their disks. Of all {} points, {} got an \
+         I/O error, and threads were parked at {}. To continue: --ledger {}",
+        points.crashed,
+        points.changing,
+        points.seen,
+        points.failed,
+        points.parked,
+        quoted(&ledger.display().to_string())
+    )
+}
+
+fn write_suspicion(f: &mut Formatter<'_>, number: u32, suspected: &Suspected) -> fmt::Result {
+    writeln!(
+        f,
+        "\nSuspicion {number}, in {}, first after {}",
+        plural(suspected.runs, "run", "runs"),
+        shown_time(Duration::from_secs_f64(suspected.found_after_seconds))
+    )?;
+    writeln!(f, "  {}", for_the_log(suspected.suspicion.text.clone()))?;
+    writeln!(f, "  at: {}", suspected.shown_place)?;
+    writeln!(f, "  to accept it, add this to the file of --accepted:")?;
+    writeln!(f, "    [[accepted]]")?;
+    let signatures = json!([suspected.suspicion.signature]).to_string();
+    writeln!(f, "    suspicions = {}", for_the_log(signatures))?;
+    writeln!(f, "    reason = \"\"")
 }
 
 fn write_clients(f: &mut Formatter<'_>, clients: &Clients) -> fmt::Result {
@@ -119,6 +170,9 @@ fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result
         shown_time(Duration::from_secs_f64(group.found_after_seconds))
     )?;
     writeln!(f, "  {}", group.sentence)?;
+    for bug in &group.resembles {
+        writeln!(f, "  It resembles a known bug of Apache Kafka: {bug}")?;
+    }
     for line in group.shrunk.iter().flat_map(|shrunk| shrunk.lines()) {
         writeln!(f, "  {line}")?;
     }
@@ -166,6 +220,13 @@ fn write_totals(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
         0 if summary.accepted_runs > 0 => "No new finding".to_owned(),
         0 => "No finding".to_owned(),
         count => plural(count as u64, "finding", "findings"),
+    };
+    let found = match summary.suspicions.len() {
+        0 => found,
+        count => format!(
+            "{found} and {}",
+            plural(count as u64, "suspicion", "suspicions")
+        ),
     };
     let runs = plural(summary.runs, "run", "runs");
     let time = shown_time(Duration::from_secs_f64(summary.seconds));

@@ -53,6 +53,12 @@ pub enum Theme {
     Reassignment,
     /// Chains in which a broker loses its disk while the other replicas restart.
     LostDisk,
+    /// Crashes, errors and parked threads at points of the brokers' disks.
+    DiskPoints,
+    /// Chains in which a request between brokers is held.
+    Holds,
+    /// Elections through the administrative API, beside faults that restart no broker.
+    Elections,
 }
 
 /// A numeric broker setting, and the values to draw from.
@@ -149,6 +155,15 @@ impl Draw<'_> {
     pub fn switch(&mut self, flag: &'static Flag<bool>, is_on: bool) {
         if is_on {
             self.set(flag, true);
+        }
+    }
+
+    /// The share of plans that get a setting which makes the brokers use their disks in more ways.
+    #[must_use]
+    pub fn share_of_disk_work(&self, usual_percent: u32) -> u32 {
+        match self.theme {
+            Theme::DiskPoints => usual_percent.max(40),
+            _ => usual_percent,
         }
     }
 

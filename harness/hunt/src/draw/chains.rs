@@ -3,8 +3,11 @@
 //! This file has the faults that chains are made of, and the chains that are aimed at no transition
 //! of the partition. Every draw uses up random numbers, so their order decides what a seed means.
 
+mod elections;
+mod holds;
 mod lost_disk;
 mod moves;
+mod points;
 mod replication;
 
 use harness_base::flag::Speed;
@@ -18,7 +21,7 @@ use nemesis_core::{
 };
 use rand::Rng as _;
 
-use super::Capabilities;
+use super::{Capabilities, is_aimed};
 use crate::{Facts, Step};
 
 type Draw<'a> = fn(&mut Chains<'a>) -> Vec<Step>;
@@ -30,6 +33,10 @@ pub(super) struct Chains<'a> {
     speed: Speed,
     /// The offered kinds that make sense with this many brokers.
     pub offered: Vec<FaultKind>,
+    /// The same for the kinds that only certain chains have.
+    aimed_kinds: Vec<FaultKind>,
+    /// The points that earlier faults of this plan have got.
+    used_points: Vec<String>,
     /// The few kinds that this plan uses where it has a choice.
     pub kinds: Vec<FaultKind>,
     /// The partition of the current chain.
@@ -48,6 +55,7 @@ impl<'a> Chains<'a> {
         let mut offered = capabilities.kinds.clone();
         offered.retain(|kind| facts.brokers > 1 || !kind.needs_two_brokers());
         offered.retain(|kind| facts.syncs || !kind.needs(Capability::SyncedWrites));
+        let aimed_kinds = Vec::from_iter(offered.extract_if(.., |kind| is_aimed(*kind)));
         let mut stopping = offered.clone();
         stopping.retain(|kind| kind.stops_brokers() && *kind != FaultKind::KillFollowers);
         // Without replication, what is left to test is the disk.
@@ -61,6 +69,8 @@ impl<'a> Chains<'a> {
             capabilities,
             speed,
             offered,
+            aimed_kinds,
+            used_points: Vec::new(),
             partition: 0,
             drawn: Vec::new(),
         };
@@ -109,7 +119,8 @@ impl<'a> Chains<'a> {
     }
 
     fn offers(&self, action: Action) -> Option<Action> {
-        self.offered.contains(&action.kind()).then_some(action)
+        let kind = action.kind();
+        (self.offered.contains(&kind) || self.aimed_kinds.contains(&kind)).then_some(action)
     }
 
     /// A fault of this kind on a target, if the cluster must survive it.

@@ -15,6 +15,12 @@ use crate::{Facts, Plan, Step};
 const LEAD_IN_MS: u64 = 700;
 /// The most request faults of one plan.
 const REQUEST_FAULTS: usize = 8;
+/// On a real cluster, this many chains that restart no broker precede the others. They cost a
+/// fraction of the time.
+const CHAINS_WITHOUT_RESTART: usize = 3;
+const CHAINS_WITH_HOLDS: usize = 5;
+/// The share of the other plans whose chains have elections beside them.
+const ELECTIONS_PERCENT: u32 = 60;
 
 /// A plan while its faults are being drawn.
 struct Draft<'a> {
@@ -22,6 +28,8 @@ struct Draft<'a> {
     chains: Chains<'a>,
     capabilities: &'a Capabilities,
     speed: Speed,
+    /// Whether leaders are changed beside each chain that allows it.
+    has_elections: bool,
 }
 
 /// Adds the faults of a theme to a plan that has only its settings.
@@ -38,7 +46,16 @@ pub(super) fn draw(
         // The topics of the other themes have no broker to spare.
         chains.offered.retain(|kind| *kind != FaultKind::Reassign);
     }
+    let has_elections = match theme {
+        _ if !chains.can_elect() => false,
+        Theme::Elections | Theme::DiskPoints => true,
+        Theme::Replication | Theme::Requests | Theme::Mixed | Theme::Holds => {
+            chains.rng.percent(ELECTIONS_PERCENT)
+        }
+        _ => false,
+    };
     let mut draft = Draft {
+        has_elections,
         plan,
         chains,
         capabilities,
@@ -46,7 +63,13 @@ pub(super) fn draw(
     };
     match theme {
         Theme::Calm => {}
-        Theme::Replication => draft.add_chains(Chains::around_replication),
+        Theme::Replication => {
+            draft.add_chains_without_restart(Chains::around_replication);
+            draft.add_chains(Chains::around_replication);
+        }
+        Theme::DiskPoints => draft.add_faults_at_points(),
+        Theme::Holds => draft.add_holds(),
+        Theme::Elections => draft.add_elections(),
         Theme::Reassignment => draft.add_chains(Chains::around_reassignment),
         Theme::LostDisk => draft.add_chains(Chains::around_lost_disk),
         Theme::Requests => draft.add_request_faults(),
@@ -62,6 +85,9 @@ impl<'a> Draft<'a> {
         if self.chains.facts.brokers == 1 && !self.capabilities.is_simulated {
             steps.iter_mut().for_each(without_replication);
         }
+        if self.has_elections {
+            steps = self.chains.with_elections(steps);
+        }
         let patience_ms = self.speed.slowest_ms() * 3 / 2 + 1_500;
         let at_ms = self.plan.end_ms().max(LEAD_IN_MS) + 100;
         let chain = Chain::new(self.chains.partition, patience_ms);
@@ -75,6 +101,53 @@ impl<'a> Draft<'a> {
             let steps = draw_chain(&mut self.chains);
             self.add_chain(steps);
         }
+    }
+
+    fn add_chains_without_restart(&mut self, draw_chain: fn(&mut Chains<'a>) -> Vec<Step>) {
+        let restarts = |kind: &FaultKind| {
+            (kind.stops_brokers() || kind.needs_data()) && *kind != FaultKind::Pause
+        };
+        let all = self.chains.offered.clone();
+        if self.capabilities.is_simulated || all.iter().all(restarts) {
+            return;
+        }
+        self.chains.offered.retain(|kind| !restarts(kind));
+        let favourites = self.chains.rng.some(&self.chains.offered, 1..=3);
+        let favourites = std::mem::replace(&mut self.chains.kinds, favourites);
+        for _ in 0..CHAINS_WITHOUT_RESTART {
+            let steps = draw_chain(&mut self.chains);
+            self.add_chain(steps);
+        }
+        self.chains.offered = all;
+        self.chains.kinds = favourites;
+    }
+
+    fn add_faults_at_points(&mut self) {
+        let draws = [
+            Chains::parked_threads,
+            Chains::crashes_of_one_broker,
+            Chains::power_loss_at_point,
+        ];
+        for draw_chain in draws {
+            let steps = draw_chain(&mut self.chains);
+            self.add_chain(steps);
+        }
+    }
+
+    fn add_holds(&mut self) {
+        for number in 1..=CHAINS_WITH_HOLDS {
+            let may_restart = number == CHAINS_WITH_HOLDS;
+            let steps = self.chains.around_hold(may_restart);
+            self.add_chain(steps);
+        }
+    }
+
+    fn add_elections(&mut self) {
+        self.has_elections = false;
+        let steps = self.chains.only_elections();
+        self.add_chain(steps);
+        self.has_elections = self.chains.can_elect();
+        self.add_chains_without_restart(Chains::random);
     }
 
     fn add_request_faults(&mut self) {

@@ -16,6 +16,7 @@ use harness_base::rng::Rng;
 use harness_base::seed::{mix, plan_stream};
 use nemesis_core::FaultKind;
 
+use crate::ledger::Ledger;
 use crate::{Facts, Plan, Service, Trial};
 
 /// A few draws of settings are enough to find some that fit the user's own flags.
@@ -30,6 +31,21 @@ const REASSIGNMENT_STREAM: u32 = 18;
 /// The same for the plans in which a disk is lost during an outage.
 const LOST_DISK_PERCENT: u32 = 7;
 const LOST_DISK_STREAM: u32 = 19;
+/// The stream that decides whether a plan has faults that are aimed at a broker's own operations.
+const AIMED_STREAM: u32 = 21;
+/// Those themes, each with its share of the plans that are left, and the kinds that it needs.
+const AIMED_THEMES: [(Theme, u32, Needs); 3] = [
+    (Theme::DiskPoints, 33, FaultKind::is_at_points),
+    (Theme::Holds, 18, FaultKind::is_hold),
+    (Theme::Elections, 15, |kind| kind == FaultKind::ElectLeaders),
+];
+
+type Needs = fn(FaultKind) -> bool;
+
+/// Whether only plans of certain themes have faults of this kind.
+pub(crate) fn is_aimed(kind: FaultKind) -> bool {
+    AIMED_THEMES.iter().any(|(_, _, needs)| needs(kind))
+}
 
 /// What a cluster and the user's flags leave to the search.
 #[derive(Clone, Default)]
@@ -61,6 +77,8 @@ pub struct Capabilities {
     pub least_time_ms: Option<u64>,
     /// The number of further workloads under each plan's faults.
     pub secondaries: u64,
+    /// The points of the brokers' disks, and what has been tried there.
+    pub ledger: Ledger,
     /// The application under test. Its plans draw no settings.
     pub application: Option<application::Application>,
 }
@@ -279,6 +297,16 @@ fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
     let theme = streams.get(MAIN_STREAM).weighted(&themes);
     if theme == Theme::Services {
         return theme;
+    }
+    for (aimed, least_percent, needs) in AIMED_THEMES {
+        let kinds = cluster.kinds.iter().filter(|kind| needs(**kind)).count();
+        if kinds == 0 {
+            continue;
+        }
+        let share = (100 * kinds / cluster.kinds.len()) as u32;
+        if streams.get(AIMED_STREAM).percent(share.max(least_percent)) {
+            return aimed;
+        }
     }
     let mut draws = |kind: FaultKind, least_percent: u32, stream: u32| {
         // The fewer kinds the user has named, the more often each is wanted.

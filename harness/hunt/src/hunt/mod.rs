@@ -11,6 +11,7 @@ mod record;
 mod results;
 mod summary;
 pub mod survey;
+mod suspicions;
 mod unsupported;
 
 use std::ops::ControlFlow;
@@ -31,6 +32,7 @@ use conformance::Suspect;
 use record::Record;
 pub use summary::{Group, Summary};
 use survey::Choices;
+pub use suspicions::Suspected;
 
 /// A simulated hunt runs the conformance cases after this many runs. Those take no longer, and
 /// their failures can be shrunk and explained.
@@ -47,6 +49,10 @@ pub struct Setup {
     pub limits: Limits,
     pub shard: Shard,
     pub accepted: Accepted,
+    /// Bugs that a finding is compared with. They fail the hunt like any other.
+    pub known_bugs: Accepted,
+    /// Where the ledger of points is written.
+    pub ledger_file: PathBuf,
     /// The folder for results.
     pub out: PathBuf,
     /// The command of a hunt that draws the same plans.
@@ -117,6 +123,8 @@ struct Hunt {
     testbed_failures_in_a_row: u32,
     /// Whether an HTTP fault has ever taken effect.
     has_seen_http: bool,
+    /// Whether a request between brokers has ever been held.
+    has_held: bool,
 }
 
 impl Hunt {
@@ -141,6 +149,7 @@ impl Hunt {
             suspects: Vec::new(),
             testbed_failures_in_a_row: 0,
             has_seen_http: false,
+            has_held: false,
             setup,
             observer,
             capabilities,
@@ -215,7 +224,8 @@ impl Hunt {
     }
 
     /// Runs the plans of the next seeds, until the loop has something else to do: to shrink a new
-    /// failure, to draw from less, to run the cases, or to end. It always runs one.
+    /// failure, to draw from less or from other points, to run the cases, or to end. It always runs
+    /// one.
     fn run_drawn_plans(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
         // The runs change the hunt while further plans are drawn from these copies.
         let subject = self.setup.subject.clone();
@@ -241,7 +251,8 @@ impl Hunt {
 
             let has_new_group = self.summary.groups.iter().any(Group::awaits_shrinking);
             let draws_less = self.capabilities.excluded != capabilities.excluded;
-            match has_new_group || draws_less {
+            let has_tried_points = self.capabilities.ledger != capabilities.ledger;
+            match has_new_group || draws_less || has_tried_points {
                 true => Ok(ControlFlow::Break(())),
                 false => Ok(ControlFlow::Continue(())),
             }
@@ -312,6 +323,8 @@ impl Hunt {
         summary.error = searched.err().map(|error| format!("{error:#}"));
         summary.seconds = self.began.elapsed().as_secs_f64();
         summary.clients.list_unused_versions();
+        summary.points = self.capabilities.ledger.coverage();
+        summary.ledger = summary.points.map(|_| self.setup.ledger_file);
 
         let is_complete = summary.error.is_none() && !was_interrupted;
         let runs = self.record.end(is_complete, summary.drawn_plans > 0)?;

@@ -12,13 +12,13 @@ use checker_verdict::Conclusion;
 use harness_options::store::Stored;
 use harness_results::ci::Shard;
 use harness_results::stored::series::{self, Writer};
-use harness_results::stored::{ACCEPTED, Run, Setup};
+use harness_results::stored::{ACCEPTED, Run, Setup, Suspicion};
 use serde_json::{Value as Json, json};
 
 use crate::Ran;
 use crate::groups::is_failure;
 
-/// The anomalies of a run that are no new findings.
+/// What is no news about a run.
 #[derive(Default)]
 pub(super) struct Known {
     pub anomalies: Vec<String>,
@@ -26,6 +26,8 @@ pub(super) struct Known {
     pub reasons: BTreeSet<String>,
     /// The run has anomalies, and all are known.
     pub covers_all: bool,
+    /// Its suspicions, without those that were accepted.
+    pub open_suspicions: Vec<Suspicion>,
 }
 
 /// A run that is about to be recorded.
@@ -103,6 +105,7 @@ impl Record {
             "seed": seed,
             "command": format!("{} --seed {seed} --runs 1", self.command),
             "config": config,
+            "suspicions": known.open_suspicions,
         });
 
         let has_new_findings = is_failure(verdict.verdict) && !known.covers_all;

@@ -1,15 +1,18 @@
 //! What a hunt does with a run that has ended: it learns from it, counts it, groups its failure,
 //! and stores it if it is the first of its group, or shows why the hunt cannot go on.
 
+use std::collections::BTreeSet;
+
+use anyhow::Context as _;
 use checker_report::digest::{Digest, Excused};
 use checker_verdict::Conclusion;
 use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
-use nemesis_core::FaultKind;
+use nemesis_core::{Capability, FaultKind};
 
 use super::record::Known;
-use super::{Group, Hunt, application, unsupported};
+use super::{Group, Hunt, Suspected, application, suspicions, unsupported};
 use crate::draw::Exclusion;
 use crate::groups::{self, Symptoms};
 use crate::{Event, Ran, situations};
@@ -33,6 +36,8 @@ impl Hunt {
     /// Takes in a run, and the secondary workloads that shared its faults.
     pub(super) fn take_in_trial(&mut self, mut primary: Ran) -> anyhow::Result<()> {
         self.exclude_unsupported_faults(&primary);
+        self.summary.count_faults(&primary);
+        let ledger_was_written = self.update_ledger(&primary);
 
         let secondaries = std::mem::take(&mut primary.secondaries);
         let has_primary_broken_down = primary.outcome.summary.executed.is_none()
@@ -47,7 +52,24 @@ impl Hunt {
             };
             self.learn_from_workload(secondary, role)?;
         }
-        Ok(())
+        ledger_was_written
+    }
+
+    fn update_ledger(&mut self, ran: &Ran) -> anyhow::Result<()> {
+        let run = &ran.outcome.summary;
+        let draws_points = self
+            .capabilities
+            .kinds
+            .iter()
+            .any(|kind| kind.is_at_points());
+        if !draws_points || run.points.is_empty() {
+            return Ok(());
+        }
+        let ledger = &mut self.capabilities.ledger;
+        ledger.record(&run.points, run.executed.as_deref().unwrap_or_default());
+        let file = &self.setup.ledger_file;
+        let written = ledger.write(file);
+        written.with_context(|| format!("the ledger {} cannot be written", file.display()))
     }
 
     fn exclude_unsupported_faults(&mut self, ran: &Ran) {
@@ -59,10 +81,23 @@ impl Hunt {
             self.capabilities.kinds.retain(|kind| !kind.is_of_http());
             self.exclude(Exclusion::of_values(&flags::NEMESIS, "http-*"), why);
         }
-        let reassign = FaultKind::Reassign;
-        if let Some(why) = unsupported::faults(ran, |kind| kind == reassign) {
-            self.capabilities.kinds.retain(|kind| *kind != reassign);
-            self.exclude(Exclusion::of_values(&flags::NEMESIS, reassign.name()), why);
+        let reassigns = |kind: FaultKind| kind.needs(Capability::Reassignments);
+        if let Some(why) = unsupported::faults(ran, reassigns) {
+            self.exclude_kinds(reassigns, why);
+        }
+        self.has_held |= unsupported::had_effect(ran, FaultKind::is_hold);
+        if let Some(why) = unsupported::holds(ran).filter(|_| !self.has_held) {
+            self.exclude_kinds(FaultKind::is_hold, why);
+        }
+    }
+
+    fn exclude_kinds(&mut self, is_meant: fn(FaultKind) -> bool, why: &str) {
+        let kinds = self
+            .capabilities
+            .kinds
+            .extract_if(.., |kind| is_meant(*kind));
+        for kind in Vec::from_iter(kinds) {
+            self.exclude(Exclusion::of_values(&flags::NEMESIS, kind.name()), why);
         }
     }
 
@@ -91,8 +126,12 @@ impl Hunt {
         if ran.outcome.summary.interrupted && conclusion != Conclusion::Invalid {
             return Ok(());
         }
-        let known = self.known_anomalies(&ran);
+        let mut known = self.known_anomalies(&ran);
+        self.sort_suspicions(&ran, &mut known);
         let mut entry = self.record.entry(&ran, &known);
+        entry.digest.resembles = self.known_bugs_of(&ran, &known);
+        let new_suspicions =
+            suspicions::count(&mut self.summary.suspicions, &known.open_suspicions);
         self.summary.count(&ran, &known, &self.situations_of(&ran));
 
         let symptoms = Symptoms::of(&entry.digest);
@@ -107,9 +146,16 @@ impl Hunt {
         let is_hopeless = application::is_hopeless(&ran) && !self.summary.has_checked_anything();
         let is_early_testbed_failure = conclusion == Conclusion::Infrastructure
             && self.summary.of(conclusion) <= TESTBED_FAILURES_STORED;
-        if new_symptoms.is_some() || is_hopeless || is_early_testbed_failure {
+        let is_news = new_symptoms.is_some() || !new_suspicions.is_empty();
+        if is_news || is_hopeless || is_early_testbed_failure {
             let stored = self.store(&mut ran)?;
             entry.set_folder(&stored);
+            for suspicion in new_suspicions {
+                self.report(Event::Suspected(&suspicion));
+                let first =
+                    Suspected::new(suspicion, ran.trial.seed, &stored, self.began.elapsed());
+                self.summary.suspicions.push(first);
+            }
             if let Some(symptoms) = new_symptoms {
                 self.begin_group(&ran, symptoms, stored)?;
             }
@@ -151,6 +197,29 @@ impl Hunt {
         known.covers_all =
             !known.anomalies.is_empty() && known.anomalies.len() == verdict.anomalies.len();
         known
+    }
+
+    fn sort_suspicions(&self, ran: &Ran, known: &mut Known) {
+        let given = &self.setup.subject.given;
+        for suspicion in &ran.outcome.summary.suspicions {
+            match self
+                .setup
+                .accepted
+                .reason_of_suspicion(suspicion, ran, given)
+            {
+                Some(reason) => _ = known.reasons.insert(reason.to_owned()),
+                None => known.open_suspicions.push(suspicion.clone()),
+            }
+        }
+    }
+
+    /// The known bugs that the new anomalies of a failure resemble.
+    fn known_bugs_of(&self, ran: &Ran, known: &Known) -> BTreeSet<String> {
+        let given = &self.setup.subject.given;
+        let anomalies = ran.outcome.verdict.anomalies.keys();
+        let new = anomalies.filter(|anomaly| !known.anomalies.contains(anomaly));
+        let bugs = new.filter_map(|anomaly| self.setup.known_bugs.reason(anomaly, ran, given));
+        bugs.map(str::to_owned).collect()
     }
 
     fn situations_of(&self, ran: &Ran) -> Vec<&'static str> {
@@ -210,7 +279,7 @@ fn counts_as_run(ran: &Ran, role: Role, was_refused: bool) -> bool {
         (_, Role::Secondary { .. }) => {
             let digest = Digest::of("", &serde_json::json!({}), Some(verdict), None);
             let excused_harm = Excused::of([&digest]);
-            excused_harm.sentence().is_some()
+            excused_harm.sentence().is_some() || !ran.outcome.summary.suspicions.is_empty()
         }
     }
 }

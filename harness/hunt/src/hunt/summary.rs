@@ -15,9 +15,11 @@ use serde::Serialize;
 
 use super::clients::Clients;
 use super::record::Known;
+use super::suspicions::Suspected;
 use crate::draw::Capabilities;
 use crate::groups::Symptoms;
 use crate::investigation::{ShrinkFile, Shrunk};
+use crate::ledger::{Coverage, narrow_points};
 use crate::{Accepted, Progress, Ran, Trial, situations};
 
 #[derive(Default, Serialize)]
@@ -41,6 +43,17 @@ pub struct Summary {
     pub accepted: BTreeMap<String, u64>,
     pub excused: Excused,
     pub groups: Vec<Group>,
+    pub suspicions: Vec<Suspected>,
+    /// The points of the brokers' disks, with those of the hunts whose ledger it has continued.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub points: Option<Coverage>,
+    /// The file that lists them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ledger: Option<PathBuf>,
+    /// The faults of each kind that took effect.
+    pub faults: BTreeMap<&'static str, u64>,
+    /// The changes of leader that the first workload of each run saw.
+    pub leader_changes: u64,
     /// The runs that reached each situation.
     pub situations: BTreeMap<&'static str, u64>,
     pub clients: Clients,
@@ -107,6 +120,16 @@ impl Summary {
         }
         for name in situations {
             *self.situations.entry(name).or_default() += 1;
+        }
+    }
+
+    /// Counts the faults of a run. The other workloads under them have none of their own.
+    pub(super) fn count_faults(&mut self, primary: &Ran) {
+        self.leader_changes += primary.outcome.verdict.counts.leader_changes;
+        let executed = primary.outcome.summary.executed.iter().flatten();
+        for executed in executed.filter(|executed| executed.effective_ms.is_some()) {
+            let kind = executed.fault.action.kind().name();
+            *self.faults.entry(kind).or_default() += 1;
         }
     }
 
@@ -188,6 +211,9 @@ pub struct Group {
     pub cases: Vec<String>,
     pub verdict: Conclusion,
     pub sentence: String,
+    /// The known bugs whose signatures it matches.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub resembles: Vec<String>,
     /// The number of all its failures.
     pub runs: u64,
     pub seed: u64,
@@ -217,7 +243,11 @@ impl Group {
         let verdict = &ran.outcome.verdict;
         // A conformance run has no faults to remove.
         let can_shrink = !ran.trial.plan.settings.is_given(&flags::CONFORM);
+        let mut trial = ran.trial.clone();
+        let executed = ran.outcome.summary.executed.as_deref();
+        narrow_points(&mut trial.plan, executed.unwrap_or_default());
         Self {
+            resembles: symptoms.resembles.iter().cloned().collect(),
             anomalies: symptoms.anomalies().to_vec(),
             cases: symptoms.cases.clone(),
             verdict: verdict.verdict,
@@ -233,7 +263,7 @@ impl Group {
             needed_kinds: Vec::new(),
             remaining_kinds: ran.trial.plan.kinds(),
             symptoms,
-            unshrunk_trial: can_shrink.then(|| ran.trial.clone()),
+            unshrunk_trial: can_shrink.then_some(trial),
         }
     }
 

@@ -8,11 +8,12 @@ use harness_options::{Choice, RunOptions, RuntimeName, availability, flags};
 use harness_run::Features;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{
-    Action, Chain, FaultKind, HuntedCluster, Listener, Replica, Shape, Target, Trigger,
+    Action, Capability, Chain, FaultKind, HuntedCluster, Listener, Replica, Shape, Target, Trigger,
 };
 
-use crate::draw::Capabilities;
 use crate::draw::application::Application;
+use crate::draw::{Capabilities, is_aimed};
+use crate::ledger::Ledger;
 use crate::{Plan, Ran, Refusal, Service, Step, Subject, Trial};
 
 /// A real cluster serves this many consecutive seeds before its timers are drawn again.
@@ -32,6 +33,8 @@ pub struct Choices {
     /// `None` if workloads cannot share a run.
     pub workloads_per_run: Option<u64>,
     pub application: Option<Application>,
+    /// What earlier hunts have tried.
+    pub ledger: Ledger,
 }
 
 /// The kinds that a hunt draws from, unless the user names some.
@@ -56,6 +59,8 @@ pub fn kinds(subject: &Subject) -> Result<Vec<FaultKind>, Refusal> {
     Ok(FaultKind::every()
         .filter(|kind| kind.is_hunted(cluster, all.contains(kind)))
         .filter(is_possible)
+        // Simulated seeds keep their plans, unless the user names these kinds.
+        .filter(|kind| !subject.is_simulated() || !is_aimed(*kind))
         .collect())
 }
 
@@ -94,7 +99,7 @@ impl Choices {
 
         let mut kinds = self.kinds.clone();
         if features.is_some_and(|features| !features.reassignments) {
-            kinds.retain(|kind| *kind != FaultKind::Reassign);
+            kinds.retain(|kind| !kind.needs(Capability::Reassignments));
         }
         let mut given = args.settings.clone();
         given.derive(&flags::COMPACTION, args.compacts());
@@ -117,6 +122,7 @@ impl Choices {
             least_time_ms: given_time.map(|time| time.as_millis() as u64),
             secondaries: self.workloads_per_run.map_or(0, |workloads| workloads - 1),
             application: self.application.clone(),
+            ledger: self.ledger.clone(),
         };
         for (name, value) in args.get(&flags::BROKER_CONFIG) {
             keep_given_timer(&mut capabilities, &name, &value);

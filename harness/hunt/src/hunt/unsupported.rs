@@ -9,6 +9,9 @@ use nemesis_core::executor::ExecutedFault;
 use crate::Ran;
 use crate::draw::Exclusion;
 
+/// One hold may have met a follower that was down.
+const HOLDS_IN_VAIN: usize = 2;
+
 /// What not to draw again, and the reason.
 pub(super) struct RefusedSettings {
     pub settings: Vec<Exclusion>,
@@ -78,6 +81,15 @@ fn cleans_too_slowly(ran: &Ran) -> bool {
 pub(super) fn faults(ran: &Ran, is_wanted: impl Fn(FaultKind) -> bool) -> Option<&str> {
     let unsupported = executed(ran, is_wanted).find(|fault| fault.unsupported)?;
     unsupported.skipped.as_deref()
+}
+
+/// Why nothing can be held, if a run has waited in vain for requests that followers always send.
+pub(super) fn holds(ran: &Ran) -> Option<&str> {
+    let is_of_fetch =
+        |fault: &&ExecutedFault| fault.measured["about"]["request"] == "replica-fetch";
+    let holds = executed(ran, FaultKind::is_hold).filter(is_of_fetch);
+    let reasons = Vec::from_iter(holds.filter_map(|fault| fault.skipped.as_deref()));
+    reasons.get(HOLDS_IN_VAIN - 1).copied()
 }
 
 /// Whether a fault of some kinds took effect.

@@ -1,7 +1,7 @@
 //! The topic settings that a hunt draws: those that age a log within a run, and those by which a
 //! broker rewrites batches.
 
-use harness_base::flag::Draw;
+use harness_base::flag::{Draw, Theme};
 use harness_base::rng::Rng;
 use harness_workload::workloads::{COMPACTION, PARTITIONS, PROCESSORS, RATE, SIZE};
 
@@ -24,7 +24,7 @@ pub const DRAWN_TOPIC_SETTINGS: [&str; 9] = [
 pub(super) fn draw(draw: &Draw<'_>, rng: &mut Rng) -> Vec<(&'static str, String)> {
     let (mut numbers, mut settings) = (Vec::new(), Vec::new());
     let (is_compacted, fault_ms) = (draw.is_on(&COMPACTION), draw.speed.failover_ms * 2);
-    let rolls = is_compacted || rng.percent(35);
+    let rolls = is_compacted || draw.theme == Theme::DiskPoints || rng.percent(35);
     if rolls {
         // Each roll of each replica syncs several files, which must not starve a real cluster.
         let partitions = u64::from(draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs());

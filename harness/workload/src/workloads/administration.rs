@@ -31,7 +31,9 @@ harness_base::flags! {
     /// are used and checked afterwards.
     ADMINISTER: Flag<bool> = Flag::switch("administer")
         .needs(&[Need::CreateTopics, Need::OwnTopic, Need::OwnClient, Need::NoOddity])
-        .drawn("on or off", |draw, rng| draw.switch(&ADMINISTER, rng.percent(15)))
+        .drawn("on or off", |draw, rng| {
+            draw.switch(&ADMINISTER, rng.percent(draw.share_of_disk_work(15)));
+        })
         .in_stream(17);
 }
 

@@ -27,7 +27,9 @@ harness_base::flags! {
         .needs(&[
             Need::CreateTopics, Need::AlterTopics, Need::OwnTopic, Need::Without("old-metadata"),
         ])
-        .drawn("on or off", |draw, rng| draw.switch(&CHANGE_TOPICS, rng.percent(8)));
+        .drawn("on or off", |draw, rng| {
+            draw.switch(&CHANGE_TOPICS, rng.percent(draw.share_of_disk_work(8)));
+        });
 }
 
 /// The activities of a workload.

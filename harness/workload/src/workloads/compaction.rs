@@ -25,7 +25,8 @@ harness_base::flags! {
     COMPACTION: Flag<bool> = Flag::switch("compaction")
         .needs(&[Need::Cleaner, Need::CreateTopics, Need::OwnTopic, Need::NoOddity])
         .drawn("on or off", |draw, rng| {
-            draw.switch(&COMPACTION, !draw.is_on(&COMPACTION) && rng.percent(15));
+            let share = draw.share_of_disk_work(15);
+            draw.switch(&COMPACTION, !draw.is_on(&COMPACTION) && rng.percent(share));
         })
         .in_stream(2);
 }

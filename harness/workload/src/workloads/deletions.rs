@@ -36,7 +36,8 @@ harness_base::flags! {
             Need::Without("lagging-ends"), Need::Without("moving-start"),
         ])
         .drawn("on or off", |draw, rng| {
-            draw.switch(&DELETE_RECORDS, rng.percent(8) && !draw.plan.is_given(&PROCESSORS));
+            let share = draw.share_of_disk_work(8);
+            draw.switch(&DELETE_RECORDS, rng.percent(share) && !draw.plan.is_given(&PROCESSORS));
         });
 }
 

@@ -24,7 +24,10 @@ harness_base::flags! {
         .drawn("on or off", |draw, rng| {
             // These two themes check how fast a cluster is, which open transactions would hide.
             let is_timed = matches!(draw.theme, Theme::Outage | Theme::Calm);
-            let share = if draw.theme == Theme::Requests { 50 } else { 20 };
+            let share = match draw.theme {
+                Theme::Requests | Theme::Holds | Theme::Elections => 50,
+                _ => draw.share_of_disk_work(20),
+            };
             let is_on = draw.is_free(&TRANSACTIONS) && !is_timed && rng.percent(share);
             draw.switch(&TRANSACTIONS, is_on);
         });

@@ -1,0 +1,76 @@
+//! Draws elections through the administrative API, alone or beside the faults of a chain.
+
+use nemesis_core::Trigger::{NextFault, PreviousFault, PreviousHealed, Recovered};
+use nemesis_core::{Action, FaultKind};
+use rand::Rng as _;
+
+use super::Chains;
+use crate::Step;
+
+impl Chains<'_> {
+    pub fn can_elect(&self) -> bool {
+        self.aimed_kinds.contains(&FaultKind::ElectLeaders) && self.facts.replicas > 1
+    }
+
+    /// Bursts of elections in all topics of the run, except in one partition.
+    fn elections(&mut self, except_partition: Option<u32>) -> Action {
+        Action::ElectLeaders {
+            partition: None,
+            except_partition,
+            coordinators: self.facts.is_started_here && self.rng.percent(70),
+            rounds: self.rng.0.random_range(2..=5),
+            every_ms: self.rng.log_uniform(10, 400) as u32,
+            rest_ms: self.rng.log_uniform(600, 2_000) as u32,
+        }
+    }
+
+    /// One burst of elections in the chain's partition.
+    pub(super) fn burst_of_elections(&mut self) -> Option<Step> {
+        let rounds = self.rng.0.random_range(1..=3);
+        let every_ms = self.rng.log_uniform(100, 600);
+        let action = Action::ElectLeaders {
+            partition: Some(self.partition),
+            except_partition: None,
+            coordinators: self.facts.is_started_here,
+            rounds,
+            every_ms: every_ms as u32,
+            rest_ms: 60_000,
+        };
+        let step = Step::new(action, every_ms * u64::from(rounds));
+        self.can_elect().then_some(step)
+    }
+
+    pub fn only_elections(&mut self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for _ in 0..if self.can_elect() { 3 } else { 0 } {
+            let for_ms = self.rng.log_uniform(3_000, 7_000);
+            steps.push(Step::new(self.elections(None), for_ms).when(PreviousHealed, 0));
+        }
+        steps
+    }
+
+    /// Adds elections that go on until the cluster has recovered from the chain.
+    pub fn with_elections(&mut self, mut steps: Vec<Step>) -> Vec<Step> {
+        // An election trusts the ISR, which may still list a broker that has lost writes.
+        let loses_writes = |step: &Step| {
+            let kind = step.action.kind();
+            kind.loses_unsynced() || kind == FaultKind::NewDisk
+        };
+        let waits_for_point = steps.iter().any(|step| step.action.kind().is_at_points());
+        let until = match steps.iter().position(loses_writes) {
+            None => Recovered,
+            Some(0) if waits_for_point => NextFault,
+            Some(_) => return steps,
+        };
+        let Some(first) = steps.first_mut() else {
+            return steps;
+        };
+        if first.timing.when == PreviousHealed {
+            first.timing.when = PreviousFault;
+        }
+        // The triggers and roles of most chains assume that only its faults depose the leader.
+        let spared = (!waits_for_point && self.rng.percent(70)).then_some(self.partition);
+        steps.insert(0, Step::new(self.elections(spared), 1).until(until));
+        steps
+    }
+}
