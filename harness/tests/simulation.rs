@@ -3,6 +3,8 @@
 
 #[path = "simulation/agreement.rs"]
 mod agreement;
+#[path = "simulation/aimed.rs"]
+mod aimed;
 #[path = "simulation/chains.rs"]
 mod chains;
 #[path = "simulation/ci.rs"]

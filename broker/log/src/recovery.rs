@@ -480,6 +480,9 @@ impl<'a> Scan<'a> {
             let reason = format!("{reason}, at WAL position {lsn}, but {claim}");
             return Err(OpenError::corrupt(self.path, position, reason));
         }
+        if self.len == 0 && self.bugs.has(SeededBug::EmptyFileRefused) {
+            return Err(OpenError::corrupt(self.path, position, reason));
+        }
         let mut torn = TornTail {
             file: self.path.to_owned(),
             later: Vec::new(),

@@ -22,6 +22,7 @@ mod kernel;
 mod kubernetes;
 mod librdkafka;
 mod managed;
+mod points;
 mod programs;
 #[path = "../project/mod.rs"]
 mod project;

@@ -746,5 +746,14 @@ macro_rules! with_seeded_bugs {
             sim_flags: &["--ambush", "full-disk"],
             sim_only: Some("only a simulation gives a disk a capacity that a topic can fill"),
         }
+        /// M84: a WAL file that was created just before a crash counts as damage.
+        84 EmptyFileRefused "empty-file-refused" {
+            rule: "A broker starts although its newest WAL file has no header yet.",
+            decided: "log/src/recovery.rs", breaks: ["L1"], needs: Any,
+            anomalies: ["stalled"], nemeses: ["kill-at-point"],
+            shown: ["log/src/tests/seeded.rs": "m84_refuses_a_file_without_a_header"],
+            sim_nemeses: Some(&["kill"]),
+            why_hidden: Some("the crash must fall between the creation of a file and its header"),
+        }
     } };
 }

@@ -2,12 +2,14 @@
 
 use broker_base::invariants::{Invariant, tripped};
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_base::types::{LeaderEpoch, Offset};
+use broker_base::types::{LeaderEpoch, Lsn, Offset};
+use broker_storage::Storage as _;
 use broker_storage::memory::{Crash, MemoryStorage};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use super::support::{ModelLog, batch, batch_of, config, open, produced, read_all, take, tp};
+use crate::wal_files::{FILE_HEADER, file_name};
 use crate::{LogConfig, LogStore, ReadError};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(1);
@@ -137,4 +139,21 @@ fn m51_seeks_past_the_record_of_that_very_time() {
         found.map(|found| found.offset.get())
     });
     assert_eq!(found, [Some(1), Some(2)]);
+}
+
+#[test]
+fn m84_refuses_a_file_without_a_header() {
+    let opens = both(SeededBug::EmptyFileRefused).map(|bugs| {
+        let disk = MemoryStorage::new();
+        let first = store(&disk, bugs);
+        let mut log = take(&first, tp(1, 0));
+        log.append(EPOCH, &produced(&batch(1, 3, 10))).unwrap();
+        while first.commit_pending() {}
+        drop((log, first));
+        let (path, size) = disk.files().into_iter().find(is_wal).unwrap();
+        let end = Lsn((size - FILE_HEADER) as u64);
+        disk.create(&path.with_file_name(file_name(end))).unwrap();
+        open(&disk, settings(bugs)).is_ok()
+    });
+    assert_eq!(opens, [true, false]);
 }

@@ -1,0 +1,127 @@
+//! Faults at the points of real brokers' disks, the ledger of a hunt, and suspicions.
+
+use std::path::Path;
+use std::process::Output;
+
+use serde_json::Value as Json;
+use test_needs::needs;
+
+use crate::support::{HARNESS, assert_exit, harness, healed_faults, run, stored};
+
+const SMALL: &str = "--runtime namespaces --messages 100 --batch 10 --size 1000 --rate 200 \
+                     --producers 1 --partitions 1 --members 0 --no-restart --delivery-timeout 5 \
+                     --broker-config wal-roll-bytes=65536";
+const SOLE_BROKER: &str = "--brokers 1";
+/// The broker has created a file of its log, and syncs the directory before it writes the header.
+const NEW_FILE: &str = "fsync /log";
+
+fn crash(kind: &str, at_ms: u32, point: &str) -> String {
+    let torn = match kind {
+        "power-loss-at-point" => "torn = true",
+        _ => "",
+    };
+    format!(
+        "[[fault]]\nat-ms = {at_ms}\nfor-ms = 300\nkind = '{kind}'\npoints = ['{point}']\n\
+         within-ms = 5_000\n{torn}\n"
+    )
+}
+
+/// The arguments of a run with these faults.
+fn with_faults(dir: &Path, seconds: u32, faults: &str, flags: &str) -> String {
+    let path = dir.join("faults.toml");
+    std::fs::write(&path, format!("[run]\ntime = {seconds}\n{faults}")).expect("written");
+    format!("{SMALL} --schedule {} {flags}", path.display())
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn a_correct_cluster_survives_each_fault_at_a_point() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let faults = [
+        "[[fault]]\nat-ms = 500\nfor-ms = 1_000\nkind = 'park-at-point'\n\
+         points = ['write *.wal']\npark-ms = 200\n",
+        &crash("kill-at-point", 2_000, NEW_FILE),
+        &crash("power-loss-at-point", 5_000, "fsync *.wal"),
+        &crash("io-error-at-point", 8_000, "write *.wal"),
+    ];
+    let output = run(&with_faults(out, 11, &faults.concat(), ""), out);
+    assert_exit(&output, 0, "Valid");
+    assert_eq!(healed_faults(out).len(), faults.len());
+    let executed = &stored(out, "schedule.json")["executed"];
+    let parked = executed[0]["measured"]["verified"]["parked"].as_object();
+    let parked = Vec::from_iter(parked.expect("the points").keys());
+    assert!(parked[0].starts_with("write /log/N.wal ["), "{parked:?}");
+    assert_eq!(executed[1]["measured"]["about"]["path"], "/log");
+    assert_eq!(executed[1]["targets"].as_array().map(Vec::len), Some(1));
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn a_bug_in_a_window_of_microseconds_is_caught_at_its_point() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let flags = format!("{SOLE_BROKER} --seeded-bug empty-file-refused");
+    let faults = crash("kill-at-point", 1_000, NEW_FILE);
+    let output = run(&with_faults(out, 3, &faults, &flags), out);
+    assert_exit(&output, 4, "the file's header is not right");
+    assert_exit(&output, 4, "killed broker 1 at `fsync /log [");
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn a_point_that_never_occurs_makes_the_run_vacuous_and_the_nearest_are_listed() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let faults = crash("kill-at-point", 500, "write /log/N.wall").replace("5_000", "500");
+    let mut command = harness(&with_faults(out, 2, &faults, SOLE_BROKER));
+    let output = command.arg("--out").arg(out).output().expect("it runs");
+    assert_exit(&output, 3, "the nearest points are `write /log/N.wal [");
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn a_hunt_learns_points_and_a_later_one_continues_its_ledger() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let ledger = out.join("ledger.json");
+    let earlier = r#"{"format": 1, "points": {"rmdir /earlier [thread]": {"kills": 9}}}"#;
+    std::fs::write(&ledger, earlier).expect("written");
+    let flags = format!(
+        "hunt --runtime namespaces {SOLE_BROKER} --for 1h --runs 1 --seed 1 --no-conform --json \
+         --nemesis kill-at-point --workloads-per-run 1 --no-restart --ledger {}",
+        ledger.display()
+    );
+    let output = run(&flags, out);
+    assert_exit(&output, 0, "");
+    let summary: Json = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert!(summary["points"]["crashed"].as_u64() > Some(1), "{summary}");
+    let ledger = std::fs::read_to_string(ledger).expect("it is there");
+    let ledger: Json = serde_json::from_str(&ledger).expect("JSON");
+    let points = ledger["points"].as_object().expect("points");
+    assert_eq!(points["rmdir /earlier [thread]"]["kills"], 9);
+    assert_eq!(summary["points"]["seen"], points.len());
+}
+
+#[needs(namespaces)]
+#[test]
+fn a_line_of_a_brokers_log_is_a_suspicion_that_fails_a_run_only_on_request() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let file = crate::target_file::write(out, Path::new(HARNESS), None);
+    let script = "echo slot 17 is out of sorts; exec \"$0\" \"$@\"";
+    let wrapped = format!("suspicious = ['slot * sorts']\nentrypoint = ['sh', '-c', '{script}', ");
+    let text = std::fs::read_to_string(&file).expect("a file");
+    std::fs::write(&file, text.replacen("entrypoint = [", &wrapped, 1)).expect("written");
+    let with = |flags: &str| -> Output {
+        let target = format!("--target {} {SOLE_BROKER}", file.display());
+        run(
+            &format!("{SMALL} {target} --nemesis none --time 1 {flags}"),
+            out,
+        )
+    };
+    assert_exit(&with(""), 0, "suspicion: slot N is out of sorts");
+    let suspicion = &stored(out, "run.json")["suspicions"][0];
+    assert_eq!(suspicion["text"], "slot 17 is out of sorts");
+    assert_exit(&with("--fail-on suspicion"), 1, "Valid");
+}
