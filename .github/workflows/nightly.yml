@@ -283,7 +283,7 @@ jobs:
           sudo apt-get install -q -y --no-install-recommends maven mmdebstrap debian-archive-keyring fuse3
           echo user_allow_other | sudo tee -a /etc/fuse.conf
           sudo targets/kafka/build-image.sh
-      - run: ci/nightly kafka tutorial
+      - run: ci/nightly kafka kafka-fixes tutorial
       - uses: actions/upload-artifact@v7
         if: failure()
         with:
