@@ -193,7 +193,8 @@ mod tests {
     #[test]
     fn only_the_details_say_how_a_runtime_injects_a_fault() {
         let [brief, detailed] = [false, true].map(|it| text(Listing::Nemeses, it, 100));
-        assert!(brief.lines().count() < 80, "{brief}");
+        let faults = entries(Listing::Nemeses).len();
+        assert!(brief.lines().count() < 2 * faults, "{brief}");
         assert!(!brief.contains("NFQUEUE") && detailed.contains("NFQUEUE"));
     }
 
