@@ -49,7 +49,8 @@ impl Cluster {
             r#"
 [commands]
 start = '''
-{broker} --id=$NODE_ID --voters={voters} --data-dir=data-$NODE_ID --client-listen=$NODE_ADDRESS \
+flock --no-fork $NODE_ID.lock \
+  {broker} --id=$NODE_ID --voters={voters} --data-dir=data-$NODE_ID --client-listen=$NODE_ADDRESS \
   --replication-listen=$NODE_HOST:9093 --controller-listen=$NODE_HOST:9094 \
   --admin-listen=$NODE_HOST:9095 --replica-lag-time-max-ms=2000 {more} >>$NODE_ID.log 2>&1 &
 echo $! >$NODE_ID.pid

@@ -38,8 +38,10 @@ impl Cluster {
         let prefix = format!("127.{}.{}", 201 + pid % 50, pid / 50 % 250);
         let host = |node: u8| format!("{prefix}.{}", network + node);
         let voters = [1, 2, 3].map(|node| format!("{node}@{}:9094", host(node)));
+        // A broker closes its ports before it unlocks its data, so the next one waits for its end.
         let start = format!(
-            "'{HARNESS}' broker --id=$NODE_ID --voters={} --data-dir=data-$NODE_ID \
+            "flock --no-fork $NODE_ID.lock \
+             '{HARNESS}' broker --id=$NODE_ID --voters={} --data-dir=data-$NODE_ID \
              --client-listen=$NODE_HOST:9092 --replication-listen=$NODE_HOST:9093 \
              --controller-listen=$NODE_HOST:9094 --admin-listen=$NODE_HOST:9095 \
              >>$NODE_ID.log 2>&1 &\necho $! >$NODE_ID.pid\n",
