@@ -2,7 +2,7 @@
 //!
 //! Each change is applied immediately and logs the old bytes. An fsync discards the earlier
 //! entries, and so does periodic writeback. A power loss undoes the remaining entries, newest
-//! first. A torn one then restores some of the written sectors.
+//! first. A torn one then restores some of the written sectors, and perhaps the length.
 
 use std::fs::File;
 use std::io;
@@ -17,6 +17,10 @@ const SECTOR: u64 = 512;
 /// The probability that a sector of a torn write survives. One is drawn for each write, so that
 /// whole writes survive and vanish often enough.
 const ODDS: [f64; 4] = [0.0, 0.5, 0.9, 1.0];
+/// The probability that a file's new length reaches the disk before its data. File systems that do
+/// not order the two then show zeros (Pillai et al., "All File Systems Are Not Created Equal",
+/// OSDI 2014). Without this, a file of one sector could never be torn.
+const LENGTH_SURVIVES: f64 = 0.25;
 
 /// The undo log is filled in blocks of this size.
 static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
@@ -173,10 +177,13 @@ impl Content {
             bytes: notes.iter().map(|note| note.wrote).sum(),
             kept: 0,
         };
-        let kept = match tear {
-            Some(rng) => self.survivors(&notes, rng)?,
-            None => Vec::new(),
-        };
+        let (mut kept, mut kept_len) = (Vec::new(), 0);
+        if let Some(rng) = tear {
+            kept = self.survivors(&notes, rng)?;
+            if lost.bytes > 0 && rng.random_bool(LENGTH_SURVIVES) {
+                kept_len = self.len;
+            }
+        }
         for note in notes.iter().rev() {
             // What a truncation has cut comes back as a hole.
             let overwritten = note.replaced.min(note.wrote) as usize;
@@ -191,6 +198,10 @@ impl Content {
             self.file.write_all_at(&bytes, at)?;
             self.len = self.len.max(at + bytes.len() as u64);
             lost.kept += bytes.len() as u64;
+        }
+        if self.len < kept_len {
+            self.file.set_len(kept_len)?;
+            self.len = kept_len;
         }
         Ok(lost)
     }
@@ -344,6 +355,18 @@ mod tests {
             assert_eq!(all(&content).len() as u64, content.len());
             assert!(content.len() <= 24);
         }
+    }
+
+    #[test]
+    fn a_torn_file_of_one_sector_is_whole_or_empty_or_has_only_its_length() {
+        let mut rng = ChaCha8Rng::seed_from_u64(4);
+        let outcomes = std::collections::BTreeSet::from_iter((0..100).map(|_| {
+            let mut content = content();
+            content.write(0, b"ab").unwrap();
+            content.lose(Some(&mut rng)).unwrap();
+            all(&content)
+        }));
+        assert_eq!(Vec::from_iter(outcomes), [&b""[..], b"\0\0", b"ab"]);
     }
 
     #[test]
