@@ -14,6 +14,7 @@ mod manual;
 mod moment;
 mod observed;
 mod order;
+mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -40,6 +41,7 @@ use crate::roles::{Roles, Vacant};
 use crate::schedule::Schedule;
 pub use manual::ManualFaults;
 use order::{Order, Progress};
+use recovery::Recovery;
 
 /// A fault is skipped if its target role stays vacant for this long.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -280,6 +282,7 @@ impl Executor {
         let (halt, halted) = watch::channel(false);
         let halt = Arc::new(halt);
         let marks = Arc::new(watch::Sender::new(BTreeSet::new()));
+        let recovery = Arc::new(Recovery::default());
         let task = |fault: &Fault| {
             let halt = Halt {
                 asked: stop.clone(),
@@ -289,6 +292,7 @@ impl Executor {
             FaultTask {
                 order: Order::of(fault, &schedule.faults, chains),
                 marks: marks.clone(),
+                recovery: recovery.clone(),
                 ..self.task(fault, (start, halt), foreign)
             }
         };
@@ -347,6 +351,7 @@ impl Executor {
             halt,
             order: Order::default(),
             marks: Arc::default(),
+            recovery: Arc::default(),
             times_ms: BTreeMap::new(),
             measured: Map::new(),
         }
@@ -363,6 +368,7 @@ struct FaultTask {
     halt: Halt,
     order: Order,
     marks: Arc<watch::Sender<BTreeSet<(Progress, u32)>>>,
+    recovery: Arc<Recovery>,
     times_ms: BTreeMap<StepKind, u64>,
     measured: Map<String, Value>,
 }

@@ -12,9 +12,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::{FusedFuture as _, join_all};
 use serde_json::json;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::observed::{Counts, Observed, ObservedRoles, observe};
+use super::recovery::{RECOVERY_POLL, Recovery};
 use super::{FaultTask, NemesisError, Outcome, Progress, StepKind};
 use crate::chain::{Chain, Timing, Trigger};
 use crate::cluster::NodeState;
@@ -24,9 +25,6 @@ use crate::fault::{Action, Resolved};
 use crate::kind::FaultKind;
 use crate::node::NodeId;
 
-/// The cluster has recovered if two looks this far apart show full ISRs. Right after a restart,
-/// the metadata may still list a broker on the strength of its previous process.
-const RECOVERY_POLL: Duration = Duration::from_millis(300);
 const CONTROLLER_POLL: Duration = Duration::from_millis(50);
 const ACKNOWLEDGEMENT_POLL: Duration = Duration::from_millis(1);
 
@@ -47,6 +45,7 @@ struct Running<'a> {
     chain: &'a Chain,
     context: Context,
     observed: &'a watch::Sender<Observed>,
+    recovery: &'a Recovery,
     stages: watch::Sender<Vec<Stage>>,
     /// Stops all other faults after an error.
     failed: &'a watch::Sender<bool>,
@@ -90,7 +89,8 @@ async fn steps(
     }
     let (context, start) = (first.context.clone(), first.start);
     // Otherwise two chains could together destroy more copies than either does.
-    let recovered = until_isrs_are_complete(&context).await;
+    let recovery = first.recovery.clone();
+    let recovered = recovery.until_isrs_are_complete(&context).await;
     let (observed, seen) = watch::channel(Observed::default());
     let running = Running {
         chain,
@@ -103,6 +103,7 @@ async fn steps(
             ..context.clone()
         },
         observed: &observed,
+        recovery: &recovery,
         stages: watch::Sender::new(vec![Stage::default(); tasks.len()]),
         failed,
     };
@@ -387,7 +388,7 @@ impl Running<'_> {
             faults.all(|(timing, stage)| stage.healed || timing.until == Some(Trigger::Recovered))
         };
         self.until_stage(are_others_healed).await;
-        until_isrs_are_complete(&self.context).await
+        self.recovery.until_isrs_are_complete(&self.context).await
     }
 
     async fn until_new_controller(&self) {
@@ -418,26 +419,5 @@ impl FaultTask {
         }
         self.report_skipped(&why);
         Applied::Skipped(why)
-    }
-}
-
-/// Returns false if that takes too long, or the run ends first.
-async fn until_isrs_are_complete(context: &Context) -> bool {
-    let deadline = Instant::now() + context.cluster.healing_limit();
-    let mut halt = context.halt.clone();
-    let mut was_complete = false;
-    loop {
-        let sets = context.roles.replica_sets().await;
-        let mut sets = sets.iter().flatten().peekable();
-        let is_complete =
-            sets.peek().is_some() && sets.all(|set| set.in_sync.len() >= set.replicas.len());
-        if is_complete && was_complete {
-            return true;
-        }
-        was_complete = is_complete;
-        let again = Instant::now() + RECOVERY_POLL;
-        if again > deadline || !halt.sleep_until(again).await {
-            return false;
-        }
     }
 }

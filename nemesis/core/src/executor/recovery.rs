@@ -1,0 +1,54 @@
+//! Waits until every ISR is complete, which a chain needs at its start.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::effect::Context;
+
+/// The cluster has recovered if two looks this far apart show full ISRs. Right after a restart,
+/// the metadata may still list a broker on the strength of its previous process.
+pub(super) const RECOVERY_POLL: Duration = Duration::from_millis(300);
+/// After a wait in vain, the next ones take this fraction of the healing limit. A replica that is
+/// stuck would otherwise cost that limit once for each chain.
+const LATER_WAITS: u32 = 20;
+
+/// What the chains of one schedule know of the cluster's recovery.
+#[derive(Default)]
+pub(super) struct Recovery {
+    was_last_wait_in_vain: AtomicBool,
+}
+
+impl Recovery {
+    /// Returns false if the time is up or the run is ending.
+    pub async fn until_isrs_are_complete(&self, context: &Context) -> bool {
+        let mut limit = context.cluster.healing_limit();
+        if self.was_last_wait_in_vain.load(Ordering::Relaxed) {
+            limit = (limit / LATER_WAITS).max(RECOVERY_POLL * 2);
+        }
+        let is_complete = until_complete(context, Instant::now() + limit).await;
+        self.was_last_wait_in_vain
+            .store(!is_complete, Ordering::Relaxed);
+        is_complete
+    }
+}
+
+async fn until_complete(context: &Context, deadline: Instant) -> bool {
+    let mut halt = context.halt.clone();
+    let mut was_complete = false;
+    loop {
+        let sets = context.roles.replica_sets().await;
+        let mut sets = sets.iter().flatten().peekable();
+        let is_complete =
+            sets.peek().is_some() && sets.all(|set| set.in_sync.len() >= set.replicas.len());
+        if is_complete && was_complete {
+            return true;
+        }
+        was_complete = is_complete;
+        let again = Instant::now() + RECOVERY_POLL;
+        if again > deadline || !halt.sleep_until(again).await {
+            return false;
+        }
+    }
+}
