@@ -118,6 +118,8 @@ pub(super) struct Wal {
     durability: Durability,
     roll_bytes: u64,
     bugs: BugSet,
+    /// The seeded bug `name-synced-late`.
+    syncs_names_late: bool,
     metrics: Arc<LogMetrics>,
     current: Option<ActiveFile>,
     written: Lsn,
@@ -156,6 +158,7 @@ impl Wal {
             durability,
             roll_bytes,
             bugs,
+            syncs_names_late: bugs.has(SeededBug::NameSyncedLate),
             metrics,
             current: None,
             written: end,
@@ -213,7 +216,8 @@ impl Wal {
             return Ok(());
         };
         let began = tokio::time::Instant::now();
-        let named = match std::mem::take(&mut current.new) {
+        let postpones_name = self.syncs_names_late && self.durable <= current.base;
+        let named = match !postpones_name && std::mem::take(&mut current.new) {
             true => self.storage.sync_names(&self.dir),
             false => Ok(()),
         };
@@ -336,7 +340,7 @@ impl Wal {
         // An earlier attempt on a full disk may have left a file without frames.
         self.storage.remove(&path).map_err(fail)?;
         // The oldest file's directory entry must not be lost while later ones survive.
-        let new = self.durable < base;
+        let new = self.durable < base || self.syncs_names_late;
         let file = match new {
             true => self.storage.create_soon(&path),
             false => self.storage.create(&path),
@@ -375,10 +379,11 @@ impl Wal {
         let current = self.current.as_mut().expect("file_for was called");
         let position = position_in(current.base, self.written);
         current.dirty = true;
-        current
-            .file
-            .write_at(position, &slices)
-            .map_err(|source| failure("write", &current.path, source))?;
+        let outcome = current.file.write_at(position, &slices);
+        match outcome.map_err(|source| failure("write", &current.path, source)) {
+            Err(WalError::Failed { .. }) if self.bugs.has(SeededBug::WriteErrorIgnored) => {}
+            outcome => outcome?,
+        }
         self.written = run.last().map_or(self.written, Frame::end);
         // Without early writeback, the whole file stays dirty until its final sync, which then
         // stalls all appends while it is flushed.

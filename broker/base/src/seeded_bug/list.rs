@@ -755,5 +755,23 @@ macro_rules! with_seeded_bugs {
             sim_nemeses: Some(&["kill"]),
             why_hidden: Some("the crash must fall between the creation of a file and its header"),
         }
+        /// M85: in fsync mode, the name of a new WAL file is synced only with its second commit.
+        85 NameSyncedLate "name-synced-late" {
+            rule: "A WAL file's name is durable before a record in it counts as stored.",
+            decided: "log/src/wal.rs", breaks: ["I18"], needs: Fsync,
+            anomalies: ["lost-write", "lost-tail"], nemeses: ["power-loss-at-point"],
+            shown: ["log/src/tests/seeded.rs": "m85_loses_the_first_commit_of_a_file"],
+            sim_nemeses: Some(&["blackout"]),
+            why_hidden: Some("the power must fail between the first two commits of a file"),
+        }
+        /// M86: a failed write to the WAL is treated as a success.
+        86 WriteErrorIgnored "write-error-ignored" {
+            rule: "A write that fails on a disk with space ends the process.",
+            decided: "log/src/wal.rs", breaks: ["I18"], needs: Any,
+            anomalies: ["lost-write", "stalled"], nemeses: ["io-error-at-point"],
+            shown: ["log/src/tests/seeded.rs": "m86_takes_a_failed_write_for_a_success"],
+            sim_nemeses: Some(&["sync-error"]),
+            why_hidden: Some("only an I/O error at a point fails a write on a disk with space"),
+        }
     } };
 }

@@ -157,3 +157,26 @@ fn m84_refuses_a_file_without_a_header() {
     });
     assert_eq!(opens, [true, false]);
 }
+
+#[test]
+fn m85_loses_the_first_commit_of_a_file() {
+    let commit = |_: &MemoryStorage, store: &LogStore| while store.commit_pending() {};
+    let seen = both(SeededBug::NameSyncedLate).map(|bugs| held_and_recovered(bugs, commit));
+    assert_eq!(seen, [(3, 3), (3, 0)]);
+}
+
+#[test]
+fn m86_takes_a_failed_write_for_a_success() {
+    let held = both(SeededBug::WriteErrorIgnored).map(|bugs| {
+        let disk = MemoryStorage::new();
+        let store = store(&disk, bugs);
+        let mut log = take(&store, tp(1, 0));
+        log.append(EPOCH, &produced(&batch(1, 3, 10))).unwrap();
+        while store.commit_pending() {}
+        disk.refuse_writes(Some(libc::EIO));
+        log.append(EPOCH, &produced(&batch(2, 3, 10))).unwrap();
+        store.commit_pending();
+        log.held_end().get()
+    });
+    assert_eq!(held, [3, 6]);
+}
