@@ -27,7 +27,7 @@ struct File {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Entry {
     anomalies: Option<Spanned<Vec<Spanned<String>>>>,
     /// Conformance cases, or their areas.
@@ -44,11 +44,16 @@ struct Entry {
     settings: Vec<Spanned<String>>,
     /// Every incident of the anomaly must contain this text.
     signature: Option<Spanned<String>>,
+    /// A line that a broker has logged during the run must contain this text,
+    log: Option<Spanned<String>>,
+    /// and with this, such lines must name every partition of the anomaly's incidents.
+    #[serde(default)]
+    log_names_partitions: bool,
     reason: Spanned<String>,
 }
 
 impl Entry {
-    /// Whether a run had the entry's faults and settings.
+    /// Whether a run had the entry's faults, settings and line of a log.
     fn holds_for(&self, ran: &Ran, given: &Settings) -> bool {
         let kinds = ran.trial.plan.kinds();
         let has_fault =
@@ -56,6 +61,12 @@ impl Entry {
         let mut settings = self.settings.iter();
         self.faults.iter().all(has_fault)
             && settings.all(|setting| has_setting(ran, given, setting.get_ref()))
+            && self.logged_lines(ran).is_none_or(|lines| !lines.is_empty())
+    }
+
+    /// `None` if the entry asks for no line.
+    fn logged_lines(&self, ran: &Ran) -> Option<Vec<String>> {
+        Some(lines_with(ran, self.log.as_ref()?.get_ref()))
     }
 
     fn has(&self, anomaly: &str) -> bool {
@@ -103,13 +114,15 @@ impl Accepted {
             for blank in entry
                 .signature
                 .iter()
+                .chain(&entry.log)
                 .chain(&entry.suspicions)
                 .filter(is_blank)
             {
                 let line = Text { name, text }.line(&blank.span());
                 warnings.push(format!(
                     "{name}:{line}: an empty text matches everything, so this entry also hides \
-                     bugs that you do not know; quote a sentence of the incident or the suspicion"
+                     bugs that you do not know; quote a sentence of the incident, the log or the \
+                     suspicion"
                 ));
             }
             for setting in &entry.settings {
@@ -119,11 +132,16 @@ impl Accepted {
                 harness_conform::check_pattern(case.get_ref())
                     .map_err(|why| wrong(case.span(), why))?;
             }
-            if let Some(word) = entry.faults.first().or(entry.settings.first())
+            if let Some(word) = entry
+                .faults
+                .iter()
+                .chain(&entry.settings)
+                .chain(&entry.log)
+                .next()
                 && !entry.cases.is_empty()
             {
-                let why =
-                    "`faults` and `settings` do not apply to `cases`; give those their own entry";
+                let why = "`faults`, `settings` and `log` do not apply to `cases`; give those their own \
+                     entry";
                 return Err(wrong(word.span(), why.to_owned()));
             }
             let anomalies = entry.anomalies.as_ref().map_or(&[][..], |it| it.get_ref());
@@ -167,6 +185,10 @@ impl Accepted {
                 && entry.holds_for(ran, given)
                 && signature
                     .all(|text| has_signature(&ran.outcome.verdict, anomaly, text.get_ref()))
+                && (!entry.log_names_partitions || {
+                    let lines = entry.logged_lines(ran).unwrap_or_default();
+                    are_partitions_named(&ran.outcome.verdict, anomaly, &lines)
+                })
         };
         let entry = self.entries.iter().find(holds)?;
         Some(entry.reason.get_ref())
@@ -195,6 +217,7 @@ impl Accepted {
                 && entry.has(NONCONFORMANCE)
                 && entry.faults.is_empty()
                 && entry.settings.is_empty()
+                && entry.log.is_none()
             {
                 cases.patterns.push("all".to_owned());
             }
@@ -240,6 +263,20 @@ fn has_setting(ran: &Ran, given: &Settings, wanted: &str) -> bool {
     ran.args.in_force(flag).is_empty() && default == Some(value)
 }
 
+/// The lines of the brokers' logs that contain a text. A simulation keeps no logs.
+fn lines_with(ran: &Ran, text: &str) -> Vec<String> {
+    let folders = ran.outcome.folder.iter();
+    let logs = folders.flat_map(|folder| std::fs::read_dir(folder.file("brokers")));
+    let mut found = Vec::new();
+    for log in logs.flatten().flatten() {
+        let bytes = std::fs::read(log.path()).unwrap_or_default();
+        let whole = String::from_utf8_lossy(&bytes);
+        let lines = whole.lines().filter(|line| line.contains(text));
+        found.extend(lines.map(str::to_owned));
+    }
+    found
+}
+
 /// Splits `acks=1` or `--transactions`.
 fn name_and_value(setting: &str) -> (&str, Option<&str>) {
     let setting = setting.trim_start_matches("--");
@@ -267,15 +304,54 @@ fn validate(setting: &str) -> Result<(), String> {
         .map_err(|why| format!("`{setting}`: {why}; see --{name} in `harness --help`"))
 }
 
-/// A verdict with the most incidents may have further ones, which could differ.
-fn has_signature(verdict: &Verdict, anomaly: &str, signature: &str) -> bool {
-    let mut incidents = verdict
-        .incidents
-        .iter()
-        .filter(|it| it.has(anomaly))
+/// Whether the anomaly has incidents, and all of them meet a condition. A verdict with the most
+/// incidents may have further ones, which could differ.
+fn every_incident(verdict: &Verdict, anomaly: &str, meets: impl Fn(&Incident) -> bool) -> bool {
+    let incidents = verdict.incidents.iter();
+    let mut incidents = incidents
+        .filter(|incident| incident.has(anomaly))
         .peekable();
-    verdict.incidents.len() < Incident::MAX
-        && incidents.peek().is_some()
-        && incidents
-            .all(|it| it.headline.contains(signature) || it.lines().join("\n").contains(signature))
+    verdict.incidents.len() < Incident::MAX && incidents.peek().is_some() && incidents.all(meets)
+}
+
+fn has_signature(verdict: &Verdict, anomaly: &str, signature: &str) -> bool {
+    every_incident(verdict, anomaly, |incident| {
+        incident.headline.contains(signature) || incident.lines().join("\n").contains(signature)
+    })
+}
+
+fn are_partitions_named(verdict: &Verdict, anomaly: &str, lines: &[String]) -> bool {
+    let is_named = |partition: &String| lines.iter().any(|line| names(line, partition));
+    every_incident(verdict, anomaly, |incident| {
+        incident.key.as_ref().is_some_and(is_named) && incident.other_keys.iter().all(is_named)
+    })
+}
+
+/// Whether a line has the partition as a whole word.
+fn names(line: &str, partition: &str) -> bool {
+    let is_separator = |character: char| !character.is_alphanumeric() && !"._-".contains(character);
+    line.split(is_separator).any(|word| word == partition)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_about_another_partition_does_not_explain_a_loss() {
+        let lines = ["No leader for partitions Set(t.0-10, t.0-2): skipped".to_owned()];
+        let are_named = |partitions: &[&str]| {
+            let mut incident = Incident::default();
+            incident.findings = vec!["vanished/1".to_owned()];
+            incident.other_keys = partitions.iter().map(|&name| name.to_owned()).collect();
+            incident.key = incident.other_keys.pop();
+            let mut verdict = Verdict::default();
+            verdict.incidents = vec![incident];
+            are_partitions_named(&verdict, "vanished", &lines)
+        };
+        assert!(are_named(&["t.0-10", "t.0-2"]));
+        assert!(!are_named(&["t.0-1"]));
+        assert!(!are_named(&["t.0-3", "t.0-2"]));
+        assert!(!are_named(&[]));
+    }
 }
