@@ -7,18 +7,14 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{BrokerId, ProduceRequest, TopicName};
+use kafka_protocol::messages::{BrokerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::admin::{create, millis, topic_config};
+use super::admin::{create, topic_config};
 use super::records::batch_of;
-use super::{Conn, RequestError};
+use super::{Conn, RequestError, produce};
 
 const TOPIC: &str = "harness-clocks";
-const PRODUCE_VERSION_MAX: i16 = 9;
-/// The leader's acknowledgement is enough.
-const ACKS: i16 = 1;
 
 /// Creates the topic unless it exists. The only replica of partition N is `brokers[N]`.
 pub async fn create_clocks(
@@ -51,24 +47,10 @@ pub async fn time_of_day(
     broker: i32,
     within: Duration,
 ) -> Result<i64, RequestError> {
-    let version = conn.version_of::<ProduceRequest>(PRODUCE_VERSION_MAX)?;
-    let data = PartitionProduceData::default()
-        .with_index(partition_of(brokers, broker))
-        .with_records(Some(batch_of(None)));
-    let data = TopicProduceData::default()
-        .with_name(topic())
-        .with_partition_data(vec![data]);
-    let request = ProduceRequest::default()
-        .with_acks(ACKS)
-        .with_timeout_ms(millis(within))
-        .with_topic_data(vec![data]);
-    let response = conn.request("Produce", &request, version, within).await?;
-    let topics = response.responses.into_iter();
-    let result = topics.flat_map(|topic| topic.partition_responses).next();
-    let result = result.unwrap_or_default();
-    match result.log_append_time_ms {
-        time if result.error_code == 0 && time >= 0 => Ok(time),
-        _ => Err(conn.refused("Produce", result.error_code, result.error_message)),
+    let partition = partition_of(brokers, broker);
+    match produce(conn, TOPIC, partition, batch_of(None), within).await? {
+        time @ 0.. => Ok(time),
+        _ => Err(conn.refused("Produce", 0, None)),
     }
 }
 

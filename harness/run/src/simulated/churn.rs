@@ -6,13 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ProduceRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use harness_kafka::kafka::{Brokers, Conn, CreateTopic, batch_of, newest};
+use harness_kafka::kafka::{self, Brokers, Conn, CreateTopic, batch_of, newest};
 
 const TOPIC: &str = "churn";
 const PARTITIONS: i32 = 2;
@@ -21,7 +18,6 @@ const BATCH_BYTES: usize = 12 << 10;
 /// These writes cost as much CPU time as the checked ones, so they are few.
 const PAUSE: Duration = Duration::from_millis(600);
 const WITHIN: Duration = Duration::from_secs(2);
-const PRODUCE_VERSION_MAX: i16 = 9;
 
 /// Produces until it is stopped. After a failure it tries again with the next batch.
 pub async fn run(brokers: &Brokers, addresses: &[(i32, String)], mut stop: watch::Receiver<bool>) {
@@ -88,23 +84,6 @@ pub(super) async fn produce(
     partition: i32,
     records: Bytes,
 ) -> bool {
-    let Ok(version) = line.version_of::<ProduceRequest>(PRODUCE_VERSION_MAX) else {
-        return false;
-    };
-    let data = PartitionProduceData::default()
-        .with_index(partition)
-        .with_records(Some(records));
-    let topic = TopicProduceData::default()
-        .with_name(TopicName(StrBytes::from_static_str(topic)))
-        .with_partition_data(vec![data]);
-    let request = ProduceRequest::default()
-        .with_acks(1)
-        .with_timeout_ms(1000)
-        .with_topic_data(vec![topic]);
-    let response = line.request("Produce", &request, version, WITHIN).await;
-    let first = response.ok().and_then(|response| {
-        let topic = response.responses.into_iter().next()?;
-        topic.partition_responses.into_iter().next()
-    });
-    first.is_some_and(|partition| partition.error_code == 0)
+    let sent = kafka::produce(line, topic, partition, records, WITHIN);
+    sent.await.is_ok()
 }

@@ -13,7 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use super::Clients;
 use harness_base::history::{Event, Kind, Value};
-use harness_kafka::kafka::{self, Brokers, Conn, CreateTopic, RequestError};
+use harness_base::record::Record;
+use harness_kafka::kafka::{
+    self, Batch, Brokers, Codec, Conn, CreateTopic, RequestError, Sequence,
+};
 
 const SETTING: &str = "retention.ms";
 /// A day; each topic has a value of its own above it.
@@ -35,10 +38,22 @@ pub fn names(topic: &str) -> impl Iterator<Item = String> {
 
 /// Changes topics through each broker in turn until the clients are stopped, paced to fill `time`.
 pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Changed {
+    change_and_roll(clients, brokers, time, false).await
+}
+
+/// Like [`change`]. If `rolls`, each topic begins a new segment just before it is deleted.
+pub(crate) async fn change_and_roll(
+    clients: &Clients,
+    brokers: &Brokers,
+    time: Duration,
+    rolls: bool,
+) -> Changed {
     let mut changed = Changed::new();
     let addresses: Vec<&str> = brokers.addresses().map(|(_, address)| address).collect();
     let replicas = i16::try_from(addresses.len().min(3)).unwrap_or(3);
-    let pause = PAUSE.max(time / TOPICS / 2);
+    // Chains make a run with points far longer than its `time`.
+    let least_pause = if rolls { PAUSE * 2 } else { PAUSE };
+    let pause = least_pause.max(time / TOPICS / 2);
     let mut in_turn = addresses.iter().cycle();
     for (number, topic) in names(&clients.topic).enumerate() {
         let state = |exists, settings| TopicState {
@@ -66,6 +81,9 @@ pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Cha
                     break conn;
                 }
             };
+            if rolls && step.exists == Some(false) {
+                roll(&mut conn, brokers, &topic).await;
+            }
             let done = apply(clients, &mut conn, &step, replicas).await;
             changed.insert(topic.clone(), done.then_some(step));
             if !done {
@@ -74,6 +92,25 @@ pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Cha
         }
     }
     changed
+}
+
+/// Writes two records that are years apart, so that the second begins a new segment. They are not
+/// recorded, because they are meant to be deleted. `None` if a request has failed.
+async fn roll(conn: &mut Conn, brokers: &Brokers, topic: &str) -> Option<()> {
+    let view = kafka::describe_cluster(conn, Some(topic), WITHIN)
+        .await
+        .ok()?;
+    let leader = view.partitions.get(&0)?.leader?;
+    let (_, address) = brokers.addresses().find(|(id, _)| *id == leader)?;
+    let mut leader = brokers.open(address, WITHIN).await.ok()?;
+    for timestamp in [0, broker::clock::unix_millis()] {
+        let records = [Record::default()];
+        let batch = Batch::encode(&records, (Sequence::NONE, false), Codec::None, timestamp);
+        kafka::produce(&mut leader, topic, 0, batch, WITHIN)
+            .await
+            .ok()?;
+    }
+    Some(())
 }
 
 /// Applies one change as one recorded operation, and returns whether it was acknowledged.

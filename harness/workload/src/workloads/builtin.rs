@@ -1,7 +1,7 @@
 //! The activities that a workload's flags select, and that of `--change-topics`.
 
 use async_trait::async_trait;
-use harness_base::flag::{Flag, Need};
+use harness_base::flag::{Flag, Need, Theme};
 use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
 
@@ -28,7 +28,8 @@ harness_base::flags! {
             Need::CreateTopics, Need::AlterTopics, Need::OwnTopic, Need::Without("old-metadata"),
         ])
         .drawn("on or off", |draw, rng| {
-            draw.switch(&CHANGE_TOPICS, rng.percent(draw.share_of_disk_work(8)));
+            let provokes_points = draw.theme == Theme::DiskPoints && !draw.is_secondary;
+            draw.switch(&CHANGE_TOPICS, rng.percent(if provokes_points { 90 } else { 8 }));
         });
 }
 
@@ -88,7 +89,10 @@ impl Activity for TopicChanges {
             Stage::Setup if self.is_on => clients.require_own_topic(CHANGE_TOPICS.name)?,
             Stage::Start if self.is_on => {
                 let time = context.spec.time;
-                let change = async move { topics::change(&clients, &brokers, time).await };
+                let (_, settings) = &context.created_with;
+                let rolls = settings.iter().any(|(name, _)| name == "segment.ms");
+                let change =
+                    async move { topics::change_and_roll(&clients, &brokers, time, rolls).await };
                 self.task = Some(tokio::spawn(change));
             }
             Stage::Stop => {
