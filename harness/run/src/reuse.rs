@@ -111,13 +111,13 @@ impl ReusedCluster {
         let testbed = &running.cluster.testbed;
         let features = tokio.block_on(async {
             testbed.started(|| shutdown.is_requested()).await?;
-            let conn = testbed
+            let mut conn = testbed
                 .direct
                 .open(&testbed.any_address().await, WITHIN)
                 .await?;
             let any = i16::MAX;
             let transactions = conn.version_of::<api::EndTxnRequest>(any).is_ok();
-            let heartbeat = conn.version_of::<api::ConsumerGroupHeartbeatRequest>(any);
+            let consumer_protocol = conn.has_consumer_protocol(WITHIN).await;
             Ok(Features {
                 record_batches: conn.version_of::<api::ProduceRequest>(any).is_ok()
                     && conn.version_of::<api::FetchRequest>(any).is_ok(),
@@ -126,7 +126,7 @@ impl ReusedCluster {
                 transactions,
                 transaction_version_2: transactions
                     && (testbed.direct.await_transaction_version_2(WITHIN / 3)).await,
-                consumer_protocol: heartbeat.is_ok(),
+                consumer_protocol,
                 groups: conn.version_of::<api::JoinGroupRequest>(any).is_ok(),
                 create_topics: conn.version_of::<api::CreateTopicsRequest>(any).is_ok(),
                 alter_topics: (conn.version_of::<api::IncrementalAlterConfigsRequest>(any)).is_ok(),

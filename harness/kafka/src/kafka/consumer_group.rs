@@ -5,7 +5,9 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use kafka_protocol::protocol::StrBytes;
 
+use super::Conn;
 use super::admin::millis;
 use super::group::{Coordinator, GroupError, Membership};
 
@@ -14,6 +16,8 @@ const WITH_MEMBER_ID: i16 = 1;
 /// The member epochs with which a member joins and leaves.
 const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
+/// The name of a group and of a member that do not exist.
+const NOBODY: &str = "harness-nobody";
 
 /// The partitions that the coordinator last assigned to a member.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +28,28 @@ impl ConsumerAssignment {
     #[must_use]
     pub fn partitions(&self) -> &[i32] {
         &self.0.partitions
+    }
+}
+
+impl Conn {
+    /// Whether the broker serves this protocol. Apache Kafka 3.7 to 3.9 advertise its API, and
+    /// refuse every request unless the protocol has been turned on.
+    pub async fn has_consumer_protocol(&mut self, within: Duration) -> bool {
+        let Ok(version) = self.version_of::<ConsumerGroupHeartbeatRequest>(0) else {
+            return self
+                .version_of::<ConsumerGroupHeartbeatRequest>(i16::MAX)
+                .is_ok();
+        };
+        // Leaving a group that does not exist changes nothing.
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(StrBytes::from_static_str(NOBODY).into())
+            .with_member_id(StrBytes::from_static_str(NOBODY))
+            .with_member_epoch(LEAVING);
+        let response = self.request("ConsumerGroupHeartbeat", &request, version, within);
+        let unsupported = ResponseError::UnsupportedVersion.code();
+        !response
+            .await
+            .is_ok_and(|response| response.error_code == unsupported)
     }
 }
 

@@ -8,7 +8,7 @@ use anyhow::{bail, ensure};
 use harness_base::flag::Setting;
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::workloads::{TRANSACTION_VERSION, WorkloadSpec};
-use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest};
+use kafka_protocol::messages::ApiKey;
 use tokio::time::{Instant, sleep};
 
 use super::{Run, TICK};
@@ -87,13 +87,12 @@ impl Run<'_> {
         let (mut spec, brokers) = (config.workload.clone(), &self.testbed.brokers);
         if spec.uses_consumer_protocol()
             && let Some((id, address)) = brokers.addresses().next()
-            && let Ok(conn) = brokers.open(address, RESPONSE_WITHIN).await
+            && let Ok(mut conn) = brokers.open(address, RESPONSE_WITHIN).await
         {
-            let version = conn.version_of::<ConsumerGroupHeartbeatRequest>(i16::MAX);
             ensure!(
-                version.is_ok(),
+                config.is_simulated() || conn.has_consumer_protocol(RESPONSE_WITHIN).await,
                 "--group-protocol consumer needs the ConsumerGroupHeartbeat API (KIP-848), which \
-                 broker {id} lacks; use --group-protocol classic"
+                 broker {id} lacks or has turned off; use --group-protocol classic"
             );
         }
         if !spec.transactions {
