@@ -1,14 +1,14 @@
-//! The ledger of a hunt: the points at which it has seen brokers use their disks, and what it has
-//! tried at each. Plans get the least tried, and a later hunt can continue it.
+//! The ledger of a hunt: the points at which it has seen brokers use their disks or object stores,
+//! and what it has tried at each. Plans get the least tried, and a later hunt can continue it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::Path;
 
 use harness_base::source;
-use nemesis_core::FaultKind;
 use nemesis_core::agent::disk::Operation;
 use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{Action, FaultKind};
 use serde::{Deserialize, Serialize};
 
 use crate::Plan;
@@ -17,6 +17,8 @@ const FORMAT: u32 = 1;
 /// Waiting for a point in vain this often counts as one try. Otherwise the points that cannot be
 /// provoked would take all the time.
 const MISSES_PER_TRY: u64 = 4;
+/// A plan gets at least this many points, so that a few that cannot be provoked do not idle it.
+const FEWEST_POINTS: usize = 20;
 
 /// The contents of the file of `--ledger`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +31,8 @@ pub struct Ledger {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 struct Tries {
+    /// How often a broker has reached it.
+    occurrences: u64,
     kills: u64,
     power_losses: u64,
     errors: u64,
@@ -45,7 +49,7 @@ struct Tries {
 #[serde(rename_all = "kebab-case")]
 pub struct Coverage {
     pub seen: usize,
-    /// Those of them that change the disk.
+    /// Those of them that change what is stored.
     pub changing: usize,
     /// Those at which a broker was killed or lost power.
     pub crashed: usize,
@@ -83,15 +87,40 @@ impl Tries {
         }
     }
 
-    /// A point at which no broker has crashed comes before one that only lacks one sort of crash.
-    fn rank(mut self, kind: FaultKind) -> (u64, u64) {
-        let own = *self.counter(kind);
-        let alike = match kind {
+    /// The faults like this one that have acted there. Both sorts of crash count as alike.
+    fn alike(mut self, kind: FaultKind) -> u64 {
+        match kind {
             FaultKind::KillAtPoint | FaultKind::PowerLossAtPoint => self.crashes(),
-            _ => own,
-        };
-        (alike + *self.misses_of(kind) / MISSES_PER_TRY, own)
+            _ => *self.counter(kind),
+        }
     }
+
+    fn effort(mut self, kind: FaultKind) -> u64 {
+        self.alike(kind) + *self.misses_of(kind) / MISSES_PER_TRY
+    }
+}
+
+/// The operation of a point and the name of its file. The same code often uses such a file in
+/// several directories and threads.
+fn operation_and_file(point: &str) -> (Option<Operation>, &str) {
+    let without_thread = point.rsplit_once(" [").map_or(point, |(rest, _)| rest);
+    let file = without_thread.rsplit('/').next().unwrap_or_default();
+    (Operation::of_point(point), file)
+}
+
+/// Whether a fault of this kind makes sense at a point.
+fn suits(point: &str, kind: FaultKind) -> bool {
+    match kind {
+        FaultKind::ParkAtPoint | FaultKind::IoErrorAtPoint => true,
+        // A broker on an object store may have no disk.
+        FaultKind::PowerLossAtPoint => changes_disk(point) && !is_of_http(point),
+        // A crash before a read leaves the same disk as one before the next change.
+        _ => changes_disk(point),
+    }
+}
+
+pub(crate) fn is_of_http(point: &str) -> bool {
+    Operation::of_point(point).is_some_and(Operation::is_of_http)
 }
 
 fn changes_disk(point: &str) -> bool {
@@ -131,25 +160,40 @@ impl Ledger {
         std::fs::rename(&unfinished, path)
     }
 
-    /// The points for faults of a kind, the least tried first. `shuffle` orders those that tie.
+    #[must_use]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.points.is_empty()
+    }
+
+    /// Up to `most` of the points that faults of a kind have tried least, the rarest first.
+    /// `shuffle` orders those that tie.
     pub(crate) fn least_tried(
         &self,
         kind: FaultKind,
+        most: usize,
         shuffle: impl FnOnce(&mut [&String]),
     ) -> Vec<String> {
-        // A crash before a read leaves the same disk as one before the next change.
-        let includes_reads = matches!(kind, FaultKind::ParkAtPoint | FaultKind::IoErrorAtPoint);
-        let all = self.points.keys();
-        let mut points = Vec::from_iter(all.filter(|point| includes_reads || changes_disk(point)));
+        let mut tries_of_files = HashMap::new();
+        for (point, tries) in &self.points {
+            *tries_of_files.entry(operation_and_file(point)).or_insert(0) += tries.alike(kind);
+        }
+        let effort = |point: &String| self.points[point].effort(kind);
+
+        let mut points = Vec::from_iter(self.points.keys().filter(|point| suits(point, kind)));
         shuffle(&mut points);
-        points.sort_by_key(|&point| self.points[point].rank(kind));
+        points.sort_by_key(|&point| (effort(point), tries_of_files[&operation_and_file(point)]));
+
+        let least = points.first().map(|point| effort(point));
+        let ties = points.iter().filter(|point| Some(effort(point)) == least);
+        points.truncate(ties.count().max(FEWEST_POINTS).min(most));
+        points.sort_by_key(|&point| self.points[point].occurrences);
         points.into_iter().cloned().collect()
     }
 
-    /// Takes in the points that occurred in a run, and what its faults did there.
-    pub(crate) fn record(&mut self, seen: &BTreeSet<String>, faults: &[ExecutedFault]) {
-        for point in seen {
-            self.points.entry(point.clone()).or_default();
+    /// Takes in how often each point occurred in a run, and what its faults did there.
+    pub(crate) fn record(&mut self, seen: &BTreeMap<String, u64>, faults: &[ExecutedFault]) {
+        for (point, count) in seen {
+            self.points.entry(point.clone()).or_default().occurrences += count;
         }
         for executed in faults {
             let mut action = executed.fault.action.clone();
@@ -158,10 +202,8 @@ impl Ledger {
                 continue;
             };
             let reached = reached(executed);
-            // The first point ends the wait of a crash for all the others.
-            let has_waited_for_all = reached.is_empty() || kind == FaultKind::ParkAtPoint;
             let missed = given.iter().filter(|point| !reached.contains(point));
-            for point in missed.filter(|_| has_waited_for_all) {
+            for point in missed.filter(|_| executed.has_waited_for_points()) {
                 if let Some(tries) = self.points.get_mut(point) {
                     *tries.misses_of(kind) += 1;
                 }
@@ -202,10 +244,23 @@ fn reached(executed: &ExecutedFault) -> Vec<String> {
     Vec::from_iter(point.map(str::to_owned))
 }
 
+/// Such a crash counts the operations at all its points, so it needs them all.
+fn skips_operations(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::KillAtPoint { skip: 1.., .. }
+            | Action::PowerLossAtPoint { skip: 1.., .. }
+            | Action::IoErrorAtPoint { skip: 1.., .. }
+    )
+}
+
 /// Gives each fault of a plan only the points at which it acted in a run, so that a repetition
 /// crashes where that run did.
 pub(crate) fn narrow_points(plan: &mut Plan, faults: &[ExecutedFault]) {
     for fault in &mut plan.faults {
+        if skips_operations(&fault.action) {
+            continue;
+        }
         let executed = faults.iter().find(|executed| executed.fault.id == fault.id);
         let reached = executed.map(reached).unwrap_or_default();
         if let Some(points) = fault.action.points_mut().filter(|_| !reached.is_empty()) {
@@ -231,26 +286,26 @@ mod tests {
         let executed = json!({
             "id": 1, "at-ms": 0, "for-ms": 1, "kind": "kill-at-point", "points": points,
             "within-ms": 1, "targets": [], "effective-ms": reached.map(|_| 5),
-            "measured": {"about": {"point": reached}},
+            "measured": {"about": {"point": reached, "waited-in-vain": reached.is_none()}},
         });
         serde_json::from_value(executed).unwrap()
     }
 
     fn ledger() -> Ledger {
         let mut ledger = Ledger::default();
-        ledger.record(&POINTS.map(str::to_owned).into(), &[]);
+        ledger.record(&POINTS.map(|point| (point.to_owned(), 1)).into(), &[]);
         ledger
     }
 
     fn order(ledger: &Ledger, kind: FaultKind) -> Vec<String> {
-        ledger.least_tried(kind, |_| {})
+        ledger.least_tried(kind, usize::MAX, |_| {})
     }
 
     #[test]
     fn a_point_that_was_tried_or_often_missed_comes_last() {
         let [create, fsync, _, write] = POINTS;
         let mut ledger = ledger();
-        ledger.record(&BTreeSet::new(), &[kill(&[create, fsync], Some(create))]);
+        ledger.record(&BTreeMap::new(), &[kill(&[create, fsync], Some(create))]);
         assert_eq!(
             order(&ledger, FaultKind::KillAtPoint),
             [fsync, write, create]
@@ -258,7 +313,7 @@ mod tests {
         assert_eq!(order(&ledger, FaultKind::ParkAtPoint), POINTS);
 
         let misses = vec![kill(&[fsync], None); 2 * MISSES_PER_TRY as usize];
-        ledger.record(&BTreeSet::new(), &misses);
+        ledger.record(&BTreeMap::new(), &misses);
         assert_eq!(
             order(&ledger, FaultKind::PowerLossAtPoint),
             [write, create, fsync]
@@ -268,6 +323,32 @@ mod tests {
             (coverage.crashed, coverage.changing, coverage.seen),
             (1, 3, 4)
         );
+    }
+
+    #[test]
+    fn another_kind_of_file_is_tried_first_and_rare_points_are_listed_first() {
+        let [tried, same_file, frequent, rare] = [
+            "write /a/log [t]",
+            "write /b/log [u]",
+            "write /a/index [t]",
+            "PUT /bucket/N",
+        ];
+        let counts = [(tried, 1), (same_file, 1), (frequent, 900), (rare, 2)];
+        let counts = counts.map(|(point, count)| (point.to_owned(), count));
+        let mut ledger = Ledger::default();
+        ledger.record(&counts.into(), &[kill(&[tried], Some(tried))]);
+        let two = |kind| ledger.least_tried(kind, 2, |_| {});
+        assert_eq!(two(FaultKind::KillAtPoint), [rare, frequent]);
+        assert_eq!(two(FaultKind::PowerLossAtPoint), [same_file, frequent]);
+    }
+
+    #[test]
+    fn a_fault_that_never_waited_misses_no_point() {
+        let mut skipped = kill(&POINTS, None);
+        skipped.measured = json!({});
+        let mut after = ledger();
+        after.record(&BTreeMap::new(), &[skipped]);
+        assert_eq!(after, ledger());
     }
 
     #[test]

@@ -6,6 +6,8 @@ use std::net::SocketAddrV4;
 
 use broker::net::TcpListener;
 use nemesis_core::agent::RuleStatus;
+use nemesis_core::agent::disk::PointReport;
+use nemesis_core::agent::disk::objects::HttpPoints;
 use nemesis_core::agent::intercept::{Intercept, Proxy};
 use nemesis_core::http::HttpFault;
 use tokio::runtime::{Builder, Runtime};
@@ -72,5 +74,10 @@ impl Proxy for InAgent {
 
     fn senders(&self) -> Vec<SocketAddrV4> {
         self.kafka.iter().flat_map(PeerProxy::senders).collect()
+    }
+
+    fn points(&self, command: HttpPoints) -> PointReport {
+        let report = self.http.as_ref().map(|proxy| proxy.points(command));
+        report.unwrap_or_default()
     }
 }

@@ -9,7 +9,7 @@ use harness_base::history::Recorder;
 use harness_cluster::runtime::sim::Ended;
 use harness_workload::traffic::Clients;
 use harness_workload::workloads::Activity;
-use nemesis_core::{Cluster, Journal, NodeId};
+use nemesis_core::{Cluster, Journal, NodeId, Schedule};
 use serde_json::Value as Json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -38,6 +38,9 @@ pub(crate) trait Backend {
 
     /// The number in every payload that distinguishes this run's messages from another's.
     fn identity(&self) -> u64;
+
+    /// Prepares the nodes for the schedule's faults, when they are ready and no client runs yet.
+    async fn prepare_nodes(&self, _: &Schedule) {}
 
     /// Names the run's topics, and journals them on an external cluster.
     fn claim_topics(&self) -> anyhow::Result<Vec<String>>;

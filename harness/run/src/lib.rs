@@ -28,6 +28,7 @@ mod locks;
 mod outcome;
 mod phases;
 mod points;
+mod proxies;
 mod real;
 mod recovery;
 mod replicas;

@@ -1,6 +1,6 @@
 //! The result of a run.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -64,8 +64,8 @@ pub struct Summary {
     pub violations: Vec<ProtocolViolation>,
     /// Signs of a bug in the logs or the errors of a real run.
     pub suspicions: Vec<Suspicion>,
-    /// The points at which brokers used their fault-injecting disks.
-    pub points: BTreeSet<String>,
+    /// How often brokers reached each point of their disks and object stores.
+    pub points: BTreeMap<String, u64>,
     /// The topics that the run created.
     pub topics: Vec<String>,
     /// Those that it created under the names of an application file.

@@ -4,6 +4,7 @@
 //! Invariant: once the cluster is up, it is always taken down again (unless it is to be kept), and
 //! the history is always finished and checked.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -38,7 +39,8 @@ use crate::event::{Event, Observer};
 use crate::leftovers::journal_dir;
 use crate::outcome::{self, Outcome, Summary};
 use crate::phases::Session;
-use crate::points::PointCounts;
+use crate::points::Watch;
+use crate::proxies::Proxies;
 use crate::settings::{self, ConfigEvent};
 use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
@@ -138,15 +140,11 @@ pub async fn run_on(
             None => cluster.insert(RealCluster::start(config, schedule, source, &folder).await?),
         };
         let run = RealRun::new(config, schedule, cluster, (&folder, &session.sharing));
-        let with_disks = run.cluster().filter(|_| session.sharing.is_primary());
-        let points_before = PointCounts::of(with_disks.as_deref()).await;
         let ended = session
             .unless_crashed(&cluster.testbed, session.run(&cluster.testbed, &run, began))
             .await;
         let ended = ended.map(|it| summary = it);
-        summary.points = PointCounts::of(with_disks.as_deref())
-            .await
-            .since(&points_before);
+        summary.points = run.end_watch().await;
         session.sharing.await_secondaries().await;
         run.tidy_up(&mut summary).await;
         ended.map_err(anyhow::Error::msg)
@@ -223,6 +221,7 @@ struct RealRun<'a> {
     unscheduled: Vec<String>,
     /// One for each topic that the application has named, and that only this run removes.
     application_topics: Mutex<Vec<Reminder>>,
+    watch: Mutex<Option<Watch>>,
 }
 
 impl RealCluster {
@@ -349,7 +348,17 @@ impl<'a> RealRun<'a> {
             journal: on.journal.clone(),
             unscheduled: unscheduled(config, schedule),
             application_topics: Mutex::default(),
+            watch: Mutex::default(),
             identity: drawn ^ jiff::Timestamp::now().as_nanosecond() as u64,
+        }
+    }
+
+    /// Returns how often each point has occurred during the run.
+    async fn end_watch(&self) -> BTreeMap<String, u64> {
+        let watch = lock(&self.watch).take();
+        match watch {
+            Some(watch) => watch.end().await,
+            None => BTreeMap::new(),
         }
     }
 
@@ -431,6 +440,19 @@ impl Backend for RealRun<'_> {
             true => payload::VERIFIABLE,
             false => self.identity,
         }
+    }
+
+    async fn prepare_nodes(&self, schedule: &Schedule) {
+        let Some(cluster) = self.cluster() else {
+            return;
+        };
+        // `harness heal` would not know of proxies on a cluster that outlives the run.
+        let proxies = match self.config.is_external() {
+            true => Proxies::default(),
+            false => Proxies::start(&*cluster, schedule).await,
+        };
+        let watch = Watch::begin(cluster, proxies).await;
+        *lock(&self.watch) = Some(watch);
     }
 
     fn claim_topics(&self) -> anyhow::Result<Vec<String>> {

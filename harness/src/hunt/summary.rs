@@ -80,7 +80,7 @@ fn write_points(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
     };
     writeln!(
         f,
-        "Brokers crashed at {} of {} points that change their disks. Of all {} points, {} got an \
+        "Brokers crashed at {} of {} points that change their data. Of all {} points, {} got an \
          I/O error, and threads were parked at {}. To continue: --ledger {}",
         points.crashed,
         points.changing,

@@ -26,6 +26,56 @@ while True:
 """]
 "#;
 
+/// Runs beside the broker, and uploads one numbered object after another.
+const UPLOADS: &str = r#"
+[files]
+"upload.py" = """
+import itertools, time, urllib.request
+for number in itertools.count(time.time_ns()):
+    try:
+        url = 'http://{{ services.web[0].ip }}:8000/bucket/%d.log' % number
+        urllib.request.urlopen(urllib.request.Request(url, b'', method='PUT'))
+    except Exception:
+        time.sleep(0.05)
+"""
+"#;
+
+#[needs(namespaces, fuse, python)]
+#[test]
+fn a_broker_is_killed_before_a_request_reaches_its_object_store() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let file = crate::target_file::write(dir.path(), Path::new(HARNESS), None);
+    let script = "python3 {{ config }}/upload.py & exec \"$0\" \"$@\"";
+    let wrapped = format!("entrypoint = ['sh', '-c', '{script}', ");
+    let text = std::fs::read_to_string(&file).expect("a file");
+    let text = text.replacen("entrypoint = [", &wrapped, 1) + UPLOADS + SERVICES;
+    std::fs::write(&file, text).expect("written");
+    let faults = "[run]\ntime = 4\n\
+         [[fault]]\nat-ms = 500\nfor-ms = 1_000\nkind = 'park-at-point'\npark-ms = 100\n\
+         points = ['PUT *']\n\
+         [[fault]]\nat-ms = 2_000\nfor-ms = 300\nkind = 'kill-at-point'\nwithin-ms = 10_000\n\
+         points = ['PUT /bucket/N.log']\n";
+    let (schedule, out) = (dir.path().join("faults.toml"), dir.path().join("results"));
+    std::fs::write(&schedule, faults).expect("written");
+    let (file, schedule) = (file.display(), schedule.display());
+    let flags = format!("{LIGHT} --brokers 1 --target {file} --schedule {schedule} --no-restart");
+    assert_exit(&run(&flags, &out), 0, "Valid");
+
+    let executed = &stored(&out, "schedule.json")["executed"];
+    let parked = &executed[0]["measured"]["verified"]["parked"]["PUT /bucket/N.log"];
+    assert!(parked.as_u64() > Some(0), "{executed}");
+    let path = executed[1]["measured"]["about"]["path"].as_str();
+    let logs = logs_of(&out);
+    assert!(logs.contains("\"PUT /bucket/"), "{logs}");
+    assert!(!logs.contains(path.expect("the object")), "{path:?}");
+}
+
+fn logs_of(out: &Path) -> String {
+    let logs = std::fs::read_dir(out.join("latest/brokers")).expect("logs");
+    let read = |log: std::fs::DirEntry| std::fs::read_to_string(log.path()).ok();
+    logs.flatten().filter_map(read).collect()
+}
+
 #[needs(namespaces, python)]
 #[test]
 fn each_kind_reaches_the_client_and_counts_only_where_it_hit_a_request() {
@@ -60,10 +110,7 @@ fn each_kind_reaches_the_client_and_counts_only_where_it_hit_a_request() {
     assert_eq!(healed_faults(&out).len(), 5);
     let skipped = &stored(&out, "schedule.json")["executed"][5]["skipped"];
     assert_eq!(skipped, "no PUT request arrived");
-    let logs = std::fs::read_dir(out.join("latest/brokers"))
-        .expect("logs")
-        .flatten();
-    let logs = String::from_iter(logs.filter_map(|it| std::fs::read_to_string(it.path()).ok()));
+    let logs = logs_of(&out);
     for error in ["HTTPError 503", "RemoteDisconnected", "IncompleteRead"] {
         assert!(logs.contains(error), "{error}");
     }

@@ -139,6 +139,12 @@ impl AgentRequest {
     pub fn arguments(&self) -> Vec<String> {
         match self {
             Self::Command(command) => command.arguments(),
+            Self::HttpPoints(points) => {
+                let mut words = Words::of(self.name());
+                words.option("--sender", points.sender);
+                words.option("--request", serde_json::json!(points.request));
+                words.0
+            }
         }
     }
 
@@ -146,6 +152,7 @@ impl AgentRequest {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Command(command) => command.name(),
+            Self::HttpPoints(_) => "http-points",
         }
     }
 }

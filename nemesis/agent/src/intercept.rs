@@ -19,8 +19,10 @@ use nix::sys::socket::{setsockopt, sockopt};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::disk::PointReport;
+use super::disk::objects::HttpPoints;
 use super::nft::{Hook, Rule, Rules, Test, Verdict};
-use super::{RuleStatus, connections};
+use super::{AgentReply, RuleStatus, connections};
 
 /// The [`RuleStatus::what`] of the counter of requests that a fault could have affected.
 pub const SEEN: &str = "requests seen";
@@ -30,7 +32,7 @@ pub const HIT: &str = "requests affected";
 pub const NOT_HTTP: &str = "(NOT_HTTP)";
 
 const SOCKET: &[u8] = b"nemesis-agent.proxy";
-const LINE_BYTES_MAX: u64 = 64 << 10;
+const LINE_BYTES_MAX: u64 = 1 << 20;
 /// Longer than the proxy takes to check a port.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -79,6 +81,11 @@ pub trait Proxy: Send {
     fn senders(&self) -> Vec<SocketAddrV4> {
         Vec::new()
     }
+
+    /// Executes a request about the points of HTTP requests. A Kafka proxy has none.
+    fn points(&self, _: HttpPoints) -> PointReport {
+        PointReport::default()
+    }
 }
 
 /// Starts a proxy on a listening socket.
@@ -96,6 +103,7 @@ enum Request {
     Begin(Intercept),
     End(Option<String>),
     Count,
+    Points(HttpPoints),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -106,6 +114,8 @@ struct Response {
     counters: Vec<RuleStatus>,
     #[serde(default)]
     senders: Vec<SocketAddrV4>,
+    #[serde(default)]
+    points: PointReport,
 }
 
 /// Serves requests on a thread of the holder. The proxy starts with the first fault.
@@ -142,16 +152,19 @@ fn execute(
     let Some((port, proxy)) = running else {
         return Ok(Response::default());
     };
+    let mut points = PointReport::default();
     match request {
         Request::Begin(command) => proxy.begin(&command).map_err(io::Error::other)?,
         Request::End(tag) => proxy.end(tag.as_deref()),
         Request::Count => {}
+        Request::Points(command) => points = proxy.points(command),
     }
     Ok(Response {
         error: None,
         port: *port,
         counters: proxy.counters(),
         senders: proxy.senders(),
+        points,
     })
 }
 
@@ -252,6 +265,12 @@ fn rules(
 /// Ends one fault in the proxy, or all.
 pub(crate) fn end(tag: Option<&str>) -> io::Result<()> {
     ask(&Request::End(tag.map(str::to_owned))).map(drop)
+}
+
+/// Passes a request about points to the proxy. Without one, no point has occurred.
+pub(crate) fn points(command: &HttpPoints) -> io::Result<AgentReply> {
+    let response = ask(&Request::Points(command.clone()))?.unwrap_or_default();
+    Ok(response.points.into_reply()?)
 }
 
 /// The counters of the faults that are active in the proxy.

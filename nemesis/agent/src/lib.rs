@@ -44,6 +44,8 @@ pub enum AgentRequest {
     /// A command that every runtime understands.
     #[command(flatten)]
     Command(AgentCommand),
+    /// Lists the points of one node's HTTP requests to this service, or makes requests wait there.
+    HttpPoints(disk::objects::HttpPoints),
 }
 
 impl AgentRequest {
@@ -51,6 +53,7 @@ impl AgentRequest {
     pub fn command(&self) -> Option<&AgentCommand> {
         match self {
             Self::Command(command) => Some(command),
+            Self::HttpPoints(_) => None,
         }
     }
 }

@@ -20,6 +20,7 @@ pub use execute as obey;
 pub(crate) fn respond(request: &AgentRequest) -> AgentReply {
     match request {
         AgentRequest::Command(command) => execute(command),
+        AgentRequest::HttpPoints(points) => intercept::points(points).unwrap_or_else(failure),
     }
 }
 
@@ -50,10 +51,14 @@ pub fn execute(command: &AgentCommand) -> AgentReply {
             intercept::begin(command).and_then(|()| status(Some(&command.tag)))
         }
     };
-    done.unwrap_or_else(|error| AgentReply {
+    done.unwrap_or_else(failure)
+}
+
+fn failure(error: io::Error) -> AgentReply {
+    AgentReply {
         error: Some(error.to_string()),
         ..AgentReply::default()
-    })
+    }
 }
 
 fn cut(command: &Cut) -> io::Result<AgentReply> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::admin::ClusterChange;
+use crate::agent::disk::objects::HttpPoints;
 pub use crate::agent::disk::{DiskOrder, DiskReport};
 use crate::agent::disk::{PointReport, PointRequest};
 use crate::agent::{AgentCommand, AgentReply, AgentRequest};
@@ -200,6 +201,31 @@ pub trait Cluster: Send + Sync {
             node,
             why: "this cluster's disks do not show them".to_owned(),
         })
+    }
+
+    /// Sends a request about the points of a node's HTTP requests to the proxies of the services.
+    /// They see only the connections that a fault has diverted to them.
+    async fn http_points(
+        &self,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        let points = HttpPoints::new(self.address(node)?, request.clone());
+        let points = AgentRequest::HttpPoints(points);
+        let mut sum = PointReport::default();
+        for service in self.services() {
+            if !service.is_drawn || service.port.is_none() {
+                continue;
+            }
+            let reply = self.agent_request(service.node, &points).await?;
+            let report = PointReport::of_reply(&reply).ok_or_else(|| ClusterError::Refused {
+                what: "watching the points of HTTP requests".to_owned(),
+                node: service.node,
+                why: reply.error.unwrap_or_default(),
+            })?;
+            sum.add(report);
+        }
+        Ok(sum)
     }
 
     /// Sends a command to the Kafka proxy in front of a node, and returns its active faults.

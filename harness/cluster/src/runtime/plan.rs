@@ -185,6 +185,8 @@ impl Disks {
     ) -> Result<PointReport, ClusterError> {
         match self.0.get(&node) {
             Some(disk) => disk.points(request).await,
+            // A broker without a data directory, beside a service that has one.
+            None if !self.0.is_empty() => Ok(PointReport::default()),
             None => Err(refused(
                 "watching the points of the disk",
                 node,

@@ -10,6 +10,8 @@ mod moves;
 mod points;
 mod replication;
 
+pub(super) use points::CHAINS_WITH_CRASHES;
+
 use harness_base::flag::Speed;
 use harness_base::rng::Rng;
 use nemesis_core::Trigger::{

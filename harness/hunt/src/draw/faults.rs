@@ -7,7 +7,7 @@ use nemesis_core::{Action, Chain, FaultKind, Trigger, WireFault};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use super::chains::{Chains, fits_any_chain};
+use super::chains::{CHAINS_WITH_CRASHES, Chains, fits_any_chain};
 use super::{Capabilities, services};
 use crate::{Facts, Plan, Step};
 
@@ -17,7 +17,7 @@ const LEAD_IN_MS: u64 = 700;
 const REQUEST_FAULTS: usize = 8;
 /// On a real cluster, this many chains that restart no broker precede the others. They cost a
 /// fraction of the time.
-const CHAINS_WITHOUT_RESTART: usize = 3;
+const CHAINS_WITHOUT_RESTART: usize = 4;
 const CHAINS_WITH_HOLDS: usize = 5;
 /// The share of the other plans whose chains have elections beside them.
 const ELECTIONS_PERCENT: u32 = 60;
@@ -123,13 +123,10 @@ impl<'a> Draft<'a> {
     }
 
     fn add_faults_at_points(&mut self) {
-        let draws = [
-            Chains::parked_threads,
-            Chains::crashes_of_one_broker,
-            Chains::power_loss_at_point,
-        ];
-        for draw_chain in draws {
-            let steps = draw_chain(&mut self.chains);
+        let steps = self.chains.parked_threads();
+        self.add_chain(steps);
+        for _ in 0..CHAINS_WITH_CRASHES {
+            let steps = self.chains.crashes_of_one_broker();
             self.add_chain(steps);
         }
     }

@@ -35,7 +35,7 @@ const LOST_DISK_STREAM: u32 = 19;
 const AIMED_STREAM: u32 = 21;
 /// Those themes, each with its share of the plans that are left, and the kinds that it needs.
 const AIMED_THEMES: [(Theme, u32, Needs); 3] = [
-    (Theme::DiskPoints, 33, FaultKind::is_at_points),
+    (Theme::DiskPoints, 40, FaultKind::is_at_points),
     (Theme::Holds, 18, FaultKind::is_hold),
     (Theme::Elections, 15, |kind| kind == FaultKind::ElectLeaders),
 ];

@@ -8,7 +8,7 @@ use harness_base::flag::{Need, Setting, Settings, Shrink, Timer};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::Acks;
 use nemesis_core::wire::Request;
-use nemesis_core::{FaultKind, Platform, Target};
+use nemesis_core::{FaultKind, Platform, Target, Trigger};
 
 use harness_options::flags::*;
 use harness_options::{DurabilityName, RunOptions};
@@ -80,6 +80,42 @@ fn every_offered_kind_is_drawn_and_no_other() {
         let drawn = BTreeSet::from_iter(plans(&cluster).iter().flat_map(Plan::kinds));
         assert_eq!(drawn, BTreeSet::from_iter(cluster.kinds));
     }
+}
+
+#[test]
+fn no_election_follows_a_power_loss_in_its_chain() {
+    use FaultKind::{ElectLeaders, HoldRequest, Kill, LoseUnsynced, PowerLossAtPoint};
+    let mut cluster = simulated();
+    cluster.is_simulated = false;
+    cluster.kinds = vec![
+        ElectLeaders,
+        HoldRequest,
+        Kill,
+        LoseUnsynced,
+        PowerLossAtPoint,
+    ];
+    let mut before_power_losses = 0;
+    for plan in plans(&cluster) {
+        for chain in &plan.chains {
+            let kind = |step: usize| {
+                plan.faults[chain.faults[step].fault as usize - 1]
+                    .action
+                    .kind()
+            };
+            let steps = 0..chain.faults.len();
+            let Some(power_loss) = steps.clone().find(|&step| kind(step).loses_unsynced()) else {
+                continue;
+            };
+            for election in steps.filter(|&step| kind(step) == ElectLeaders) {
+                assert_eq!(election + 1, power_loss, "{plan:?}");
+                let ends_with_it = chain.faults[election].until == Some(Trigger::NextFault);
+                let has_ended = chain.faults[power_loss].when == Trigger::PreviousHealed;
+                assert!(ends_with_it || has_ended, "{plan:?}");
+                before_power_losses += 1;
+            }
+        }
+    }
+    assert!(before_power_losses > 100);
 }
 
 #[test]

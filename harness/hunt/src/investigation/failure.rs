@@ -8,12 +8,15 @@ use checker_report::glossary;
 use checker_verdict::Verdict;
 use harness_base::flag::{Definition, Scope, Settings};
 use harness_base::folder::Folder;
+use harness_base::source;
 use harness_options::{Ambush, RunOptions, Workload, chains_of, flags, repeat, schedule_of};
 use harness_results::stored::RunFile;
 use harness_run::Outcome;
+use nemesis_core::executor::ExecutedFault;
 
 use super::files::{SHRUNK, ShrinkFile};
 use crate::executor::Executor;
+use crate::ledger::narrow_points;
 use crate::subject::main_phase_ms;
 use crate::{Observer, Plan, Refusal, Subject, Trial, groups, infrastructure, usage};
 
@@ -94,6 +97,10 @@ impl Failure {
     /// even lock it.
     pub fn new(run: SmallestRun, args: &RunOptions, is_dry_run: bool) -> Result<Self, Refusal> {
         let mut trial = trial_of(args).map_err(usage)?;
+        narrow_points(
+            &mut trial.plan,
+            &executed_faults(&run.folder).unwrap_or_default(),
+        );
         let history = checker_history::read::read_path(&run.folder);
         trial.lasted_ms = history.map_or(0, |history| main_phase_ms(&history));
 
@@ -122,6 +129,13 @@ impl Failure {
         executor.features(&self.subject).map_err(infrastructure)?;
         Ok(executor)
     }
+}
+
+/// `None` if the run has not stored them.
+fn executed_faults(run: &Path) -> Option<Vec<ExecutedFault>> {
+    let text = source::read(&run.join("schedule.json")).ok()?;
+    let mut schedule: serde_json::Value = serde_json::from_str(&text).ok()?;
+    serde_json::from_value(schedule.get_mut("executed")?.take()).ok()
 }
 
 /// The folder that holds a run, where `harness heal` looks for journals.

@@ -21,6 +21,8 @@ use hyper::client::conn::http1::{Connection, SendRequest};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use nemesis_core::WireStatus;
+use nemesis_core::agent::disk::PointReport;
+use nemesis_core::agent::disk::objects::{HttpPoints, ObjectPoints};
 use nemesis_core::agent::intercept::NOT_HTTP;
 use nemesis_core::http::{HttpEffect, HttpFault, METHODS};
 use rand::{Rng as _, SeedableRng as _};
@@ -39,6 +41,7 @@ const RETRY_WITHIN: Duration = Duration::from_secs(10);
 /// A delayed request is kept in memory. A larger one is lost with its connection.
 const DELAYED_BYTES_MAX: usize = 128 << 20;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+const POINT_POLL: Duration = Duration::from_millis(5);
 
 /// The proxy of one service. Dropping it closes the listener and all its connections.
 pub struct HttpProxy {
@@ -53,6 +56,7 @@ struct State {
     faults: Vec<Active>,
     /// The method and target of each delayed request. Dropping its sender lets it land.
     delayed: Vec<(String, oneshot::Sender<()>)>,
+    points: ObjectPoints,
 }
 
 struct Active {
@@ -109,10 +113,20 @@ impl HttpProxy {
         }
     }
 
-    /// Ends one fault, or all.
+    /// Ends one fault, or all. After the last one, no request waits at a point either.
     pub fn end(&self, tag: Option<&str>) {
         let is_kept = |it: &Active| tag.is_some_and(|tag| tag != it.status.tag);
-        lock(&self.state).faults.retain(is_kept);
+        let mut state = lock(&self.state);
+        state.faults.retain(is_kept);
+        if state.faults.is_empty() {
+            state.points.release_all();
+        }
+    }
+
+    /// Executes a request about the points of one sender.
+    #[must_use]
+    pub fn points(&self, command: HttpPoints) -> PointReport {
+        lock(&self.state).points.execute(command)
     }
 
     /// The counters of the active faults.
@@ -180,6 +194,7 @@ async fn connection(
     state: Shared,
 ) -> Result<(), Error> {
     client.set_nodelay(true)?;
+    let peer = client.peer_addr()?;
     let (mut upstream, mut start) = (connect(service).await?, [0; 8]);
     let mut greeting = [0; 1];
     // In some protocols the server speaks first.
@@ -196,7 +211,13 @@ async fn connection(
     let sender = Arc::new(tokio::sync::Mutex::new(sender));
     let respond = hyper::service::service_fn(move |request| {
         let (sender, state) = (sender.clone(), state.clone());
-        async move { respond(request, (service, &mut *sender.lock().await), &state).await }
+        async move {
+            if !passes_point(&request, peer, &state).await {
+                drain(request.into_body()).await?;
+                return refusal(StatusCode::INTERNAL_SERVER_ERROR.as_u16().into());
+            }
+            respond(request, (service, &mut *sender.lock().await), &state).await
+        }
     });
     let mut builder = hyper::server::conn::http1::Builder::new();
     builder.preserve_header_case(true).auto_date_header(false);
@@ -207,6 +228,23 @@ async fn connection(
         _ = upstream => serving.as_mut().graceful_shutdown(),
     }
     Ok(serving.await?)
+}
+
+/// Waits while a fault keeps the request at its point. Returns false if the request must fail.
+async fn passes_point(request: &Request<Incoming>, peer: SocketAddr, state: &Shared) -> bool {
+    let (method, path) = (request.method().as_str(), request.uri().path());
+    let Some(waiting) = lock(state).points.reach(peer, method, path) else {
+        return true;
+    };
+    while !waiting.is_over() {
+        sleep(POINT_POLL).await;
+    }
+    !waiting.has_failed()
+}
+
+async fn drain(mut body: Incoming) -> hyper::Result<()> {
+    while body.frame().await.transpose()?.is_some() {}
+    Ok(())
 }
 
 /// An error closes the client's connection.
@@ -236,14 +274,12 @@ async fn respond(
     match hit.effect {
         HttpEffect::Error { status } => {
             // A client that is still sending would see a reset instead.
-            let mut body = request.into_body();
-            while body.frame().await.transpose()?.is_some() {}
+            drain(request.into_body()).await?;
             count(&hit);
             refusal(status)
         }
         HttpEffect::DropResponse => {
-            let mut body = forward(request.map(body::whole)).await?.into_body();
-            while body.frame().await.transpose()?.is_some() {}
+            drain(forward(request.map(body::whole)).await?.into_body()).await?;
             count(&hit);
             bail!("the response is dropped")
         }

@@ -61,7 +61,8 @@ struct Parked {
 impl Breakpoints {
     /// Takes note of an operation, and returns what it must wait for.
     pub fn reach(&mut self, access: &Access) -> Option<Arc<Wait>> {
-        let point = access.point(self.thread_names.of(access.thread));
+        let has_thread = !access.operation.is_of_http();
+        let point = access.point(has_thread.then(|| self.thread_names.of(access.thread)));
         let mut active = self.active.values_mut();
         let wait = active.find_map(|breakpoint| breakpoint.reach(access, &point));
         if self.seen.len() < POINTS_MAX || self.seen.contains_key(&point) {
@@ -100,6 +101,13 @@ impl Breakpoints {
                 self.end(&tag)
             }
             PointRequest::Release { tag } => self.end(&tag),
+        }
+    }
+
+    /// Ends every fault.
+    pub fn release_all(&mut self) {
+        for tag in Vec::from_iter(self.active.keys().cloned()) {
+            self.end(&tag);
         }
     }
 

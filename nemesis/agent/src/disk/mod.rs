@@ -11,6 +11,8 @@ mod breakpoints;
 mod content;
 mod lock;
 mod mount;
+#[doc(hidden)]
+pub mod objects;
 mod point;
 mod protocol;
 mod threads;
@@ -22,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fuser::{Config, INodeNo, MountOption, Session, SessionACL};
 use nix::mount::{MntFlags, umount2};
@@ -39,6 +41,8 @@ use self::volume::{Volume, WRITE_BACK_EVERY};
 pub const SOURCE: &str = "nemesis-disk";
 /// The number of requests served concurrently.
 const THREADS: usize = 4;
+/// The tick of a kernel with HZ=100.
+const LONGEST_TICK: Duration = Duration::from_millis(10);
 
 /// One request line to a disk. Each gets a [`DiskReply`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -114,6 +118,10 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
                 let numbers = locked(&volume.tree).numbers();
                 for number in numbers {
                     let _ = notifier.inval_inode(INodeNo(number), 0, 0);
+                }
+                if matches!(order, DiskOrder::LosePower { .. }) {
+                    // The kernel may still have names that are gone, and rounds their time up.
+                    thread::sleep(mount::TTL + LONGEST_TICK * 2);
                 }
                 done
             }

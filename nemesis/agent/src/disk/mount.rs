@@ -1,7 +1,7 @@
 //! The FUSE interface of the disk.
 //!
-//! The kernel caches nothing (direct I/O, and a zero TTL for names and attributes), so that a power
-//! loss is visible to the next reader. Permissions are not checked.
+//! The kernel caches no data, and names and attributes only briefly, so that a power loss is
+//! visible to the next reader. Permissions are not checked.
 
 use std::ffi::OsStr;
 use std::io;
@@ -22,8 +22,9 @@ use super::point::{Access, Operation};
 use super::tree::{Kind, Node, ROOT, Tree};
 use super::volume::Volume;
 
-/// Disables caching.
-const TTL: Duration = Duration::ZERO;
+/// How long the kernel caches names and attributes. Without that, each operation asks for every
+/// directory of its path, and a broker takes several times as long to load its logs.
+pub(super) const TTL: Duration = Duration::from_millis(200);
 const GENERATION: Generation = Generation(0);
 const NO_HANDLE: FileHandle = FileHandle(0);
 const DIRECT: FopenFlags = FopenFlags::FOPEN_DIRECT_IO;
@@ -118,15 +119,13 @@ fn reply_with_entry(volume: &Volume, number: Result<u64, Errno>, reply: ReplyEnt
     }
 }
 
-/// Changes directory entries, and deletes the files that become unreachable.
+/// Changes directory entries.
 fn change_names(
     volume: &Volume,
     change: impl FnOnce(&mut Tree) -> Result<(), Errno>,
     reply: ReplyEmpty,
 ) {
-    let mut tree = locked(&volume.tree);
-    let done = change(&mut tree);
-    volume.sweep(&mut tree);
+    let done = change(&mut locked(&volume.tree));
     match done {
         Ok(()) => reply.ok(),
         Err(error) => reply.error(error),
@@ -353,7 +352,8 @@ impl Filesystem for Mounted {
     }
 
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
-        reply.ok();
+        // The kernel then sends no further request of this kind.
+        reply.error(Errno::ENOSYS);
     }
 
     fn release(

@@ -1,7 +1,8 @@
 //! Points: the places in a program at which it uses its disk.
 //!
 //! A point is an operation, a path without its numbers, and the name of the calling thread, such as
-//! `rename /log/batch-N/N.log.cleaned > N.log.swap [kafka-log-clean]`.
+//! `rename /log/batch-N/N.log.cleaned > N.log.swap [kafka-log-clean]`. For an object store it is a
+//! method and a path, such as `PUT /bucket/N.batch`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::pattern::{matches, without_numbers};
 
-/// An operation on a file or a directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// An operation on a file, a directory or an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Operation {
     /// Creates a file.
@@ -35,10 +36,20 @@ pub enum Operation {
     Open,
     /// Reads from a file.
     Read,
+    /// HTTP's GET.
+    Get,
+    /// HTTP's HEAD.
+    Head,
+    /// HTTP's PUT.
+    Put,
+    /// HTTP's POST.
+    Post,
+    /// HTTP's DELETE.
+    Delete,
 }
 
 impl Operation {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 15] = [
         Self::Create,
         Self::Mkdir,
         Self::Rename,
@@ -49,6 +60,11 @@ impl Operation {
         Self::Fsync,
         Self::Open,
         Self::Read,
+        Self::Get,
+        Self::Head,
+        Self::Put,
+        Self::Post,
+        Self::Delete,
     ];
 
     fn name(self) -> &'static str {
@@ -63,6 +79,11 @@ impl Operation {
             Self::Fsync => "fsync",
             Self::Open => "open",
             Self::Read => "read",
+            Self::Get => "GET",
+            Self::Head => "HEAD",
+            Self::Put => "PUT",
+            Self::Post => "POST",
+            Self::Delete => "DELETE",
         }
     }
 
@@ -70,21 +91,32 @@ impl Operation {
     #[must_use]
     pub fn of_point(point: &str) -> Option<Self> {
         let (name, _) = point.split_once(' ')?;
+        Self::named(name)
+    }
+
+    pub(super) fn named(name: &str) -> Option<Self> {
         let mut all = Self::ALL.into_iter();
         all.find(|operation| operation.name() == name)
+    }
+
+    /// Whether it is a request to a service.
+    #[must_use]
+    pub fn is_of_http(self) -> bool {
+        use Operation::{Delete, Get, Head, Post, Put};
+        matches!(self, Get | Head | Put | Post | Delete)
     }
 
     /// Whether a crash just before it leaves another disk than a crash just after it.
     #[must_use]
     pub fn changes_disk(self) -> bool {
-        !matches!(self, Self::Open | Self::Read)
+        !matches!(self, Self::Open | Self::Read | Self::Get | Self::Head)
     }
 
     /// Whether it takes a name or data away from under other threads.
     pub(super) fn takes_away(self) -> bool {
         matches!(
             self,
-            Self::Rename | Self::Unlink | Self::Rmdir | Self::Truncate
+            Self::Rename | Self::Unlink | Self::Rmdir | Self::Truncate | Self::Put | Self::Delete
         )
     }
 }
@@ -97,19 +129,21 @@ pub(super) struct Access {
     pub path: PathBuf,
     /// The new path of a rename.
     pub renamed_to: Option<PathBuf>,
-    /// The id of the calling thread, or 0 if it is not visible from here.
+    /// The id of the calling thread, or 0 if it is not visible from here. For HTTP, a number of the
+    /// connection.
     pub thread: u32,
 }
 
 impl Access {
-    pub fn point(&self, thread_name: &str) -> String {
+    pub fn point(&self, thread_name: Option<&str>) -> String {
         let mut point = format!("{} {}", self.operation.name(), general(&self.path));
         if let Some(to) = &self.renamed_to {
             let stays_in_directory = to.parent() == self.path.parent();
             let name = to.file_name().filter(|_| stays_in_directory);
             point += &format!(" > {}", general(name.map_or(to, Path::new)));
         }
-        format!("{point} [{}]", without_numbers(thread_name))
+        point.extend(thread_name.map(|name| format!(" [{}]", without_numbers(name))));
+        point
     }
 
     /// Whether it concerns this file, or a directory above it.
@@ -186,6 +220,17 @@ pub struct PointReport {
     pub overtaken: u64,
 }
 
+impl PointReport {
+    /// Adds what has happened at another place.
+    pub fn add(&mut self, other: Self) {
+        for (point, count) in other.points {
+            *self.points.entry(point).or_default() += count;
+        }
+        self.path = self.path.take().or(other.path);
+        self.overtaken += other.overtaken;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -197,7 +242,7 @@ mod tests {
             renamed_to: Some(to.into()),
             thread: 1,
         };
-        access.point("cleaner-3")
+        access.point(Some("cleaner-3"))
     }
 
     #[test]

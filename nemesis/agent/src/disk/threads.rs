@@ -78,6 +78,10 @@ impl Wait {
         self.end();
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.fails.load(Ordering::SeqCst)
+    }
+
     /// Blocks until the operation of a thread may go on, or must fail.
     pub fn block(&self, thread: u32) -> Result<(), Errno> {
         loop {
@@ -87,7 +91,7 @@ impl Wait {
                 return Err(Errno::EIO);
             }
             if self.is_over() {
-                return match self.fails.load(Ordering::SeqCst) {
+                return match self.has_failed() {
                     true => Err(Errno::EIO),
                     false => Ok(()),
                 };

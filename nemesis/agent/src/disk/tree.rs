@@ -71,8 +71,8 @@ impl Node {
 
     /// Makes a directory's current entries durable.
     fn names_synced(&mut self) {
-        self.dirty = None;
-        if let Kind::Dir { now, durable } = &mut self.kind {
+        let has_changed = self.dirty.take().is_some();
+        if has_changed && let Kind::Dir { now, durable } = &mut self.kind {
             durable.clone_from(now);
         }
     }

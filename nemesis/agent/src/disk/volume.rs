@@ -90,8 +90,8 @@ impl Volume {
         Ok(number)
     }
 
-    /// Deletes unreachable files.
-    pub fn sweep(&self, tree: &mut Tree) {
+    /// Deletes unreachable files. It visits every file, so the broker's operations do not call it.
+    fn sweep(&self, tree: &mut Tree) {
         for number in tree.sweep() {
             // A file that cannot be removed now is removed with the backing directory.
             let _ = std::fs::remove_file(self.place(number));
@@ -182,6 +182,7 @@ impl Volume {
 
     /// Injects or heals a fault.
     pub fn execute(&self, order: &DiskOrder) -> io::Result<()> {
+        self.sweep(&mut locked(&self.tree));
         let mut wrong = locked(&self.wrong);
         match order {
             DiskOrder::LosePower { torn } => {

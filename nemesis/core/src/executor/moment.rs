@@ -29,6 +29,7 @@ impl FaultTask {
             Moment::Missed(why, mut about) => {
                 about.extend(resolved.about.clone());
                 let why = context.with_names(&why);
+                self.measured.insert("about".to_owned(), json!(about));
                 about.insert("why".to_owned(), json!(why));
                 self.report(StepKind::Skipped, &[], &about, None);
                 Ok(Some(why))

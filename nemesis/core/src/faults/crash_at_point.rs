@@ -1,4 +1,4 @@
-//! A kill, a power loss or an I/O error exactly at a point of a broker's disk.
+//! A kill, a power loss or an I/O error exactly at a point of a broker's disk or object store.
 //!
 //! The disk stops just before the operation, and changes no more until the fault is applied. The
 //! fault is skipped if no point comes in time. It is healed when the restarted broker responds.
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::definition::{Behavior, Definition, Nesting, Outage};
 use super::points::{
-    AT_POINTS, NEVER_OCCURRED, Points, describe, draw_points, invalid_points, send,
+    AT_POINTS, NEVER_OCCURRED, Points, WAITED_IN_VAIN, describe, draw_points, invalid_points,
 };
 use super::{Action, IoErrorAtPoint, KillAtPoint, PowerLossAtPoint};
 use crate::agent::disk::{PointReport, PointRequest};
@@ -187,7 +187,9 @@ impl CrashEffect {
     ) -> Result<Moment, Failure> {
         self.victim.get_or_init(|| node);
         for &other in self.points.nodes.iter().filter(|other| **other != node) {
-            send(context, other, &self.points.release()).await?;
+            self.points
+                .send(context, other, &self.points.release())
+                .await?;
         }
         let mut about = Map::new();
         about.insert("point".to_owned(), json!(report.points.keys().next()));
@@ -204,6 +206,7 @@ impl CrashEffect {
             }
             None => format!("none of its points occurred within {:?}", self.within),
         };
+        about.insert(WAITED_IN_VAIN.to_owned(), json!(true));
         Ok(Moment::Missed(why, about))
     }
 
@@ -215,7 +218,9 @@ impl CrashEffect {
     ) -> Result<(), Failure> {
         let unblock = async {
             sleep(KILL_SEEN_WITHIN).await;
-            send(context, self.victim(), &self.failure()).await?;
+            self.points
+                .send(context, self.victim(), &self.failure())
+                .await?;
             std::future::pending().await
         };
         tokio::select! {
@@ -277,7 +282,10 @@ impl Effect for CrashEffect {
             }
             Crash::IoError => {}
         }
-        send(context, node, &self.failure()).await.map(drop)
+        self.points
+            .send(context, node, &self.failure())
+            .await
+            .map(drop)
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
@@ -290,7 +298,9 @@ impl Effect for CrashEffect {
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
         let node = self.victim();
-        send(context, node, &self.points.release()).await?;
+        self.points
+            .send(context, node, &self.points.release())
+            .await?;
         let needs_restart =
             self.crash == Crash::IoError && !self.is_restarted.swap(true, Ordering::Relaxed);
         if needs_restart && !matches!(state(context, node).await?, NodeState::Stopped { .. }) {

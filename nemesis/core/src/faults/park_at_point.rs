@@ -4,7 +4,6 @@
 //! goes on while that one waits. The fault is active when a thread has been parked, and skipped if
 //! none was by its end. Healing releases them all.
 
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -64,32 +63,20 @@ struct ParkEffect {
     points: Points,
     limit: Duration,
     /// What had happened when the fault was healed.
-    in_all: OnceLock<Parked>,
+    in_all: OnceLock<PointReport>,
 }
 
-/// What has happened on all disks together.
-#[derive(Default)]
-struct Parked {
-    /// How often a thread was parked at each point.
-    times: BTreeMap<String, u64>,
-    overtaken: u64,
+/// What has happened on all nodes together.
+fn sum_of(reports: Vec<(NodeId, PointReport)>) -> PointReport {
+    let mut sum = PointReport::default();
+    for (_, report) in reports {
+        sum.add(report);
+    }
+    sum
 }
 
-impl Parked {
-    fn of(reports: Vec<(NodeId, PointReport)>) -> Self {
-        let mut sum = Self::default();
-        for (_, report) in reports {
-            sum.overtaken += report.overtaken;
-            for (point, times) in report.points {
-                *sum.times.entry(point).or_default() += times;
-            }
-        }
-        sum
-    }
-
-    fn to_json(&self) -> Value {
-        json!({"parked": self.times, "overtaken": self.overtaken})
-    }
+fn to_json(report: &PointReport) -> Value {
+    json!({"parked": report.points, "overtaken": report.overtaken})
 }
 
 #[async_trait]
@@ -108,14 +95,14 @@ impl Effect for ParkEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        let parked = Parked::of(
+        let parked = sum_of(
             self.points
                 .send_to_all(context, &self.points.status())
                 .await?,
         );
-        match parked.times.is_empty() {
+        match parked.points.is_empty() {
             true => Err(Failure::NoTarget("none of its points occurred".to_owned())),
-            false => Ok(parked.to_json()),
+            false => Ok(to_json(&parked)),
         }
     }
 
@@ -130,7 +117,7 @@ impl Effect for ParkEffect {
             .points
             .send_to_all(context, &self.points.release())
             .await?;
-        self.in_all.get_or_init(|| Parked::of(reports));
+        self.in_all.get_or_init(|| sum_of(reports));
         Ok(())
     }
 
@@ -142,7 +129,7 @@ impl Effect for ParkEffect {
         if let Some((node, _)) = reports.iter().find(|(_, report)| !report.points.is_empty()) {
             return Err(Failure::Measured(format!("{node:#} still parks threads")));
         }
-        let mut measured = self.in_all.get_or_init(Parked::default).to_json();
+        let mut measured = to_json(self.in_all.get_or_init(PointReport::default));
         if let Some(why) = self.points.why_they_never_occur(context).await? {
             measured[NEVER_OCCURRED] = json!(why);
         }

@@ -1,4 +1,5 @@
-//! What the faults at points of a disk share: their patterns, and their requests to the disks.
+//! What the faults at points share: their patterns, and their requests to the disks and to the
+//! proxies of object stores.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +11,7 @@ use crate::capability::Capability;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Failure, with_timeout};
+use crate::executor::ExecutedFault;
 use crate::fault::Action;
 use crate::faults::definition::Runtimes;
 use crate::node::NodeId;
@@ -17,6 +19,8 @@ use crate::shape::Target;
 
 /// The field of a step that says that no disk has ever seen one of the fault's points.
 pub(super) const NEVER_OCCURRED: &str = "never-occurred";
+/// The field of a step that says that a crash has waited for its points until its time was up.
+pub(super) const WAITED_IN_VAIN: &str = "waited-in-vain";
 /// How many points a message lists.
 const LISTED: usize = 3;
 
@@ -37,6 +41,15 @@ pub(super) fn draw_points(draw: &mut Draw) -> Vec<String> {
     let of_files: &[&str] = &["create *", "rename *", "unlink *", "fsync *"];
     let patterns = draw.card("points", &[of_files, of_records]);
     patterns.iter().map(|&pattern| pattern.to_owned()).collect()
+}
+
+impl ExecutedFault {
+    /// Whether it is a fault at points that has waited for all of them until its time was up.
+    #[must_use]
+    pub fn has_waited_for_points(&self) -> bool {
+        let has_parked = self.measured["verified"]["parked"].is_object();
+        has_parked || self.measured["about"][WAITED_IN_VAIN] == true
+    }
 }
 
 impl Action {
@@ -65,8 +78,8 @@ pub(super) fn invalid_points(patterns: &[String]) -> Option<(&'static str, &'sta
     let is_valid =
         |pattern: &String| pattern.starts_with('*') || Operation::of_point(pattern).is_some();
     let why = "`points` is a list such as [\"rename */N.log.swap > N.log\"]; each begins with \
-               create, mkdir, rename, unlink, rmdir, write, truncate, fsync, open or read, and \
-               then has a path";
+               create, mkdir, rename, unlink, rmdir, write, truncate, fsync, open or read, or \
+               with GET, HEAD, PUT, POST or DELETE, and then has a path";
     (patterns.is_empty() || !patterns.iter().all(is_valid)).then_some(("points", why))
 }
 
@@ -93,13 +106,40 @@ impl Points {
         }
     }
 
-    /// Sends a request to each disk. A failure of one does not keep it from the others.
+    /// Sends a request to the places at which a node may reach the points: its disk, and the
+    /// services.
+    pub async fn send(
+        &self,
+        context: &Context,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, Failure> {
+        let (mut of_disk, mut of_services) = (Ok(PointReport::default()), None);
+        if !self.patterns.iter().all(|pattern| is_of_http(pattern)) {
+            let sent = context.cluster.disk_points(node, request);
+            of_disk = with_timeout(node, "a request about the points of the disk", sent).await;
+        }
+        // A release must reach the services, even if the disk has failed.
+        if self.patterns.iter().any(|pattern| is_of_http(pattern)) {
+            let sent = context.cluster.http_points(node, request);
+            let what = "a request about the points of services";
+            of_services = Some(with_timeout(node, what, sent).await?);
+        }
+        let mut report = of_disk?;
+        // If both have stopped, the report must not mix their points and paths.
+        if let Some(of_services) = of_services.filter(|_| report.path.is_none()) {
+            report.add(of_services);
+        }
+        Ok(report)
+    }
+
+    /// Sends a request for each node. A failure of one does not keep it from the others.
     pub async fn send_to_all(
         &self,
         context: &Context,
         request: &PointRequest,
     ) -> Result<Vec<(NodeId, PointReport)>, Failure> {
-        let ask = |&node| async move { Ok((node, send(context, node, request).await?)) };
+        let ask = |&node| async move { Ok((node, self.send(context, node, request).await?)) };
         join_all(self.nodes.iter().map(ask))
             .await
             .into_iter()
@@ -122,20 +162,15 @@ impl Points {
         let mut seen = BTreeSet::new();
         let nodes = context.cluster.nodes().into_iter();
         for node in BTreeSet::from_iter(nodes.chain(self.nodes.iter().copied())) {
-            let report = send(context, node, &PointRequest::List).await?;
+            let report = self.send(context, node, &PointRequest::List).await?;
             seen.extend(report.points.into_keys());
         }
         Ok(never_occurred(&self.patterns, &seen))
     }
 }
 
-pub(super) async fn send(
-    context: &Context,
-    node: NodeId,
-    request: &PointRequest,
-) -> Result<PointReport, Failure> {
-    let sent = context.cluster.disk_points(node, request);
-    with_timeout(node, "a request about the points of the disk", sent).await
+fn is_of_http(pattern: &str) -> bool {
+    Operation::of_point(pattern).is_some_and(Operation::is_of_http)
 }
 
 fn never_occurred(patterns: &[String], seen: &BTreeSet<String>) -> Option<String> {
@@ -159,7 +194,7 @@ fn never_occurred(patterns: &[String], seen: &BTreeSet<String>) -> Option<String
         count => format!("neither `{first}` nor any other of its {count} points ever occurred"),
     };
     Some(match seen.is_empty() {
-        true => format!("{what}, and the disk was not used at all"),
+        true => format!("{what}, and no other point did either"),
         false => format!("{what}; the nearest points are {nearest}"),
     })
 }

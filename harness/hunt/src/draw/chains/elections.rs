@@ -7,6 +7,9 @@ use rand::Rng as _;
 use super::Chains;
 use crate::Step;
 
+/// About the time of the requests of one election.
+const ELECTION_MS: u64 = 300;
+
 impl Chains<'_> {
     pub fn can_elect(&self) -> bool {
         self.aimed_kinds.contains(&FaultKind::ElectLeaders) && self.facts.replicas > 1
@@ -27,7 +30,7 @@ impl Chains<'_> {
     /// One burst of elections in the chain's partition.
     pub(super) fn burst_of_elections(&mut self) -> Option<Step> {
         let rounds = self.rng.0.random_range(1..=3);
-        let every_ms = self.rng.log_uniform(100, 600);
+        let every_ms = self.rng.log_uniform(10, 600);
         let action = Action::ElectLeaders {
             partition: Some(self.partition),
             except_partition: None,
@@ -36,7 +39,7 @@ impl Chains<'_> {
             every_ms: every_ms as u32,
             rest_ms: 60_000,
         };
-        let step = Step::new(action, every_ms * u64::from(rounds));
+        let step = Step::new(action, (every_ms + ELECTION_MS) * u64::from(rounds));
         self.can_elect().then_some(step)
     }
 
@@ -57,7 +60,10 @@ impl Chains<'_> {
             kind.loses_unsynced() || kind == FaultKind::NewDisk
         };
         let waits_for_point = steps.iter().any(|step| step.action.kind().is_at_points());
+        let has_crash = waits_for_point && steps[0].action.kind() != FaultKind::ParkAtPoint;
         let until = match steps.iter().position(loses_writes) {
+            // Elections provoke points, but a broker that starts beside them takes twice as long.
+            None if has_crash && self.rng.percent(75) => NextFault,
             None => Recovered,
             Some(0) if waits_for_point => NextFault,
             Some(_) => return steps,

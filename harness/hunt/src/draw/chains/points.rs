@@ -1,18 +1,19 @@
-//! Draws faults at the points of the brokers' disks that have been tried least.
+//! Draws faults at the points of the brokers' disks and object stores that have been tried least.
 
-use nemesis_core::Trigger::{PreviousFault, PreviousHealed};
+use nemesis_core::Trigger::PreviousHealed;
 use nemesis_core::{Action, FaultKind, NodeId, Target};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
 use super::Chains;
 use crate::Step;
+use crate::ledger::is_of_http;
 
-/// A crash waits for this many points at once, since most of them are rare.
-const POINTS_OF_A_CRASH: usize = 12;
-const POINTS_OF_A_PARK: usize = 8;
+/// A fault waits for this many points at once, since most of them are rare.
+const POINTS_OF_A_FAULT: usize = 24;
 const PARKS: usize = 4;
-const CRASHES: usize = 4;
+/// Each has one crash of a running broker, and perhaps another while that broker starts.
+pub const CHAINS_WITH_CRASHES: usize = 4;
 
 impl Chains<'_> {
     /// The longest wait for a point. A broker whose failover is slow is slow to roll and clean too.
@@ -20,22 +21,40 @@ impl Chains<'_> {
         (self.speed.failover_ms * 3).clamp(2_000, 8_000) as u32
     }
 
+    /// Some of the least tried points that no other fault of the plan has.
+    fn unused_points(&mut self, kind: FaultKind) -> Vec<String> {
+        let faults = match kind {
+            FaultKind::ParkAtPoint => PARKS,
+            _ => CHAINS_WITH_CRASHES * 2,
+        };
+        let shuffle = |points: &mut [&String]| points.shuffle(&mut self.rng.0);
+        let ledger = &self.capabilities.ledger;
+        let mut points = ledger.least_tried(kind, faults * POINTS_OF_A_FAULT, shuffle);
+        let share = points.len().div_ceil(faults).max(1);
+        points.retain(|point| !self.used_points.contains(point));
+        let points = match kind {
+            FaultKind::ParkAtPoint => self.rng.some(&points, share..=share),
+            // The first point that occurs ends the wait, so a frequent one would hide rare ones.
+            _ => {
+                let equally_frequent = Vec::from_iter(points.chunks(share).map(<[String]>::to_vec));
+                let mut points = self.rng.some(&equally_frequent, 1..=1).concat();
+                // A disk and a service could both stop, and it would be unknown which was first.
+                let first_is_of_http = points.first().is_some_and(|point| is_of_http(point));
+                points.retain(|point| is_of_http(point) == first_is_of_http);
+                points
+            }
+        };
+        self.used_points.extend(points.iter().cloned());
+        points
+    }
+
     /// A fault at points that no other fault of the plan has, if the cluster must survive it.
     fn at_points(&mut self, kind: FaultKind, node: Option<NodeId>, wait_ms: u32) -> Option<Action> {
         let mut action = self.aimed(kind, &Target::Controller)?;
-        let shuffle = |points: &mut [&String]| points.shuffle(&mut self.rng.0);
-        let mut least_tried = self.capabilities.ledger.least_tried(kind, shuffle);
-        let (most, faults) = match kind {
-            FaultKind::ParkAtPoint => (POINTS_OF_A_PARK, PARKS),
-            _ => (POINTS_OF_A_CRASH, CRASHES + 1),
-        };
-        let share = least_tried.len().div_ceil(faults);
-        least_tried.retain(|point| !self.used_points.contains(point));
-        least_tried.truncate(most.min(share));
-        self.used_points.extend(least_tried.iter().cloned());
         // Without a ledger, the fault keeps the general patterns that it was drawn with.
-        if let Some(points) = action.points_mut().filter(|_| !least_tried.is_empty()) {
-            *points = least_tried;
+        if !self.capabilities.ledger.is_empty() {
+            let points = Some(self.unused_points(kind)).filter(|points| !points.is_empty())?;
+            *action.points_mut()? = points;
         }
         let chosen = node.map(|node| Target::Node { node });
         match &mut action {
@@ -86,35 +105,46 @@ impl Chains<'_> {
         steps
     }
 
-    /// Crashes one broker again and again, also while it recovers. The others go on serving.
+    /// Crashes one broker, and perhaps again while it recovers. The others go on serving.
     pub fn crashes_of_one_broker(&mut self) -> Vec<Step> {
+        use FaultKind::{IoErrorAtPoint, KillAtPoint, PowerLossAtPoint};
         let node = NodeId(self.rng.0.random_range(1..=self.facts.brokers));
-        let mut kinds = vec![(5, FaultKind::KillAtPoint), (1, FaultKind::IoErrorAtPoint)];
-        kinds.retain(|(_, kind)| self.aimed_kinds.contains(kind));
-        let mut steps = Vec::new();
-        for _ in 0..if kinds.is_empty() { 0 } else { CRASHES } {
-            let kind = self.rng.weighted(&kinds);
-            let (when, within_ms) = match steps.is_empty() {
-                true => (PreviousFault, self.wait_for_point_ms()),
-                // The broker may have to start first.
-                false => (PreviousHealed, self.wait_for_point_ms() * 5 / 2),
-            };
-            // A broker that has got an error needs time to do something wrong.
-            let for_ms = match kind {
-                FaultKind::IoErrorAtPoint => self.rng.log_uniform(500, 2_500),
-                _ => self.short_delay_ms(),
-            };
-            let crash = self.at_points(kind, Some(node), within_ms);
-            steps.extend(crash.map(|crash| Step::new(crash, for_ms).when(when, 0)));
+        let wait_ms = self.wait_for_point_ms();
+        let kinds = [(5, KillAtPoint), (3, PowerLossAtPoint), (1, IoErrorAtPoint)];
+        let Some(first) = self.crash_at_points(&kinds, node, wait_ms) else {
+            return Vec::new();
+        };
+        let mut steps = vec![first];
+        if self.rng.percent(60) {
+            // The broker has to start first.
+            let second =
+                self.crash_at_points(&[(5, KillAtPoint), (1, IoErrorAtPoint)], node, wait_ms * 2);
+            steps.extend(second.map(|second| second.when(PreviousHealed, 0)));
         }
         steps
     }
 
-    /// Cuts the power of whichever broker first reaches one of the points.
-    pub fn power_loss_at_point(&mut self) -> Vec<Step> {
-        let within_ms = self.wait_for_point_ms();
-        let power_loss = self.at_points(FaultKind::PowerLossAtPoint, None, within_ms);
-        let for_ms = self.short_delay_ms();
-        Vec::from_iter(power_loss.map(|power_loss| Step::new(power_loss, for_ms)))
+    /// A crash of one of these kinds, by their weights. Another is tried if one has no points.
+    fn crash_at_points(
+        &mut self,
+        kinds: &[(u32, FaultKind)],
+        node: NodeId,
+        wait_ms: u32,
+    ) -> Option<Step> {
+        let mut kinds = kinds.to_vec();
+        kinds.retain(|(_, kind)| self.aimed_kinds.contains(kind));
+        while !kinds.is_empty() {
+            let kind = self.rng.weighted(&kinds);
+            if let Some(crash) = self.at_points(kind, Some(node), wait_ms) {
+                // A broker that has got an error needs time to do something wrong.
+                let for_ms = match kind {
+                    FaultKind::IoErrorAtPoint => self.rng.log_uniform(500, 2_500),
+                    _ => self.short_delay_ms(),
+                };
+                return Some(Step::new(crash, for_ms));
+            }
+            kinds.retain(|(_, other)| *other != kind);
+        }
+        None
     }
 }
