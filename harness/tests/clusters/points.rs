@@ -70,6 +70,47 @@ fn a_bug_in_a_window_of_microseconds_is_caught_at_its_point() {
 
 #[needs(namespaces, fuse)]
 #[test]
+fn a_power_loss_before_a_late_sync_loses_what_was_acknowledged() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let flags = format!("{SOLE_BROKER} --seeded-bug name-synced-late");
+    let faults = crash("power-loss-at-point", 1_000, NEW_FILE);
+    let output = run(&with_faults(out, 3, &faults, &flags), out);
+    assert_exit(&output, 1, "lost");
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn an_error_of_one_write_shows_that_a_broker_ignores_it() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let flags = format!("{SOLE_BROKER} --seeded-bug write-error-ignored");
+    let faults = crash("io-error-at-point", 1_000, "write *.wal");
+    // In one large file, the write is never that of a header.
+    let arguments = with_faults(out, 3, &faults, &flags).replace("=65536", "=67108864");
+    assert_exit(&run(&arguments, out), 4, "zeros where a frame should be");
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn a_parked_write_shows_an_acknowledgement_that_precedes_it() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let faults = "[[chain]]\nat-ms = 1_000\n\
+         [[chain.fault]]\nkind = 'park-at-point'\npoints = ['write *.wal']\npark-ms = 10_000\n\
+         until = 'last-fault'\nfor-ms = 1\n\
+         [[chain.fault]]\nwhen = 'held'\nwait-ms = 300\nkind = 'kill'\nfor-ms = 300\n\
+         target = { role = 'node', node = 1 }\n";
+    let with = |bug: &str| {
+        let flags = format!("{SOLE_BROKER} --acks 1 {bug}");
+        run(&with_faults(out, 3, faults, &flags), out)
+    };
+    assert_exit(&with("--seeded-bug ack-before-append"), 1, "lost");
+    assert_exit(&with(""), 0, "Valid");
+}
+
+#[needs(namespaces, fuse)]
+#[test]
 fn a_point_that_never_occurs_makes_the_run_vacuous_and_the_nearest_are_listed() {
     let dir = tempfile::tempdir().expect("temp dir");
     let out = dir.path();
@@ -124,4 +165,20 @@ fn a_line_of_a_brokers_log_is_a_suspicion_that_fails_a_run_only_on_request() {
     let suspicion = &stored(out, "run.json")["suspicions"][0];
     assert_eq!(suspicion["text"], "slot 17 is out of sorts");
     assert_exit(&with("--fail-on suspicion"), 1, "Valid");
+
+    let accepted = out.join("accepted.toml");
+    let hunt = |log: &str| -> Output {
+        let entry = format!("[[accepted]]\nsuspicions = ['slot']\nlog = '{log}'\nreason = 'r'");
+        std::fs::write(&accepted, entry).expect("written");
+        let flags = format!(
+            "hunt --runtime namespaces --target {} {SOLE_BROKER} --for 1h --runs 1 --seed 1 \
+             --no-conform --nemesis kill --workloads-per-run 1 --no-restart --fail-on suspicion \
+             --accepted {}",
+            file.display(),
+            accepted.display()
+        );
+        run(&flags, out)
+    };
+    assert_exit(&hunt("slot 17"), 0, "");
+    assert_exit(&hunt("slot 18"), 1, "slot 17 is out of sorts");
 }

@@ -83,6 +83,44 @@ rest-ms = 5_000
 for-ms = 100
 "#;
 
+/// The only follower does not get a batch, whose producer sends it again. Then it is elected.
+const HELD_RECORDS: &str = r#"
+[run]
+members = 0
+replication-factor = 2
+request-timeout = 200
+partitions = 1
+producers = 4
+batch = 2
+rate = 200
+size = 100
+messages = 1
+time = 4
+no-restart = true
+
+[[chain]]
+at-ms = 500
+timeout-ms = 2_000
+
+[[chain.fault]]
+kind = "hold-response"
+request = "replica-fetch"
+response = "records"
+target = { role = "leader", partition = 0 }
+until = "last-fault"
+for-ms = 1_000
+
+[[chain.fault]]
+when = "held"
+wait-ms = 600
+kind = "elect-leaders"
+partition = 0
+rounds = 1
+every-ms = 100
+rest-ms = 5_000
+for-ms = 200
+"#;
+
 fn run(dir: &Path, schedule: &str) -> (i32, String) {
     std::fs::write(dir.join("faults.toml"), schedule).expect("a schedule file");
     let (code, _, errors) = step(dir, &Vec::from_iter(RUN.split_whitespace()).join(" "));
@@ -161,6 +199,36 @@ fn a_marker_that_is_held_while_its_coordinator_moves_shows_a_seeded_bug() {
     let seed = (1..=10).find(|&seed| is_torn(run(seed, " --seeded-bug marker-unfenced")));
     let control = run(seed.expect("the bug escapes"), "");
     assert_eq!(control["verdict"], "valid", "{control}");
+}
+
+#[test]
+fn a_held_response_shows_a_seeded_bug_that_the_election_alone_does_not() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let run = |schedule: &str, more: &str| {
+        std::fs::write(dir.join("held.toml"), schedule).expect("a schedule file");
+        let line = format!("--runtime sim --schedule held.toml --seed 1 --out out{more}");
+        step(dir, &line).0
+    };
+    let bug = " --seeded-bug duplicate-acked-early";
+    let holds_nothing = HELD_RECORDS.replace("response = \"records\"", "skip = 1_000_000");
+    assert_eq!(run(HELD_RECORDS, bug), 1);
+    assert_eq!(run(HELD_RECORDS, ""), 0);
+    assert_ne!(run(&holds_nothing, bug), 1);
+}
+
+#[test]
+fn elections_find_a_seeded_bug_that_kills_and_partitions_miss_for_long() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let hunt = |kinds: &str| {
+        let line = format!(
+            "hunt --runtime sim --for 1h --seed 1 --runs 10 --fail-fast --no-shrink --no-conform \
+             --seeded-bug waiters-outlive-epoch --nemesis {kinds}"
+        );
+        step(dir.path(), &line).0
+    };
+    assert_eq!(hunt("elect-leaders"), 1);
+    assert_eq!(hunt("kill,partition,pause"), 0);
 }
 
 #[test]
