@@ -286,7 +286,7 @@ fn mistakes_are_reported_before_anything_is_done() {
     refused(&partition, 64, "has no command `exec`");
     let text = std::fs::read_to_string(&path).expect("a file");
     std::fs::write(&path, text.replace("\nresume = ", "\nresum = ")).expect("written");
-    refused(&[], 65, "driver.toml:12:1: unknown key `resum`");
+    refused(&[], 65, "driver.toml:13:1: unknown key `resum`");
     let without: Vec<&str> = text
         .lines()
         .filter(|line| !line.starts_with("pause") && !line.starts_with("resume"))
