@@ -55,9 +55,11 @@ fn a_broker_is_killed_before_a_request_reaches_its_object_store() {
          points = ['PUT *']\n\
          [[fault]]\nat-ms = 2_000\nfor-ms = 300\nkind = 'kill-at-point'\nwithin-ms = 10_000\n\
          points = ['PUT /bucket/N.log']\n";
-    let (schedule, out) = (dir.path().join("faults.toml"), dir.path().join("results"));
+    let schedule = dir.path().join("faults.toml");
+    let out = dir.path().join("results");
     std::fs::write(&schedule, faults).expect("written");
-    let (file, schedule) = (file.display(), schedule.display());
+    let file = file.display();
+    let schedule = schedule.display();
     let flags = format!("{LIGHT} --brokers 1 --target {file} --schedule {schedule} --no-restart");
     assert_exit(&run(&flags, &out), 0, "Valid");
 

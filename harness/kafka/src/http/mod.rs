@@ -232,7 +232,8 @@ async fn connection(
 
 /// Waits while a fault keeps the request at its point. Returns false if the request must fail.
 async fn passes_point(request: &Request<Incoming>, peer: SocketAddr, state: &Shared) -> bool {
-    let (method, path) = (request.method().as_str(), request.uri().path());
+    let method = request.method().as_str();
+    let path = request.uri().path();
     let Some(waiting) = lock(state).points.reach(peer, method, path) else {
         return true;
     };

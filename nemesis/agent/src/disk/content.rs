@@ -177,7 +177,8 @@ impl Content {
             bytes: notes.iter().map(|note| note.wrote).sum(),
             kept: 0,
         };
-        let (mut kept, mut kept_len) = (Vec::new(), 0);
+        let mut kept = Vec::new();
+        let mut kept_len = 0;
         if let Some(rng) = tear {
             kept = self.survivors(&notes, rng)?;
             if lost.bytes > 0 && rng.random_bool(LENGTH_SURVIVES) {

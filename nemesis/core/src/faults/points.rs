@@ -114,7 +114,8 @@ impl Points {
         node: NodeId,
         request: &PointRequest,
     ) -> Result<PointReport, Failure> {
-        let (mut of_disk, mut of_services) = (Ok(PointReport::default()), None);
+        let mut of_disk = Ok(PointReport::default());
+        let mut of_services = None;
         if !self.patterns.iter().all(|pattern| is_of_http(pattern)) {
             let sent = context.cluster.disk_points(node, request);
             of_disk = with_timeout(node, "a request about the points of the disk", sent).await;
