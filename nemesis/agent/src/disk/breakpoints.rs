@@ -1,7 +1,7 @@
 //! Counts the points at which a disk is used, and makes operations wait at those of a fault.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -43,9 +43,16 @@ enum Mode {
     },
     Parks {
         limit: Duration,
-        /// The last thread that was parked at each point.
-        parked: BTreeMap<String, Parked>,
+        /// The last thread that was parked at each place.
+        parked: BTreeMap<Place, Parked>,
     },
+}
+
+/// A point in one directory. A busy partition must not keep threads from being parked in another.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    point: String,
+    directory: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -166,11 +173,18 @@ impl Breakpoint {
                 if let Some(head_start) = overtake(parked, access, &mut self.report) {
                     return Some(head_start);
                 }
-                if !is_wanted || !parked.get(point).is_none_or(Parked::has_rested) {
+                if !is_wanted {
+                    return None;
+                }
+                let place = Place {
+                    point: point.to_owned(),
+                    directory: access.path.parent().map(Path::to_owned),
+                };
+                if !parked.get(&place).is_none_or(Parked::has_rested) {
                     return None;
                 }
                 let wait = Wait::of(*limit);
-                parked.insert(point.to_owned(), Parked::at(access, wait.clone()));
+                parked.insert(place, Parked::at(access, wait.clone()));
                 wait
             }
         };
@@ -182,7 +196,7 @@ impl Breakpoint {
 /// Releases the parked threads whose files another thread takes away. Returns the wait of that
 /// thread, at its next operation.
 fn overtake(
-    parked: &mut BTreeMap<String, Parked>,
+    parked: &mut BTreeMap<Place, Parked>,
     access: &Access,
     report: &mut PointReport,
 ) -> Option<Arc<Wait>> {
@@ -215,7 +229,7 @@ impl Parked {
         }
     }
 
-    /// A point is left alone for as long as it has held a thread, so that the program still makes
+    /// A place is left alone for as long as it has held a thread, so that the program still makes
     /// progress.
     fn has_rested(&self) -> bool {
         let released = self.wait.ends_at();
@@ -280,8 +294,10 @@ mod tests {
         });
         let parked = disk.reach(&access(1, Operation::Fsync, "/t-0/5.log"));
         let parked = parked.unwrap();
-        let second = access(2, Operation::Fsync, "/t-1/5.log");
+        let second = access(2, Operation::Fsync, "/t-0/9.log");
         assert!(disk.reach(&second).is_none(), "one thread at a time");
+        let elsewhere = access(3, Operation::Fsync, "/t-2/5.log");
+        assert!(disk.reach(&elsewhere).is_some(), "in each directory");
         disk.reach(&access(2, Operation::Write, "/t-0/5.log"));
         disk.reach(&access(2, Operation::Rename, "/t-1"));
         assert!(parked.ends_at() > Instant::now() + LONG / 2);
