@@ -163,7 +163,10 @@ impl Running<'_> {
             return Applied::Never;
         };
         let Some(mut resolved) = task.fault.resolve(context, &task.tag).await else {
-            return task.skip(format!("no {}", task.fault.describe()));
+            return task.skip(format!(
+                "its target was not found ({})",
+                task.fault.describe()
+            ));
         };
         match task.await_moment(context, &mut resolved).await {
             Ok(None) => {}

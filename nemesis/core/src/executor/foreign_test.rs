@@ -28,6 +28,8 @@ struct State {
     rules: Vec<(NodeId, AgentCommand)>,
     /// Every rule that was ever installed.
     installed: Vec<(NodeId, AgentCommand)>,
+    /// The brokers that have failed by themselves.
+    exited: BTreeSet<NodeId>,
     disk: DiskReport,
     /// When each broker that lost its disk rejoins the ISR.
     in_sync_at: BTreeMap<NodeId, Instant>,
@@ -43,6 +45,7 @@ struct Fake {
     exits_without_zookeeper: bool,
     syncs: bool,
     catch_up: Duration,
+    healing_limit: Option<Duration>,
     state: Mutex<State>,
     steps: Mutex<Vec<Value>>,
 }
@@ -126,6 +129,10 @@ impl Cluster for Fake {
 
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
         Ok(ip(node))
+    }
+
+    fn healing_limit(&self) -> Duration {
+        self.healing_limit.unwrap_or(Duration::from_secs(15))
     }
 
     fn ports(&self) -> Ports {
@@ -251,6 +258,7 @@ impl Cluster for Fake {
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
         Ok(match self.lock() {
+            state if state.exited.contains(&node) => NodeState::Stopped { code: Some(1) },
             state if state.stopped.contains(&node) => NodeState::Stopped { code: Some(137) },
             state if state.paused.contains(&node) => NodeState::Paused,
             _ => NodeState::Running,
@@ -545,4 +553,39 @@ async fn a_last_copy_is_never_destroyed() {
         assert!(skipped.contains(why), "{skipped}");
         assert!(!fake.lock().in_sync_at.contains_key(&NodeId(2)));
     }
+}
+
+/// The seconds for which a chain waits for broker 3, which never joins the ISR.
+async fn seconds_until_a_chain_gives_up(prepare: fn(&mut State)) -> u64 {
+    let fake = Arc::new(Fake {
+        healing_limit: Some(Duration::from_secs(120)),
+        ..cluster(3, false)
+    });
+    let began = Instant::now();
+    let never = began + Duration::from_secs(9_000);
+    fake.lock().in_sync_at.insert(NodeId(3), never);
+    prepare(&mut fake.lock());
+
+    let journal = Arc::new(Journal::unwritten());
+    let executor = Executor::new(fake.clone(), fake.clone(), fake, journal);
+    let (_stop, stopped) = watch::channel(false);
+    let halt = Halt {
+        asked: stopped.clone(),
+        failed: stopped,
+        is_interrupted: Arc::new(|| false),
+    };
+    let fault = Fault::new(1, 0, 1, Action::Kill { target: LEADER });
+    let task = executor.task(&fault, (began, halt), true);
+    assert!(!task.recovery.until_isrs_are_complete(&task.context).await);
+    began.elapsed().as_secs()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_broker_that_may_be_starting_keeps_a_chain_waiting_for_the_healing_limit() {
+    let exits: fn(&mut State) = |state| state.exited.extend([NodeId(3)]);
+    let is_silent: fn(&mut State) = |state| state.stopped.extend([NodeId(3)]);
+    let responds: fn(&mut State) = |_| {};
+    assert_eq!(seconds_until_a_chain_gives_up(exits).await, 10);
+    assert_eq!(seconds_until_a_chain_gives_up(responds).await, 30);
+    assert!(seconds_until_a_chain_gives_up(is_silent).await >= 119);
 }
