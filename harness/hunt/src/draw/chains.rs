@@ -10,7 +10,7 @@ mod moves;
 mod points;
 mod replication;
 
-pub(super) use points::CHAINS_WITH_CRASHES;
+pub(super) use points::{CHAINS_WITH_CRASHES, ROUNDS};
 
 use harness_base::flag::Speed;
 use harness_base::rng::Rng;
@@ -37,8 +37,10 @@ pub(super) struct Chains<'a> {
     pub offered: Vec<FaultKind>,
     /// The same for the kinds that only certain chains have.
     aimed_kinds: Vec<FaultKind>,
-    /// The points that earlier faults of this plan have got.
-    used_points: Vec<String>,
+    /// The points that earlier parks of this plan have got.
+    points_of_parks: Vec<String>,
+    /// The same for crashes and errors.
+    points_of_crashes: Vec<String>,
     /// The few kinds that this plan uses where it has a choice.
     pub kinds: Vec<FaultKind>,
     /// The partition of the current chain.
@@ -72,7 +74,8 @@ impl<'a> Chains<'a> {
             speed,
             offered,
             aimed_kinds,
-            used_points: Vec::new(),
+            points_of_parks: Vec::new(),
+            points_of_crashes: Vec::new(),
             partition: 0,
             drawn: Vec::new(),
         };

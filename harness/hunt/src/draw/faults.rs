@@ -7,7 +7,7 @@ use nemesis_core::{Action, Chain, FaultKind, Trigger, WireFault};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use super::chains::{CHAINS_WITH_CRASHES, Chains, fits_any_chain};
+use super::chains::{CHAINS_WITH_CRASHES, Chains, ROUNDS, fits_any_chain};
 use super::{Capabilities, services};
 use crate::{Facts, Plan, Step};
 
@@ -18,7 +18,7 @@ const REQUEST_FAULTS: usize = 8;
 /// On a real cluster, this many chains that restart no broker precede the others. They cost a
 /// fraction of the time.
 const CHAINS_WITHOUT_RESTART: usize = 4;
-const CHAINS_WITH_HOLDS: usize = 5;
+const CHAINS_WITH_HOLDS: usize = 7;
 /// The share of the other plans whose chains have elections beside them.
 const ELECTIONS_PERCENT: u32 = 60;
 
@@ -123,11 +123,13 @@ impl<'a> Draft<'a> {
     }
 
     fn add_faults_at_points(&mut self) {
-        let steps = self.chains.parked_threads();
-        self.add_chain(steps);
-        for _ in 0..CHAINS_WITH_CRASHES {
-            let steps = self.chains.crashes_of_one_broker();
+        for _ in 0..ROUNDS {
+            let steps = self.chains.parked_threads();
             self.add_chain(steps);
+            for _ in 0..CHAINS_WITH_CRASHES {
+                let steps = self.chains.crashes();
+                self.add_chain(steps);
+            }
         }
     }
 
@@ -149,10 +151,14 @@ impl<'a> Draft<'a> {
 
     fn add_request_faults(&mut self) {
         // Real clients take longer to reconnect, and a real run longer to start and to end.
-        let scale = if self.capabilities.is_simulated { 1 } else { 3 };
+        let scale = if self.capabilities.is_simulated { 1 } else { 2 };
         let steps = request_faults(&mut self.chains, scale);
         let first = steps.first().cloned();
         self.add_chain(steps);
+        if !self.capabilities.is_simulated {
+            let steps = request_faults(&mut self.chains, scale);
+            self.add_chain(steps);
+        }
 
         let adds_failovers = self.capabilities.is_simulated || self.chains.rng.percent(20);
         if !adds_failovers {

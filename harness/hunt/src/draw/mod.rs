@@ -31,9 +31,10 @@ const REASSIGNMENT_STREAM: u32 = 18;
 /// The same for the plans in which a disk is lost during an outage.
 const LOST_DISK_PERCENT: u32 = 7;
 const LOST_DISK_STREAM: u32 = 19;
-/// The stream that decides whether a plan has faults that are aimed at a broker's own operations.
-const AIMED_STREAM: u32 = 21;
-/// Those themes, each with its share of the plans that are left, and the kinds that it needs.
+/// 2^64 divided by the golden ratio.
+const GOLDEN_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
+/// The themes of faults that are aimed at a broker's own operations. Each has its share of the
+/// plans that are left, and the kinds that it needs.
 const AIMED_THEMES: [(Theme, u32, Needs); 3] = [
     (Theme::DiskPoints, 40, FaultKind::is_at_points),
     (Theme::Holds, 18, FaultKind::is_hold),
@@ -298,15 +299,8 @@ fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
     if theme == Theme::Services {
         return theme;
     }
-    for (aimed, least_percent, needs) in AIMED_THEMES {
-        let kinds = cluster.kinds.iter().filter(|kind| needs(**kind)).count();
-        if kinds == 0 {
-            continue;
-        }
-        let share = (100 * kinds / cluster.kinds.len()) as u32;
-        if streams.get(AIMED_STREAM).percent(share.max(least_percent)) {
-            return aimed;
-        }
+    if let Some(aimed) = aimed_theme(&cluster.kinds, streams.seed) {
+        return aimed;
     }
     let mut draws = |kind: FaultKind, least_percent: u32, stream: u32| {
         // The fewer kinds the user has named, the more often each is wanted.
@@ -327,6 +321,26 @@ fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
     theme
 }
 
+/// The aimed theme of a seed, if it has one. A real hunt has only a few plans, so independent draws
+/// could miss a theme. Multiples of the golden ratio give each its share of any few seeds in a row.
+fn aimed_theme(offered: &[FaultKind], seed: u64) -> Option<Theme> {
+    let position = seed.wrapping_mul(GOLDEN_STEP) as f64 / u64::MAX as f64;
+    let mut taken = 0.0;
+    for (theme, least_percent, needs) in AIMED_THEMES {
+        let kinds = offered.iter().filter(|kind| needs(**kind)).count();
+        if kinds == 0 {
+            continue;
+        }
+        let share_of_kinds = kinds as f64 / offered.len() as f64;
+        let share = share_of_kinds.max(f64::from(least_percent) / 100.0);
+        taken += share * (1.0 - taken);
+        if position <= taken {
+            return Some(theme);
+        }
+    }
+    None
+}
+
 /// Runs with other settings, under which a correct cluster must survive the same faults.
 fn secondaries(
     primary: &Trial,
@@ -334,6 +348,10 @@ fn secondaries(
     cluster: &Capabilities,
     validator: &dyn Validator,
 ) -> Vec<Trial> {
+    // On a small machine, further workloads make each of this theme's many restarts far slower.
+    if of_cluster.theme == Theme::DiskPoints {
+        return Vec::new();
+    }
     let of_cluster = Draw {
         is_secondary: true,
         ..of_cluster.clone()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::draw::{Capabilities, Exclusion, Validator, draw, draw_trial};
 use crate::{Facts, Plan, Service};
-use harness_base::flag::{Need, Setting, Settings, Shrink, Timer};
+use harness_base::flag::{Need, Setting, Settings, Shrink, Theme, Timer};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::Acks;
 use nemesis_core::wire::Request;
@@ -116,6 +116,19 @@ fn no_election_follows_a_power_loss_in_its_chain() {
         }
     }
     assert!(before_power_losses > 100);
+}
+
+#[test]
+fn any_eight_seeds_in_a_row_have_several_plans_at_disk_points() {
+    let offered = Vec::from_iter(FaultKind::every());
+    let themes = Vec::from_iter((0..2_000).map(|seed| super::aimed_theme(&offered, seed)));
+    for themes in themes.windows(8) {
+        let at_points = themes
+            .iter()
+            .filter(|theme| **theme == Some(Theme::DiskPoints));
+        assert!((2..=4).contains(&at_points.count()), "{themes:?}");
+        assert!(themes.contains(&None), "{themes:?}");
+    }
 }
 
 #[test]

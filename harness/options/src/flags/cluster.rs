@@ -87,6 +87,8 @@ harness_base::flags! {
         .needs(&[Need::CreateTopics, Need::OwnTopic])
         .drawn("1 to 3", |draw, rng| {
             let unusual = u32::from(draw.theme != Theme::Outage);
+            let needs_followers = matches!(draw.theme, Theme::Holds | Theme::Elections);
+            let alone = unusual * u32::from(!needs_followers);
             let syncs = draw.is_simulated && !draw.plan.is_given(&DURABILITY);
             let brokers = draw.plan.is_given(&BROKERS).then(|| draw.plan.get(&BROKERS));
             let brokers = brokers.unwrap_or(draw.given.get(&BROKERS));
@@ -99,7 +101,7 @@ harness_base::flags! {
                 (4 * unusual * spare, (2, 1)),
                 (4 * unusual * spare, (2, 2)),
                 // A single replica promises little unless it syncs.
-                (if syncs { 22 } else { 3 } * unusual, (1, 1)),
+                (if syncs { 22 } else { 3 } * alone, (1, 1)),
             ];
             // The lower the minimum, the less the controller remembers of the other replicas.
             let with_copies = [(4, (3, 1)), (2, (2, 1)), (3, (3, 2)), (1, (2, 2)), (1, (3, 3))];

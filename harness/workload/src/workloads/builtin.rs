@@ -28,7 +28,7 @@ harness_base::flags! {
             Need::CreateTopics, Need::AlterTopics, Need::OwnTopic, Need::Without("old-metadata"),
         ])
         .drawn("on or off", |draw, rng| {
-            let provokes_points = draw.theme == Theme::DiskPoints && !draw.is_secondary;
+            let provokes_points = draw.theme == Theme::DiskPoints;
             draw.switch(&CHANGE_TOPICS, rng.percent(if provokes_points { 90 } else { 8 }));
         });
 }

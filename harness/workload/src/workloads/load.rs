@@ -66,6 +66,8 @@ harness_base::flags! {
                 Theme::Calm if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(2, 60)),
                 _ if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(5, 30)),
                 _ if draw.is_secondary => (rng.pick(&[2, 8, 20]), rng.log_uniform(3, 10)),
+                // The brokers need the processors to restart.
+                Theme::DiskPoints => (rng.pick(&[8, 20, 200]), rng.log_uniform(5, 15)),
                 Theme::Requests | Theme::Services => (rng.pick(&[4, 8]), rng.log_uniform(40, 100)),
                 _ if rng.percent(15) => (5_000, 1),
                 _ => (rng.pick(&[1, 8, 20]), rng.log_uniform(5, 50)),
@@ -107,7 +109,8 @@ harness_base::flags! {
             // A batch waits for all its partitions, so these keep the others busy while one has no
             // leader.
             let partitions = draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs();
-            let is_useful = !draw.is_simulated && draw.theme != Theme::Requests && partitions > 1;
+            let suits_theme = !matches!(draw.theme, Theme::Requests | Theme::DiskPoints);
+            let is_useful = !draw.is_simulated && suits_theme && partitions > 1;
             draw.set(&TRICKLES, if is_useful && !draw.is_secondary { partitions } else { 0 });
         });
 

@@ -26,7 +26,8 @@ harness_base::flags! {
             let is_timed = matches!(draw.theme, Theme::Outage | Theme::Calm);
             let share = match draw.theme {
                 Theme::Requests | Theme::Holds | Theme::Elections => 50,
-                _ => draw.share_of_disk_work(20),
+                Theme::DiskPoints => 60,
+                _ => 20,
             };
             let is_on = draw.is_free(&TRANSACTIONS) && !is_timed && rng.percent(share);
             draw.switch(&TRANSACTIONS, is_on);

@@ -11,9 +11,13 @@ use crate::ledger::is_of_http;
 
 /// A fault waits for this many points at once, since most of them are rare.
 const POINTS_OF_A_FAULT: usize = 24;
-const PARKS: usize = 4;
-/// Each has one crash of a running broker, and perhaps another while that broker starts.
-pub const CHAINS_WITH_CRASHES: usize = 4;
+/// A plan has this many rounds: a chain of parks, and then chains of crashes.
+pub const ROUNDS: usize = 2;
+const PARKS_OF_A_CHAIN: usize = 6;
+pub const CHAINS_WITH_CRASHES: usize = 2;
+const CRASHES_OF_A_CHAIN: usize = 3;
+/// Most power losses also tear writes, which leaves more states of a file.
+const TORN_PERCENT: u32 = 75;
 
 impl Chains<'_> {
     /// The longest wait for a point. A broker whose failover is slow is slow to roll and clean too.
@@ -24,14 +28,19 @@ impl Chains<'_> {
     /// Some of the least tried points that no other fault of the plan has.
     fn unused_points(&mut self, kind: FaultKind) -> Vec<String> {
         let faults = match kind {
-            FaultKind::ParkAtPoint => PARKS,
-            _ => CHAINS_WITH_CRASHES * 2,
+            FaultKind::ParkAtPoint => ROUNDS * PARKS_OF_A_CHAIN,
+            _ => ROUNDS * CHAINS_WITH_CRASHES * CRASHES_OF_A_CHAIN,
         };
         let shuffle = |points: &mut [&String]| points.shuffle(&mut self.rng.0);
         let ledger = &self.capabilities.ledger;
         let mut points = ledger.least_tried(kind, faults * POINTS_OF_A_FAULT, shuffle);
         let share = points.len().div_ceil(faults).max(1);
-        points.retain(|point| !self.used_points.contains(point));
+        // A crash may be drawn at a point at which a thread is parked.
+        let used = match kind {
+            FaultKind::ParkAtPoint => &mut self.points_of_parks,
+            _ => &mut self.points_of_crashes,
+        };
+        points.retain(|point| !used.contains(point));
         let points = match kind {
             FaultKind::ParkAtPoint => self.rng.some(&points, share..=share),
             // The first point that occurs ends the wait, so a frequent one would hide rare ones.
@@ -44,7 +53,7 @@ impl Chains<'_> {
                 points
             }
         };
-        self.used_points.extend(points.iter().cloned());
+        used.extend(points.iter().cloned());
         points
     }
 
@@ -55,6 +64,9 @@ impl Chains<'_> {
         if !self.capabilities.ledger.is_empty() {
             let points = Some(self.unused_points(kind)).filter(|points| !points.is_empty())?;
             *action.points_mut()? = points;
+        }
+        if let Action::PowerLossAtPoint { torn, .. } = &mut action {
+            *torn = self.rng.percent(TORN_PERCENT);
         }
         let chosen = node.map(|node| Target::Node { node });
         match &mut action {
@@ -94,32 +106,37 @@ impl Chains<'_> {
     /// Parks threads on every broker, at a few points at a time.
     pub fn parked_threads(&mut self) -> Vec<Step> {
         let mut steps = Vec::new();
-        for _ in 0..PARKS {
+        for _ in 0..PARKS_OF_A_CHAIN {
             let park_ms = self.rng.log_uniform(300, 2_500);
             let park = self.at_points(FaultKind::ParkAtPoint, None, park_ms as u32);
             let step = park.map(|park| Step::new(park, park_ms + 1_000));
             steps.extend(step.map(|step| step.when(PreviousHealed, 0)));
         }
-        // A crash may be drawn at a point at which a thread is parked.
-        self.used_points.clear();
         steps
     }
 
-    /// Crashes one broker, and perhaps again while it recovers. The others go on serving.
-    pub fn crashes_of_one_broker(&mut self) -> Vec<Step> {
+    /// Crashes a broker. While it starts, it crashes again, or another broker does.
+    pub fn crashes(&mut self) -> Vec<Step> {
         use FaultKind::{IoErrorAtPoint, KillAtPoint, PowerLossAtPoint};
-        let node = NodeId(self.rng.0.random_range(1..=self.facts.brokers));
+        let brokers = self.facts.brokers;
+        let mut node = NodeId(self.rng.0.random_range(1..=brokers));
         let wait_ms = self.wait_for_point_ms();
         let kinds = [(5, KillAtPoint), (3, PowerLossAtPoint), (1, IoErrorAtPoint)];
         let Some(first) = self.crash_at_points(&kinds, node, wait_ms) else {
             return Vec::new();
         };
+
         let mut steps = vec![first];
-        if self.rng.percent(60) {
-            // The broker has to start first.
-            let second =
-                self.crash_at_points(&[(5, KillAtPoint), (1, IoErrorAtPoint)], node, wait_ms * 2);
-            steps.extend(second.map(|second| second.when(PreviousHealed, 0)));
+        let later_kinds = [(5, KillAtPoint), (1, IoErrorAtPoint)];
+        for _ in 1..CRASHES_OF_A_CHAIN {
+            let is_the_same = brokers == 1 || self.rng.percent(35);
+            if !is_the_same {
+                node = NodeId(node.0 % brokers + 1);
+            }
+            // The same broker has to start first.
+            let wait_ms = if is_the_same { wait_ms * 2 } else { wait_ms };
+            let crash = self.crash_at_points(&later_kinds, node, wait_ms);
+            steps.extend(crash.map(|crash| crash.when(PreviousHealed, 0)));
         }
         steps
     }
