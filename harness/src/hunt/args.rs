@@ -31,7 +31,7 @@ pub struct HuntArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: Option<u64>,
     /// How many topics, each with its own drawn settings and clients, share the faults of a run on
-    /// a real cluster [default: 3].
+    /// a real cluster. A run with faults at disk points has one [default: 3].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=16),
         hide_short_help = true)]
     pub workloads_per_run: Option<u64>,

@@ -348,7 +348,7 @@ fn secondaries(
     cluster: &Capabilities,
     validator: &dyn Validator,
 ) -> Vec<Trial> {
-    // On a small machine, further workloads make each of this theme's many restarts far slower.
+    // Further workloads would compete for the processors with this theme's many restarts.
     if of_cluster.theme == Theme::DiskPoints {
         return Vec::new();
     }

@@ -300,7 +300,7 @@ impl Context {
 }
 
 /// A process that has exited, and that nothing has started for this long, is not coming back.
-const EXITED_FOR: Duration = Duration::from_secs(5);
+pub(crate) const EXITED_FOR: Duration = Duration::from_secs(5);
 
 async fn retry<F>(context: &Context, limit: Duration, measure: impl Fn() -> F) -> Measured
 where

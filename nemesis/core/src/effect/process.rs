@@ -102,8 +102,19 @@ pub(crate) async fn has_exited(context: &Context, failure: &Failure) -> bool {
     let Failure::Unavailable(node, _) = failure else {
         return false;
     };
+    has_failed_by_itself(context, *node).await
+}
+
+/// Whether the process of any broker has failed by itself.
+pub(crate) async fn has_any_exited(context: &Context) -> bool {
+    let nodes = context.cluster.nodes().into_iter();
+    let each = nodes.map(|node| has_failed_by_itself(context, node));
+    join_all(each).await.contains(&true)
+}
+
+async fn has_failed_by_itself(context: &Context, node: NodeId) -> bool {
     matches!(
-        state(context, *node).await,
+        state(context, node).await,
         Ok(NodeState::Stopped { code: Some(1..128) })
     )
 }

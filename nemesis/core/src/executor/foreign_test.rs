@@ -581,11 +581,11 @@ async fn seconds_until_a_chain_gives_up(prepare: fn(&mut State)) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_broker_that_may_be_starting_keeps_a_chain_waiting_for_the_healing_limit() {
+async fn only_a_broker_that_has_exited_ends_the_wait_of_a_chain_early() {
     let exits: fn(&mut State) = |state| state.exited.extend([NodeId(3)]);
     let is_silent: fn(&mut State) = |state| state.stopped.extend([NodeId(3)]);
     let responds: fn(&mut State) = |_| {};
     assert_eq!(seconds_until_a_chain_gives_up(exits).await, 10);
-    assert_eq!(seconds_until_a_chain_gives_up(responds).await, 30);
+    assert!(seconds_until_a_chain_gives_up(responds).await >= 119);
     assert!(seconds_until_a_chain_gives_up(is_silent).await >= 119);
 }
