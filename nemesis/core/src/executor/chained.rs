@@ -19,7 +19,7 @@ use super::recovery::{RECOVERY_POLL, Recovery};
 use super::{FaultTask, NemesisError, Outcome, Progress, StepKind};
 use crate::chain::{Chain, Timing, Trigger};
 use crate::cluster::NodeState;
-use crate::effect::process::state;
+use crate::effect::process::{state, verify_all_responsive};
 use crate::effect::{Context, Effect, Failure, NOTHING, keep_active};
 use crate::fault::{Action, Resolved};
 use crate::kind::FaultKind;
@@ -38,6 +38,8 @@ struct Stage {
     has_held: bool,
     /// Its action and nodes while it is active.
     active: Option<(Action, Vec<NodeId>)>,
+    /// The nodes whose processes it has ended.
+    taken_down: Vec<NodeId>,
 }
 
 /// What the faults of a running chain share.
@@ -214,7 +216,11 @@ impl Running<'_> {
         let applied = effect.apply(context).await;
         let active = Some((task.fault.action.clone(), resolved.changed.clone()));
         self.stages.send_modify(|stages| {
-            (stages[at].started, stages[at].active) = (Some(counts), active);
+            stages[at].started = Some(counts);
+            stages[at].active = active;
+            if task.fault.action.takes_process_down() {
+                stages[at].taken_down.clone_from(&resolved.changed);
+            }
         });
         let mut about = about.clone();
         let (mut error, mut skipped) = (None, None);
@@ -391,7 +397,18 @@ impl Running<'_> {
             faults.all(|(timing, stage)| stage.healed || timing.until == Some(Trigger::Recovered))
         };
         self.until_stage(are_others_healed).await;
-        self.recovery.until_isrs_are_complete(&self.context).await
+        self.until_restarted().await && self.recovery.until_isrs_are_complete(&self.context).await
+    }
+
+    /// The ISRs list a broker that is still starting until its previous session has expired.
+    /// Returns false if one does not come back.
+    async fn until_restarted(&self) -> bool {
+        let stages = self.stages.borrow().clone();
+        let nodes = Vec::from_iter(stages.into_iter().flat_map(|stage| stage.taken_down));
+        let respond = || verify_all_responsive(&self.context, &nodes);
+        let mut halt = self.context.halt.clone();
+        let responses = halt.unless(self.context.until_measured(respond)).await;
+        matches!(responses, Some(Ok(_)))
     }
 
     async fn until_new_controller(&self) {
