@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::point::{Access, PointReport, PointRequest, covers_point};
+use super::point::{Access, Operation, PointReport, PointRequest, covers_point};
 use super::threads::{ThreadNames, Wait};
 
 /// Names with a random part that is not recognised as a number must not fill the memory.
@@ -70,12 +70,21 @@ impl Breakpoints {
     pub fn reach(&mut self, access: &Access) -> Option<Arc<Wait>> {
         let has_thread = !access.operation.is_of_http();
         let point = access.point(has_thread.then(|| self.thread_names.of(access.thread)));
-        let mut active = self.active.values_mut();
+        let mut active = Vec::from_iter(self.active.values_mut());
+        // A parked operation would otherwise pass the point of a crash unseen.
+        active.sort_by_key(|breakpoint| matches!(breakpoint.mode, Mode::Parks { .. }));
+        let mut active = active.into_iter();
         let wait = active.find_map(|breakpoint| breakpoint.reach(access, &point));
         if self.seen.len() < POINTS_MAX || self.seen.contains_key(&point) {
             *self.seen.entry(point).or_default() += 1;
         }
         wait
+    }
+
+    /// What a parked operation must still wait for, if the disk has stopped meanwhile.
+    pub fn resume(&self, operation: Operation) -> Option<Arc<Wait>> {
+        let mut active = self.active.values();
+        active.find_map(|breakpoint| breakpoint.while_stopped(operation))
     }
 
     /// Executes a request. Repeating it changes nothing.
@@ -147,14 +156,19 @@ impl Breakpoints {
 }
 
 impl Breakpoint {
+    fn while_stopped(&self, operation: Operation) -> Option<Arc<Wait>> {
+        let Mode::Stopped { later_changes, .. } = &self.mode else {
+            return None;
+        };
+        let waits = operation.changes_disk() && !later_changes.is_over();
+        waits.then(|| later_changes.clone())
+    }
+
     fn reach(&mut self, access: &Access, point: &str) -> Option<Arc<Wait>> {
         let mut patterns = self.patterns.iter();
         let is_wanted = patterns.any(|pattern| covers_point(pattern, point));
         let wait = match &mut self.mode {
-            Mode::Stopped { later_changes, .. } => {
-                let waits = access.operation.changes_disk() && !later_changes.is_over();
-                return waits.then(|| later_changes.clone());
-            }
+            Mode::Stopped { .. } => return self.while_stopped(access.operation),
             Mode::WillStop { .. } if !is_wanted => return None,
             Mode::WillStop { skip: skip @ 1.. } => {
                 *skip -= 1;
@@ -240,7 +254,6 @@ impl Parked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::point::Operation;
 
     const LONG: Duration = Duration::from_secs(600);
 
@@ -310,6 +323,30 @@ mod tests {
             disk.execute(PointRequest::Status { tag: tag() }).overtaken,
             1
         );
+    }
+
+    #[test]
+    fn a_park_neither_hides_the_point_of_a_crash_nor_changes_a_stopped_disk() {
+        let mut disk = Breakpoints::default();
+        disk.execute(PointRequest::Park {
+            tag: tag(),
+            points: vec!["write *".to_owned(), "unlink *".to_owned()],
+            limit: LONG,
+        });
+        let crash = || "f2".to_owned();
+        disk.execute(PointRequest::Stop {
+            tag: crash(),
+            points: vec!["unlink *".to_owned()],
+            skip: 0,
+        });
+        assert!(disk.reach(&access(1, Operation::Write, "/a")).is_some());
+        assert!(disk.resume(Operation::Write).is_none());
+
+        disk.reach(&access(2, Operation::Unlink, "/b"));
+        let report = disk.execute(PointRequest::Status { tag: crash() });
+        assert_eq!(report.path.as_deref(), Some("/b"));
+        assert!(disk.resume(Operation::Write).is_some());
+        assert!(disk.resume(Operation::Read).is_none());
     }
 
     #[test]

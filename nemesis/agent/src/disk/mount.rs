@@ -90,8 +90,15 @@ impl Mounted {
         };
         let volume = self.0.clone();
         let caller = access.thread;
+        let operation = access.operation;
         // The few threads that serve requests must stay free for the others.
-        thread::spawn(move || work(&volume, wait.block(caller)));
+        thread::spawn(move || {
+            let allowed = wait.block(caller).and_then(|()| {
+                let stop = locked(&volume.breakpoints).resume(operation);
+                stop.map_or(Ok(()), |stop| stop.block(caller))
+            });
+            work(&volume, allowed);
+        });
     }
 
     fn remove(&self, request: &Request, entry: (INodeNo, &OsStr), is_dir: bool, reply: ReplyEmpty) {
