@@ -39,9 +39,14 @@ const FATAL_ERRORS: [(&str, Explains); 3] = [
     ("INVALID_PRODUCER_ID_MAPPING", |kind| {
         kind == FaultKind::Clock
     }),
-    ("UNKNOWN_SERVER_ERROR", FaultKind::is_of_disks),
-    ("CORRUPT_MESSAGE", FaultKind::is_of_disks),
+    ("UNKNOWN_SERVER_ERROR", breaks_disks),
+    ("CORRUPT_MESSAGE", breaks_disks),
 ];
+
+/// A parked thread and an aimed kill need the harness's disk, but leave it intact.
+fn breaks_disks(kind: FaultKind) -> bool {
+    kind.is_of_disks() && !matches!(kind, FaultKind::ParkAtPoint | FaultKind::KillAtPoint)
+}
 
 type Explains = fn(FaultKind) -> bool;
 
@@ -211,6 +216,13 @@ mod tests {
         ] {
             assert_eq!(signature(line), None, "{line}");
         }
+    }
+
+    #[test]
+    fn a_race_that_a_parked_thread_provokes_is_not_put_down_to_the_disk() {
+        assert!(!breaks_disks(FaultKind::ParkAtPoint));
+        assert!(!breaks_disks(FaultKind::KillAtPoint));
+        assert!(breaks_disks(FaultKind::IoErrorAtPoint));
     }
 
     #[test]
