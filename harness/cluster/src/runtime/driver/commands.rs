@@ -202,14 +202,16 @@ impl Driver for FileDriver {
     }
 
     async fn clean_up(&self, _dir: &Path, open: &[Lease]) -> Result<Vec<String>, String> {
-        let is_of_links = |lease: &Lease| lease.kind.parse().is_ok_and(FaultKind::is_of_links);
-        let Some(exec) = self.exec().filter(|_| open.iter().any(is_of_links)) else {
+        // A hold redirects connections to the agent's proxy.
+        let needs_rules = |kind: FaultKind| kind.is_of_links() || kind.is_hold();
+        let has_rules = |lease: &Lease| lease.kind.parse().is_ok_and(needs_rules);
+        let Some(exec) = self.exec().filter(|_| open.iter().any(has_rules)) else {
             return Ok(Vec::new());
         };
         let mut removed = Vec::new();
         for node in self.nodes().await? {
             let leases = || open.iter().filter(|it| it.nodes.contains(&NodeId(node.id)));
-            if !leases().any(is_of_links) {
+            if !leases().any(has_rules) {
                 continue;
             }
             match exec.clean(&node).await {
@@ -217,7 +219,9 @@ impl Driver for FileDriver {
                 Ok(rules) => removed.push(format!("the rules on broker {} ({rules})", node.id)),
                 // `exec` fails in a container that another fault has stopped, and that fault must
                 // still be healed.
-                Err(why) if !leases().all(|it| is_of_links(it) || it.kind == STARTED_KIND) => {
+                Err(why)
+                    if !leases().all(|lease| has_rules(lease) || lease.kind == STARTED_KIND) =>
+                {
                     notice!("warning: rules may be left until the next run: {why}");
                 }
                 Err(why) => return Err(why),
