@@ -88,7 +88,7 @@ impl Run<'_> {
             any = true;
             if self.crashes.iter().all(|crash| crash.node != node) {
                 let how = code.map_or(String::new(), |code| format!(" (exit code {code})"));
-                let what = format!("{node:#} exited unexpectedly{how}, while no fault was active");
+                let what = format!("{node:#} exited unexpectedly{how}, and was found down");
                 self.emit(Event::BrokerFailed(&format!("{what}; restarting it")));
                 let recorder = &self.session.recorder;
                 recorder.observe_with(BROKER_EXIT, &what, json!({"broker": node.0}));
