@@ -173,6 +173,10 @@ fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result
     for bug in &group.resembles {
         writeln!(f, "  It resembles a known bug of Apache Kafka: {bug}")?;
     }
+    if !group.resembles.is_empty() && !group.unexplained.is_empty() {
+        let anomalies = group.unexplained.join(", ");
+        writeln!(f, "  No known bug explains the rest of it: {anomalies}")?;
+    }
     for line in group.shrunk.iter().flat_map(|shrunk| shrunk.lines()) {
         writeln!(f, "  {line}")?;
     }

@@ -32,6 +32,14 @@ enum Role {
     },
 }
 
+/// How the new anomalies of a failure compare with the known bugs.
+#[derive(Default)]
+struct Resemblance {
+    bugs: BTreeSet<String>,
+    /// The anomalies that resemble none.
+    unexplained: Vec<String>,
+}
+
 impl Hunt {
     /// Takes in a run, and the secondary workloads that shared its faults.
     pub(super) fn take_in_trial(&mut self, mut primary: Ran) -> anyhow::Result<()> {
@@ -129,7 +137,8 @@ impl Hunt {
         let mut known = self.known_anomalies(&ran);
         self.sort_suspicions(&ran, &mut known);
         let mut entry = self.record.entry(&ran, &known);
-        entry.digest.resembles = self.known_bugs_of(&ran, &known);
+        let resemblance = self.resemblance_of(&ran, &known);
+        entry.digest.resembles = resemblance.bugs;
         let new_suspicions =
             suspicions::count(&mut self.summary.suspicions, &known.open_suspicions);
         self.summary.count(&ran, &known, &self.situations_of(&ran));
@@ -157,7 +166,9 @@ impl Hunt {
                 self.summary.suspicions.push(first);
             }
             if let Some(symptoms) = new_symptoms {
-                self.begin_group(&ran, symptoms, stored)?;
+                let mut group = Group::new(&ran, symptoms, &stored, self.began.elapsed());
+                group.unexplained = resemblance.unexplained;
+                self.begin_group(group, &stored)?;
             }
         }
 
@@ -213,13 +224,17 @@ impl Hunt {
         }
     }
 
-    /// The known bugs that the new anomalies of a failure resemble.
-    fn known_bugs_of(&self, ran: &Ran, known: &Known) -> BTreeSet<String> {
+    fn resemblance_of(&self, ran: &Ran, known: &Known) -> Resemblance {
         let given = &self.setup.subject.given;
         let anomalies = ran.outcome.verdict.anomalies.keys();
-        let new = anomalies.filter(|anomaly| !known.anomalies.contains(anomaly));
-        let bugs = new.filter_map(|anomaly| self.setup.known_bugs.reason(anomaly, ran, given));
-        bugs.map(str::to_owned).collect()
+        let mut resemblance = Resemblance::default();
+        for anomaly in anomalies.filter(|anomaly| !known.anomalies.contains(anomaly)) {
+            match self.setup.known_bugs.reason(anomaly, ran, given) {
+                Some(bug) => _ = resemblance.bugs.insert(bug.to_owned()),
+                None => resemblance.unexplained.push(anomaly.clone()),
+            }
+        }
+        resemblance
     }
 
     fn situations_of(&self, ran: &Ran) -> Vec<&'static str> {
@@ -238,13 +253,11 @@ impl Hunt {
         Ok(Stored { folder, ..stored })
     }
 
-    fn begin_group(&mut self, ran: &Ran, symptoms: Symptoms, stored: Stored) -> anyhow::Result<()> {
+    fn begin_group(&mut self, group: Group, stored: &Stored) -> anyhow::Result<()> {
         // `shrink` and `explain` have more to say about a plan than about a conformance case.
-        let is_of_cases = !ran.outcome.verdict.cases.is_empty();
-        if self.summary.groups.is_empty() || !is_of_cases {
+        if self.summary.groups.is_empty() || group.cases.is_empty() {
             stored.folder.make_latest()?;
         }
-        let group = Group::new(ran, symptoms, stored, self.began.elapsed());
         self.summary.groups.push(group);
         Ok(())
     }

@@ -214,6 +214,9 @@ pub struct Group {
     /// The known bugs whose signatures it matches.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub resembles: Vec<String>,
+    /// Its anomalies that match none.
+    #[serde(skip)]
+    pub unexplained: Vec<String>,
     /// The number of all its failures.
     pub runs: u64,
     pub seed: u64,
@@ -239,7 +242,7 @@ pub struct Group {
 }
 
 impl Group {
-    pub(super) fn new(ran: &Ran, symptoms: Symptoms, stored: Stored, after: Duration) -> Self {
+    pub(super) fn new(ran: &Ran, symptoms: Symptoms, stored: &Stored, after: Duration) -> Self {
         let verdict = &ran.outcome.verdict;
         // A conformance run has no faults to remove.
         let can_shrink = !ran.trial.plan.settings.is_given(&flags::CONFORM);
@@ -248,6 +251,7 @@ impl Group {
         narrow_points(&mut trial.plan, executed.unwrap_or_default());
         Self {
             resembles: symptoms.resembles.iter().cloned().collect(),
+            unexplained: Vec::new(),
             anomalies: symptoms.anomalies().to_vec(),
             cases: symptoms.cases.clone(),
             verdict: verdict.verdict,
@@ -258,7 +262,7 @@ impl Group {
             folder: stored.folder.path().to_owned(),
             shown_folder: stored.folder.shown("").trim_end_matches('/').to_owned(),
             report: stored.folder.shown("report.html"),
-            replay: stored.replay,
+            replay: stored.replay.clone(),
             shrunk: None,
             needed_kinds: Vec::new(),
             remaining_kinds: ran.trial.plan.kinds(),
