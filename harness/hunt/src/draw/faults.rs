@@ -18,9 +18,11 @@ const REQUEST_FAULTS: usize = 8;
 /// On a real cluster, this many chains that restart no broker precede the others. They cost a
 /// fraction of the time.
 const CHAINS_WITHOUT_RESTART: usize = 4;
-const CHAINS_WITH_HOLDS: usize = 7;
+const CHAINS_WITH_HOLDS: usize = 10;
+/// A real run takes long to start and to end, so it has this many chains of request faults.
+const REAL_CHAINS_WITH_REQUESTS: usize = 4;
 /// The share of the other plans whose chains have elections beside them.
-const ELECTIONS_PERCENT: u32 = 60;
+const ELECTIONS_PERCENT: u32 = 85;
 
 /// A plan while its faults are being drawn.
 struct Draft<'a> {
@@ -150,14 +152,14 @@ impl<'a> Draft<'a> {
     }
 
     fn add_request_faults(&mut self) {
-        // Real clients take longer to reconnect, and a real run longer to start and to end.
-        let scale = if self.capabilities.is_simulated { 1 } else { 2 };
-        let steps = request_faults(&mut self.chains, scale);
+        let steps = request_faults(&mut self.chains);
         let first = steps.first().cloned();
         self.add_chain(steps);
         if !self.capabilities.is_simulated {
-            let steps = request_faults(&mut self.chains, scale);
-            self.add_chain(steps);
+            for _ in 1..REAL_CHAINS_WITH_REQUESTS {
+                let steps = request_faults(&mut self.chains);
+                self.add_chain(steps);
+            }
         }
 
         let adds_failovers = self.capabilities.is_simulated || self.chains.rng.percent(20);
@@ -244,7 +246,7 @@ fn without_replication(step: &mut Step) {
 
 /// Overlapping faults of a few kinds. Requests that change something come first, since only those
 /// can do damage when they are lost, late or repeated.
-fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
+fn request_faults(chains: &mut Chains<'_>) -> Vec<Step> {
     let mut kinds = chains.offered.clone();
     kinds.retain(|kind| kind.is_of_the_wire() && kind.can_affect(Request::Produce));
     let kinds = chains.rng.some(&kinds, 3..=4);
@@ -273,8 +275,8 @@ fn request_faults(chains: &mut Chains<'_>, scale: u64) -> Vec<Step> {
 
     let mut steps = Vec::new();
     for action in actions {
-        let for_ms = chains.rng.0.random_range(1_500..=3_500) * scale;
-        let wait_ms = chains.rng.0.random_range(800..=1_600) * scale;
+        let for_ms = chains.rng.0.random_range(1_500..=3_500);
+        let wait_ms = chains.rng.0.random_range(800..=1_600);
         steps.push(Step::new(action, for_ms).when(Trigger::PreviousFault, wait_ms));
     }
     steps

@@ -23,7 +23,7 @@ impl Chains<'_> {
             coordinators: self.facts.is_started_here && self.rng.percent(70),
             rounds: self.rng.0.random_range(2..=5),
             every_ms: self.rng.log_uniform(10, 400) as u32,
-            rest_ms: self.rng.log_uniform(600, 2_000) as u32,
+            rest_ms: self.rng.log_uniform(300, 1_500) as u32,
         }
     }
 
