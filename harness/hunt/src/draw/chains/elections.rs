@@ -75,7 +75,9 @@ impl Chains<'_> {
             first.timing.when = PreviousFault;
         }
         // The triggers and roles of most chains assume that only its faults depose the leader.
-        let spared = (!waits_for_point && self.rng.percent(70)).then_some(self.partition);
+        let has_no_roles =
+            waits_for_point || steps.iter().all(|step| step.action.kind().is_of_the_wire());
+        let spared = (!has_no_roles && self.rng.percent(70)).then_some(self.partition);
         steps.insert(0, Step::new(self.elections(spared), 1).until(until));
         steps
     }
