@@ -223,6 +223,64 @@ fn kafka_17754_is_not_named_where_it_is_ruled_out() {
     }
 }
 
+#[test]
+fn kafka_19446_is_named_only_where_a_late_marker_can_have_committed() {
+    use serde_json::json;
+    let transaction = |outcome: &str, offset: u32| {
+        let of_type = |kind: &str, send| json!({"process": 0, "type": kind, "f": "txn", "producer": [7, 0], "value": [send]});
+        let invocation = of_type("invoke", json!(["send", "x", offset]));
+        let completion = of_type(outcome, json!(["send", "x", [offset, offset]]));
+        format!("{invocation}\n{completion}")
+    };
+    for (version, request, earlier, is_named) in [
+        (1, "write-txn-markers", "ok", true),
+        (1, "write-txn-markers", "fail", false),
+        (2, "write-txn-markers", "ok", false),
+        (1, "alter-partition", "ok", false),
+    ] {
+        let config = event("config", json!({"transaction-version": version}));
+        let wire = json!({"wire": "delay-request", "request": request, "percent": 40});
+        let fault = json!({"fault": "delay-request", "id": 1, "step": "effective", "wire": wire});
+        let fault =
+            json!({"process": "nemesis", "type": "info", "f": "delay-request", "value": fault});
+        let first = transaction(earlier, 0);
+        let second = transaction("fail", 2);
+        let text = format!("{config}\n{fault}\n{first}\n{second}\n1 ok poll x:0@0,2@2");
+        let verdict = checked(&text, &Options::default());
+        let ticket = verdict.incidents[0].ticket.as_deref();
+        assert_eq!(ticket, is_named.then_some("KAFKA-19446"), "{text}");
+    }
+}
+
+#[test]
+fn a_power_loss_explains_a_missing_tombstone_only_on_its_broker() {
+    use serde_json::json;
+    let topic = json!({"cleanup.policy": "compact", "delete.retention.ms": 1});
+    let config =
+        json!({"topic-config": topic, "durability": "replicated", "replication-factor": 3});
+    let config = event("config", config);
+    let send = json!({"process": 0, "type": "invoke", "f": "send",
+        "value": [["send", "x-0", 1], ["send", "x-0", 2], ["send", "x-0", 3]],
+        "record-keys": {"x-0": [[1, "a"], [2, "a"], [3, "b"]]}, "tombstones": {"x-0": [2]}});
+    let audit = json!({"process": "sampler", "type": "invoke", "f": "audit", "value": null});
+    let log = json!({"broker": 1, "log-start": 0, "log-end": 3, "high-watermark": 3,
+        "records": [[0, 0, 1], [2, 0, 3]]});
+    let audited = event("audit", json!({"x-0": log}));
+    for (broker, is_named) in [(1, true), (2, false)] {
+        let fault =
+            json!({"fault": "lose-unsynced", "id": 1, "step": "effective", "targets": [broker]});
+        let fault =
+            json!({"process": "nemesis", "type": "info", "f": "lose-unsynced", "value": fault});
+        let text = format!(
+            "{config}\n{send}\n0< ok send x-0=1@0 x-0=2@1 x-0=3@2\n1 ok poll x-0:1@0,2@1,3@2
+             {fault}\n{audit}\n{audited}"
+        );
+        let verdict = checked(&text, &Options::default());
+        let cause = &verdict.incidents[0].likely_cause;
+        assert_eq!(cause.contains("with its power"), is_named, "{cause}");
+    }
+}
+
 fn event(f: &str, value: serde_json::Value) -> serde_json::Value {
     serde_json::json!({"process": "sampler", "type": "ok", "f": f, "value": value})
 }

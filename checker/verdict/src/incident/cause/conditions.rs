@@ -8,6 +8,7 @@ use checker_history::{Acks, Function, KeyId, Outcome, RunKind};
 
 use super::{Circumstances, Condition};
 use crate::blame::{Grounds, delays_end_txn};
+use crate::incident::faults::Suspect;
 use crate::incident::leaders::has_one_replica;
 use crate::incident::records::Fate;
 use crate::transactions::{error_code, is_fenced};
@@ -331,6 +332,19 @@ pub const REPLICA_WAS_AWAY: Condition = Condition(
         broker.is_some_and(|id| it.absences(id, from, to).next().is_some())
     },
 );
+pub const REPLICA_LOST_POWER: Condition = Condition(
+    "the broker with the old value lost power between the deletion and the read",
+    |circumstances| {
+        let lead = circumstances.lead;
+        let broker = lead.field("broker").or(lead.field("served-by"));
+        let ops = lead.ops.iter().map(|op| circumstances.history.op(*op));
+        let read = ops.map(|op| op.completed.seq).max().unwrap_or_default();
+        let mut faults = circumstances.faults(circumstances.draft.scope.from.seq, read);
+        broker.is_some_and(|id| {
+            faults.any(|fault| fault.is_power_loss() && fault.brokers().contains(&id))
+        })
+    },
+);
 pub const LEFT_BEFORE_ABORT: Condition = Condition(
     "one of the brokers went away during an aborted transaction that wrote the record's key",
     |it| {
@@ -548,6 +562,28 @@ pub const LATE_PRODUCE: Condition = Condition(
             })
     },
 );
+pub const LATE_MARKER: Condition = Condition(
+    "the transaction version is below 2, and a fault delayed or duplicated WriteTxnMarkers \
+     requests during the transaction",
+    |circumstances| {
+        let delays_markers = |fault: Suspect| {
+            fault.is(&["delay-request", "duplicate-request"])
+                && fault.api().is_some_and(|api| api == "WriteTxnMarkers")
+        };
+        let is_transaction = circumstances.writer().is_some_and(|op| op.transactional);
+        before_kip_890(circumstances.history)
+            && is_transaction
+            && circumstances.faults_of_writer().any(delays_markers)
+    },
+);
+pub const MAY_HAVE_COMMITTED_BEFORE: Condition = Condition(
+    "in that epoch, its producer may have committed an earlier transaction on that partition",
+    |circumstances| follows_other_than(circumstances, Outcome::Fail),
+);
+pub const MAY_HAVE_ABORTED_BEFORE: Condition = Condition(
+    "in that epoch, its producer may have aborted an earlier transaction on that partition",
+    |circumstances| follows_other_than(circumstances, Outcome::Ok),
+);
 pub const FOLLOWS_ABORT: Condition = Condition(
     "its producer had aborted an earlier transaction on that partition",
     |it| {
@@ -640,6 +676,25 @@ pub const ONLY_BROKER_FAULTS: Condition = Condition(
                 .all(|fault| !fault.is(&["application"]))
     },
 );
+
+/// Whether the writer's producer and epoch had an earlier transaction on the incident's partition
+/// that ended otherwise.
+fn follows_other_than(circumstances: &Circumstances, outcome: Outcome) -> bool {
+    let history = circumstances.history;
+    let producer = |op| history.detail(op)?.producer;
+    let Some(writer) = circumstances.draft.writer else {
+        return false;
+    };
+    let own = producer(history.op(writer));
+    let mut earlier = history.ops()[..writer.at()].iter();
+    own.is_some()
+        && earlier.any(|op| {
+            let mut sends = history.runs_of(op, RunKind::Send);
+            op.outcome != outcome
+                && producer(op) == own
+                && sends.any(|run| Some(run.key) == circumstances.group.key)
+        })
+}
 
 /// The length of a list of brokers in the leading finding.
 fn brokers_listed(circumstances: &Circumstances, field: &str) -> Option<u64> {

@@ -18,6 +18,9 @@ pub const ALL: [&[Rule]; 5] = [
 const REWRITE: &[Kind] = &[LostWrite, LostTail, Vanished, InconsistentOffsets];
 const WATERMARK: &[Kind] = &[StaleWatermark, WatermarkRegression, VisibleAboveWatermark];
 
+const ENDED_BY_LATE_MARKER: &str = "A late marker of the producer's earlier transaction ended \
+    this one, which a partition cannot tell apart in transaction version 1 (KAFKA-19446).";
+
 const fn cause(
     kinds: &'static [Kind],
     conditions: &'static [Condition],
@@ -91,6 +94,12 @@ const RECORDS: &[Rule] = &[
         "The coordinator aborted the transaction at its timeout without fencing the producer, and \
          then acknowledged its commit.",
     ),
+    cause(
+        REWRITE,
+        &[NOT_SERVED, COMMITTED, LATE_MARKER, MAY_HAVE_ABORTED_BEFORE],
+        ENDED_BY_LATE_MARKER,
+    )
+    .published_as("KAFKA-19446"),
     cause(
         REWRITE,
         &[NOT_SERVED, COMMITTED, NEVER_POLLED],
@@ -308,6 +317,12 @@ const RECORDS: &[Rule] = &[
         "The other replicas removed the tombstone before that broker had fetched it.",
     ),
     cause(
+        &[ResurrectedKey],
+        &[REPLICATED, NO_FSYNC, REPLICA_LOST_POWER],
+        "The other replicas removed the tombstone before that broker had fetched it again, after \
+         it had lost its own copy with its power.",
+    ),
+    cause(
         &[LogStartRegression],
         &[RESTART_BETWEEN],
         "The log start offset of DeleteRecords is not stored, or not read at startup.",
@@ -470,6 +485,12 @@ const TRANSACTIONS: &[Rule] = &[
          tell apart before KIP-890 (KAFKA-17754).",
     )
     .published_as("KAFKA-17754"),
+    cause(
+        &[G1a],
+        &[NEVER_HIDDEN, LATE_MARKER, MAY_HAVE_COMMITTED_BEFORE],
+        ENDED_BY_LATE_MARKER,
+    )
+    .published_as("KAFKA-19446"),
     candidates(
         &[G1a],
         &[PLAIN_SEND],
@@ -543,6 +564,12 @@ const TRANSACTIONS: &[Rule] = &[
         "The coordinator aborted the transaction at its timeout without fencing the producer, \
          which went on and committed the rest.",
     ),
+    cause(
+        &[TornTransaction],
+        &[COMMITTED, LATE_MARKER, MAY_HAVE_ABORTED_BEFORE],
+        ENDED_BY_LATE_MARKER,
+    )
+    .published_as("KAFKA-19446"),
     candidates(
         &[TornTransaction],
         &[],
