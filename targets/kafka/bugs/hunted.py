@@ -288,7 +288,7 @@ def failed_follower(cluster: Cluster) -> bool:
     wait_until("broker 2 is in one ISR", lambda: 2 in logs[4].isr())
     time.sleep(20)
     isr = logs[2].isr()
-    has_failed = "UnexpectedAppendOffsetException" in (cluster.folder / "2.log").read_text()
+    has_failed = "UnexpectedAppendOffsetException" in cluster.log_of(2)
     print(f"20 s after broker 2 rejoined another ISR, this is {isr}; append failed: {has_failed}")
     return has_failed and isr == [1]
 

@@ -37,11 +37,15 @@ class Cluster:
     def __init__(self, home: str, folder: Path) -> None:
         self.java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", f"{home}/libs/*"]
         self.folder = folder
-        self.addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
+        self.addresses = [f"127.0.0.1:{free_port()}" for _ in range(4)]
         self.running: dict[int, subprocess.Popen[bytes]] = {}
 
     def start(self, node: int, settings: str = "") -> None:
-        """A broker keeps the settings of its first start."""
+        if not self.try_to_start(node, settings):
+            sys.exit(f"error: broker {node} has exited:\n{self.log_of(node)[-2000:]}")
+
+    def try_to_start(self, node: int, settings: str = "") -> bool:
+        """Returns false if the broker exits. It keeps the settings of its first start."""
         config, log = (self.folder / f"{node}.{end}" for end in ("properties", "log"))
         if not config.exists():
             controller = f",CONTROLLER://{self.addresses[0]}" if node == 1 else ""
@@ -61,8 +65,18 @@ class Cluster:
             subprocess.run([*self.java, *tool, config], check=True, capture_output=True)
         command = [*self.java, "-Dorg.apache.logging.log4j.level=INFO", "kafka.Kafka", str(config)]
         with log.open("w") as output:
-            self.running[node] = subprocess.Popen(command, stdout=output, stderr=output)
-        wait_until(f"broker {node} has started", lambda: "Server started" in log.read_text())
+            process = subprocess.Popen(command, stdout=output, stderr=output)
+        self.running[node] = process
+
+        def has_started_or_exited() -> bool:
+            return "Server started" in self.log_of(node) or process.poll() is not None
+
+        wait_until(f"broker {node} has started", has_started_or_exited)
+        return process.poll() is None
+
+    def log_of(self, node: int) -> str:
+        """What a broker has logged since its last start."""
+        return (self.folder / f"{node}.log").read_text()
 
     def stop(self, node: int) -> None:
         self.running[node].terminate()
