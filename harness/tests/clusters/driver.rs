@@ -158,11 +158,14 @@ fn processes_of_an_external_cluster_are_killed_and_paused_and_nothing_is_left() 
 
 #[test]
 fn a_seeded_bug_is_caught_through_the_commands() {
-    let cluster = Cluster::new("--seeded-bug=hw-from-metadata");
-    let output = cluster.run(&["--nemesis", "kill", "--seed", "5", "--time", "10"]);
+    // This bug shows at every restart, whatever the clients are doing at that moment.
+    let cluster = Cluster::new("--seeded-bug=settings-forgotten");
+    let flags = "--nemesis kill --seed 5 --time 10 --change-topics --recovery-limit 12s";
+    let output = cluster.run(&Vec::from_iter(flags.split(' ')));
     assert_exit(&output, 1, "");
     let verdict = stored(&cluster.path("results"), "verdict.json");
     assert_eq!(verdict["verdict"], "invalid");
+    assert!(verdict["anomalies"].get("setting-forgotten").is_some());
 }
 
 /// Waits until some broker's process is in this state (`None`: exited), and returns its id.
