@@ -12,6 +12,8 @@ use crate::{Function, History, Op, OpId};
 pub const OBSERVATION: &str = "observation";
 /// The `f` and the kind of the result of waiting for the cluster to recover.
 pub const RECOVERED: &str = "recovered";
+/// The field of a failed recovery with the brokers that one reassignment both adds and removes.
+pub const ADDED_AND_REMOVED: &str = "added-and-removed";
 
 /// A broker process exited although no fault stopped it.
 pub const BROKER_EXIT: &str = "broker-exit";

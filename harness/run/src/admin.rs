@@ -109,6 +109,18 @@ impl Admin for TopicAdmin {
         }
     }
 
+    async fn added_and_removed(&self, partition: u32) -> Vec<NodeId> {
+        let (topic, partitions) = (&self.clients.topic, self.clients.partitions);
+        let all = self.brokers.ids();
+        let listed = (self.brokers).reassignments_through(topic, partitions, &all, WITHIN);
+        let mut listed = listed.await.unwrap_or_default();
+        let reassignment = listed.remove(&partition.cast_signed());
+        let brokers = reassignment
+            .into_iter()
+            .flat_map(|one| one.added_and_removed);
+        brokers.filter_map(node).collect()
+    }
+
     async fn reassign(
         &self,
         partition: u32,

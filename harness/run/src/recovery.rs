@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use checker_history::observation::RECOVERED;
+use checker_history::observation::{ADDED_AND_REMOVED, RECOVERED};
 use serde_json::json;
 use tokio::time::Instant;
 
 use harness_base::history::{Event, Kind, Process, Value};
-use harness_kafka::kafka::{ClusterView, PartitionView, newest};
+use harness_kafka::kafka::{ClusterView, OngoingReassignment, PartitionView, newest};
 use harness_workload::clients::beside;
 use harness_workload::traffic::plan::Plan;
 use harness_workload::traffic::throttling::Api;
@@ -46,7 +46,16 @@ struct Shortfall {
 /// The partition that a [`Shortfall`] is about.
 enum Unsettled {
     UnderReplicated(PartitionView),
-    Reassigning(PartitionView),
+    Reassigning(PartitionView, OngoingReassignment),
+}
+
+impl Shortfall {
+    fn is_contradictory_reassignment(&self) -> bool {
+        match &self.partition {
+            Some(Unsettled::Reassigning(_, listed)) => !listed.added_and_removed.is_empty(),
+            _ => false,
+        }
+    }
 }
 
 impl From<String> for Shortfall {
@@ -119,19 +128,20 @@ pub async fn wait(
             )
         };
         unknown_since = unknown.into_iter().map(since).collect();
-        let mut lacking = what_is_missing(clients, testbed, &views);
+        let mut unfinished = None;
         if limit.covers_reassignments && testbed.silent(&views).is_empty() {
-            lacking = reassignment(clients, testbed, &views).await.or(lacking);
+            unfinished = reassignment(clients, testbed, &views).await;
         }
-        only_writes_fail = lacking.is_none();
-        shortfall = match lacking {
-            Some(shortfall) => shortfall,
-            None if probe(clients, plan).await => {
-                whole = true;
-                break;
-            }
-            None => NOT_ACKNOWLEDGED.to_owned().into(),
+        // A user may have accepted such a reassignment, so it must hide no other shortfall.
+        let contradiction = unfinished.take_if(|one| one.is_contradictory_reassignment());
+        let lacking = unfinished.or(what_is_missing(clients, testbed, &views));
+        only_writes_fail = lacking.is_none() && !probe(clients, plan).await;
+        let unacknowledged = only_writes_fail.then(|| NOT_ACKNOWLEDGED.to_owned().into());
+        let Some(first) = lacking.or(unacknowledged).or(contradiction) else {
+            whole = true;
+            break;
         };
+        shortfall = first;
         if began.elapsed() >= EAGER
             && let Some((_, what)) = testbed.exited().await
         {
@@ -219,14 +229,18 @@ async fn reassignment(
     testbed: &Testbed,
     views: &BTreeMap<i32, ClusterView>,
 ) -> Option<Shortfall> {
-    let listed = (testbed.direct).reassignments(&clients.topic, clients.partitions, WITHIN * 2);
-    let partition = listed.await.ok()?.pop_first()?;
+    let (brokers, all) = (&testbed.direct, testbed.direct.ids());
+    let listed =
+        brokers.reassignments_through(&clients.topic, clients.partitions, &all, WITHIN * 2);
+    // A reassignment that contradicts itself must not hide one that is stuck for another reason.
+    let listed = listed.await.ok()?.into_iter();
+    let (partition, reassignment) = listed.min_by_key(|(_, one)| one.added_and_removed.len())?;
     let view = newest(views).remove(&partition)?;
     let what = format!(
         "the reassignment of partition {partition} has not finished: replicas {:?}, ISR {:?}",
         view.replicas, view.isr
     );
-    let partition = Some(Unsettled::Reassigning(view));
+    let partition = Some(Unsettled::Reassigning(view, reassignment));
     Some(Shortfall { what, partition })
 }
 
@@ -275,7 +289,12 @@ fn record(
             value["replicas"] = json!(view.replicas);
             value["isr"] = json!(view.isr);
         }
-        Some(Unsettled::Reassigning(view)) => value["replicas"] = json!(view.replicas),
+        Some(Unsettled::Reassigning(view, reassignment)) => {
+            value["replicas"] = json!(view.replicas);
+            if !reassignment.added_and_removed.is_empty() {
+                value[ADDED_AND_REMOVED] = json!(reassignment.added_and_removed);
+            }
+        }
         None => {}
     }
     if is_throttled {

@@ -42,6 +42,11 @@ pub trait Admin: Send + Sync {
     /// Whether the controller lists a reassignment of the partition; `None` if it did not say.
     async fn is_reassigning(&self, partition: u32) -> Option<bool>;
 
+    /// The brokers that the partition's reassignment is listed as both adding and removing.
+    async fn added_and_removed(&self, _partition: u32) -> Vec<NodeId> {
+        Vec::new()
+    }
+
     /// Starts a reassignment, or with `None` cancels one. Success means only that it was accepted.
     async fn reassign(&self, partition: u32, replicas: Option<&[NodeId]>)
     -> Result<(), AdminError>;

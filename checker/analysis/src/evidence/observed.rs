@@ -3,7 +3,7 @@
 
 mod released_messages;
 
-use checker_history::observation::{Observation, RECOVERED};
+use checker_history::observation::{ADDED_AND_REMOVED, Observation, RECOVERED};
 use checker_history::{History, KeyId, Outcome};
 use serde_json::Value as Json;
 
@@ -31,6 +31,7 @@ pub fn finding(history: &History, observation: &Observation) -> Finding {
         "retry",
         "replicas",
         "isr",
+        ADDED_AND_REMOVED,
     ] {
         if let Some(value) = observation.value.get(field).or(implied.get(field)) {
             details = details.json(field, value.clone());

@@ -42,7 +42,7 @@ pub use offsets::{OffsetSpec, PartitionOffsets, list_offsets, offset_at};
 pub use pool::{Brokers, most_common, newest};
 pub use produce::produce;
 pub use quorum::{DescribeQuorumUnsupported, QuorumLeader, quorum_leader};
-pub use reassignments::is_permanent;
+pub use reassignments::{OngoingReassignment, is_permanent};
 pub use records::{Codec, Stored, batch_of};
 pub use settings::{alter_setting, setting_of};
 pub use transactions::{TransactionCoordinator, TransactionVersion};

@@ -111,6 +111,11 @@ impl Brokers {
         self.ids.id_of(id)
     }
 
+    /// The reverse of [`Brokers::kafka_id`].
+    pub(super) fn node_of(&self, kafka_id: i32) -> i32 {
+        self.ids.node_of(kafka_id)
+    }
+
     /// Where this pool reaches the broker that advertises an address.
     #[must_use]
     pub fn route_to<'a>(&'a self, advertised: &'a str) -> &'a str {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
+use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 
 use super::partitions::{name, timeout_ms};
 use super::{Brokers, Conn, RequestError};
@@ -27,13 +28,21 @@ pub fn is_permanent(error: &RequestError) -> bool {
     PERMANENT.contains(&error.code())
 }
 
+/// A reassignment that the controller lists.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct OngoingReassignment {
+    /// The brokers that it lists as both adding and removing. A correct controller has none.
+    pub added_and_removed: Vec<i32>,
+}
+
 impl Conn {
     async fn reassignments(
         &mut self,
         topic: &str,
         partitions: i32,
         within: Duration,
-    ) -> Result<BTreeSet<i32>, RequestError> {
+    ) -> Result<Vec<OngoingPartitionReassignment>, RequestError> {
         let what = "ListPartitionReassignments";
         let version = self.version_up_to::<ListPartitionReassignmentsRequest>(0)?;
         let topic = ListPartitionReassignmentsTopics::default()
@@ -46,8 +55,8 @@ impl Conn {
         if response.error_code != 0 {
             return Err(self.refused(what, response.error_code, response.error_message));
         }
-        let listed = response.topics.iter().flat_map(|it| &it.partitions);
-        Ok(listed.map(|it| it.partition_index).collect())
+        let topics = response.topics.into_iter();
+        Ok(topics.flat_map(|topic| topic.partitions).collect())
     }
 }
 
@@ -75,8 +84,9 @@ impl Brokers {
         partitions: i32,
         within: Duration,
     ) -> Result<BTreeSet<i32>, RequestError> {
-        self.reassignments_through(topic, partitions, &self.ids(), within)
-            .await
+        let brokers = self.ids();
+        let listed = self.reassignments_through(topic, partitions, &brokers, within);
+        Ok(listed.await?.into_keys().collect())
     }
 
     /// See [`Conn::elect_preferred`].
@@ -114,17 +124,25 @@ impl Brokers {
         self.on_any_of(through, within, request).await?
     }
 
-    /// Like [`Brokers::reassignments`], through some of the brokers.
+    /// The reassignments of those partitions, as one of the brokers in `through` lists them.
     pub async fn reassignments_through(
         &self,
         topic: &str,
         partitions: i32,
         through: &[i32],
         within: Duration,
-    ) -> Result<BTreeSet<i32>, RequestError> {
+    ) -> Result<BTreeMap<i32, OngoingReassignment>, RequestError> {
         let request =
             |mut conn: Conn| async move { conn.reassignments(topic, partitions, within).await };
-        self.on_any_of(through, within, request).await
+        let mut by_partition = BTreeMap::new();
+        for listed in self.on_any_of(through, within, request).await? {
+            let adding = listed.adding_replicas.iter();
+            let both = adding.filter(|id| listed.removing_replicas.contains(id));
+            let added_and_removed = both.map(|id| self.node_of(id.0)).collect();
+            let reassignment = OngoingReassignment { added_and_removed };
+            by_partition.insert(listed.partition_index, reassignment);
+        }
+        Ok(by_partition)
     }
 
     async fn on_any<T, F: Future<Output = Result<T, RequestError>>>(

@@ -98,7 +98,7 @@ impl Elections {
         let stays = |number: u32| {
             moving
                 .as_ref()
-                .is_ok_and(|all| !all.contains(&number.cast_signed()))
+                .is_ok_and(|all| !all.contains_key(&number.cast_signed()))
         };
         topic.partitions.retain(|&number, _| stays(number));
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use checker_history::observation::NOTE;
+use checker_history::observation::{ADDED_AND_REMOVED, NOTE, RECOVERED};
 use harness_base::history::{self, Kind, Process, Value};
 use harness_base::interrupt::{self, Leftover, Reminder};
 use harness_base::threads::lock;
@@ -22,20 +22,32 @@ use super::{Run, TICK};
 const STOP_WITHIN: Duration = Duration::from_secs(25);
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// Describes the reassignment of a fault that has been waited for in vain. A later fault may get it
-/// going again, so the final recovery need not see it.
-pub(super) fn unfinished_move(step: &Step) -> Option<String> {
+/// The failed recovery, if the reassignment of a fault has been waited for in vain. A later fault may
+/// get it going again, so the final recovery need not see it.
+pub(super) fn unfinished_move(step: &Step) -> Option<history::Event> {
     let (state, Action::Reassign { partition, .. }) = (&step.value["measured"], &step.fault.action)
     else {
         return None;
     };
+    if state["listed"] != true {
+        return None;
+    }
     let (id, replicas, isr) = (step.fault.id, &state["replicas"], &state["isr"]);
-    (state["listed"] == true).then(|| {
-        format!(
-            "the reassignment of partition {partition} (fault {id}) did not finish: replicas \
-             {replicas}, ISR {isr}"
-        )
-    })
+    let missing = format!(
+        "the reassignment of partition {partition} (fault {id}) did not finish: replicas \
+         {replicas}, ISR {isr}"
+    );
+    let mut value = json!({"missing": missing});
+    if let Some(brokers) = state.get(ADDED_AND_REMOVED) {
+        value[ADDED_AND_REMOVED] = brokers.clone();
+    }
+    let value = Value::Json(value);
+    Some(history::Event::new(
+        Process::Sampler,
+        Kind::Fail,
+        RECOVERED,
+        value,
+    ))
 }
 
 /// Tells the user which brokers have the second release, should the harness end before it has taken

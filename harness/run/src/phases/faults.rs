@@ -36,8 +36,8 @@ impl nemesis_core::Observer for StepRecorder {
     fn step(&self, step: &Step) {
         let name = step.fault.action.kind().name();
         let event = |it| history::Event::new(Process::Nemesis, Kind::Info, name, Value::Json(it));
-        if let Some(what) = super::changes::unfinished_move(step) {
-            self.recorder.not_recovered(&what);
+        if let Some(failed_recovery) = super::changes::unfinished_move(step) {
+            self.recorder.record(failed_recovery);
         }
         self.recorder.record(event(step.value.clone()));
         for secondary in self

@@ -343,9 +343,13 @@ impl Effect for ReassignEffect {
             let is_listed = admin.is_reassigning(self.partition).await;
             let state = admin.state(self.partition).await.unwrap_or_default();
             let (replicas, isr) = (state.replicas, state.isr);
-            return Ok(
-                json!({"finished": false, "listed": is_listed, "replicas": replicas, "isr": isr}),
-            );
+            let mut measured =
+                json!({"finished": false, "listed": is_listed, "replicas": replicas, "isr": isr});
+            let added_and_removed = admin.added_and_removed(self.partition).await;
+            if !added_and_removed.is_empty() {
+                measured["added-and-removed"] = json!(added_and_removed);
+            }
+            return Ok(measured);
         };
         let first = state.replicas.first().copied();
         let mut measured = json!({"finished": true, "replicas": state.replicas});
