@@ -83,7 +83,10 @@ impl Part<'_> {
         let recurs = self.group.family() != Family::Rewrite
             || matches!(own.fate(), Some(Fate::WrongOffset | Fate::NotServed));
         let is_one_event = self.event() == other.event() && self.group.key != other.group.key;
+        // A published bug must not be blamed for what it does not explain.
+        let names_same_bug = self.diagnosis.ticket == other.diagnosis.ticket;
         is_alike
+            && names_same_bug
             && self.group.key.and(other.group.key).is_some()
             && (is_one_event || recurs && self.diagnosis.likely == other.diagnosis.likely)
     }

@@ -223,33 +223,58 @@ fn kafka_17754_is_not_named_where_it_is_ruled_out() {
     }
 }
 
+/// A transaction of one producer and epoch, which writes its offset as the value.
+fn transaction_at(offset: u32, outcome: &str) -> String {
+    use serde_json::json;
+    let of_type = |kind: &str, send| json!({"process": 0, "type": kind, "f": "txn", "producer": [7, 0], "value": [send]});
+    let invocation = of_type("invoke", json!(["send", "x", offset]));
+    let completion = of_type(outcome, json!(["send", "x", [offset, offset]]));
+    format!("{invocation}\n{completion}")
+}
+
+fn delay_of(request: &str, step: &str) -> serde_json::Value {
+    use serde_json::json;
+    let wire = json!({"wire": "delay-request", "request": request, "percent": 40});
+    let fault = json!({"fault": "delay-request", "id": 1, "step": step, "wire": wire});
+    json!({"process": "nemesis", "type": "info", "f": "delay-request", "value": fault})
+}
+
 #[test]
 fn kafka_19446_is_named_only_where_a_late_marker_can_have_committed() {
-    use serde_json::json;
-    let transaction = |outcome: &str, offset: u32| {
-        let of_type = |kind: &str, send| json!({"process": 0, "type": kind, "f": "txn", "producer": [7, 0], "value": [send]});
-        let invocation = of_type("invoke", json!(["send", "x", offset]));
-        let completion = of_type(outcome, json!(["send", "x", [offset, offset]]));
-        format!("{invocation}\n{completion}")
-    };
     for (version, request, earlier, is_named) in [
         (1, "write-txn-markers", "ok", true),
         (1, "write-txn-markers", "fail", false),
         (2, "write-txn-markers", "ok", false),
         (1, "alter-partition", "ok", false),
     ] {
-        let config = event("config", json!({"transaction-version": version}));
-        let wire = json!({"wire": "delay-request", "request": request, "percent": 40});
-        let fault = json!({"fault": "delay-request", "id": 1, "step": "effective", "wire": wire});
-        let fault =
-            json!({"process": "nemesis", "type": "info", "f": "delay-request", "value": fault});
-        let first = transaction(earlier, 0);
-        let second = transaction("fail", 2);
+        let config = event(
+            "config",
+            serde_json::json!({"transaction-version": version}),
+        );
+        let fault = delay_of(request, "effective");
+        let first = transaction_at(0, earlier);
+        let second = transaction_at(2, "fail");
         let text = format!("{config}\n{fault}\n{first}\n{second}\n1 ok poll x:0@0,2@2");
         let verdict = checked(&text, &Options::default());
         let ticket = verdict.incidents[0].ticket.as_deref();
         assert_eq!(ticket, is_named.then_some("KAFKA-19446"), "{text}");
     }
+}
+
+#[test]
+fn kafka_19446_is_not_blamed_for_an_aborted_read_after_its_fault() {
+    let lines = [
+        event("config", serde_json::json!({"transaction-version": 1})).to_string(),
+        delay_of("write-txn-markers", "effective").to_string(),
+        transaction_at(0, "ok"),
+        transaction_at(2, "fail"),
+        delay_of("write-txn-markers", "healed").to_string(),
+        transaction_at(4, "fail"),
+        "1 ok poll x:0@0,2@2,4@4".to_owned(),
+    ];
+    let verdict = checked(&lines.join("\n"), &Options::default());
+    let mut incidents = verdict.incidents.iter();
+    assert!(incidents.any(|incident| incident.has("G1a") && incident.ticket.is_none()));
 }
 
 #[test]
@@ -276,8 +301,8 @@ fn a_power_loss_explains_a_missing_tombstone_only_on_its_broker() {
              {fault}\n{audit}\n{audited}"
         );
         let verdict = checked(&text, &Options::default());
-        let cause = &verdict.incidents[0].likely_cause;
-        assert_eq!(cause.contains("with its power"), is_named, "{cause}");
+        let cause = &verdict.incidents[0].undecided;
+        assert_eq!(cause.contains("in its power loss"), is_named, "{cause}");
     }
 }
 
@@ -383,4 +408,21 @@ fn a_valid_verdict_counts_its_transactions() {
         sentence.ends_with("1 committed, 1 aborted, 1 fenced."),
         "{sentence}"
     );
+}
+
+#[test]
+fn a_broker_that_is_added_and_removed_is_the_cause_only_of_its_own_reassignment() {
+    let failed_recovery = |value: serde_json::Value| serde_json::json!({"process": "sampler", "type": "fail", "f": "recovered", "value": value});
+    let contradictory =
+        failed_recovery(serde_json::json!({"missing": "partition 0", "added-and-removed": [2]}));
+    let stuck = failed_recovery(serde_json::json!({"missing": "partition 1"}));
+    let is_named = |recoveries: String| {
+        let history = format!("0 ok send t-0=1@0\n1 ok poll t-0:1@0\n{recoveries}");
+        let verdict = checked(&history, &Options::default());
+        let cause = &verdict.incidents[0].likely_cause;
+        cause.contains("both adding and removing")
+    };
+    assert!(is_named(format!("{contradictory}\n{contradictory}")));
+    assert!(!is_named(format!("{stuck}")));
+    assert!(!is_named(format!("{contradictory}\n{stuck}")));
 }

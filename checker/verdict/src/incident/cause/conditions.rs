@@ -1,17 +1,18 @@
 //! The preconditions of causes. Each is a fact that a reader can check in the history.
 
+mod transactions;
+
 use std::collections::BTreeMap;
 
 use checker_analysis::Kind;
-use checker_analysis::profile::{before_kip_890, elects_uncleanly};
-use checker_history::{Acks, Function, KeyId, Outcome, RunKind};
+use checker_analysis::profile::elects_uncleanly;
+use checker_history::{Acks, Function, KeyId, Outcome, RunKind, observation};
 
 use super::{Circumstances, Condition};
-use crate::blame::{Grounds, delays_end_txn};
-use crate::incident::faults::Suspect;
+use crate::blame::Grounds;
 use crate::incident::leaders::has_one_replica;
 use crate::incident::records::Fate;
-use crate::transactions::{error_code, is_fenced};
+pub use transactions::*;
 
 // The run's settings.
 
@@ -486,6 +487,13 @@ pub const TOO_MANY_REPLICAS: Condition = Condition(
         brokers.is_some() && brokers_listed(it, "replicas") > brokers
     },
 );
+pub const ADDED_AND_REMOVED: Condition = Condition(
+    "every failed recovery is a reassignment that both adds and removes one broker",
+    |circumstances| {
+        let mut recoveries = circumstances.group.of_kind(Kind::NotWhole);
+        recoveries.all(|recovery| recovery.details[observation::ADDED_AND_REMOVED].is_array())
+    },
+);
 pub const LOG_UNREADABLE: Condition = Condition("its error says that its log is corrupt", |it| {
     it.group
         .members
@@ -493,143 +501,6 @@ pub const LOG_UNREADABLE: Condition = Condition("its error says that its log is 
         .filter_map(|one| one.details["message"].as_str())
         .any(|text| text.to_lowercase().contains("corrupt"))
 });
-
-// Transactions.
-
-pub const PLAIN_SEND: Condition = Condition("the send was no transaction", |it| {
-    it.writer().is_some_and(|op| !op.transactional)
-});
-pub const COMMITTED: Condition = Condition("the transaction's commit was acknowledged", |it| {
-    it.writer()
-        .is_some_and(|op| op.transactional && op.outcome == Outcome::Ok)
-});
-pub const ABORTED: Condition = Condition("the transaction was aborted", |it| {
-    it.writer()
-        .is_some_and(|op| op.transactional && op.outcome == Outcome::Fail)
-});
-pub const IN_DOUBT: Condition = Condition("the transaction's commit was not acknowledged", |it| {
-    it.writer()
-        .is_some_and(|op| op.transactional && op.outcome != Outcome::Ok)
-});
-pub const FENCED: Condition = Condition("its producer was fenced", |it| {
-    it.writer().is_some_and(|op| is_fenced(it.history, op))
-});
-pub const UNKNOWN_TO_COORDINATOR: Condition =
-    Condition("the coordinator responded with INVALID_TXN_STATE", |it| {
-        it.writer()
-            .is_some_and(|op| error_code(it.history, op) == Some("INVALID_TXN_STATE"))
-    });
-pub const TIMED_OUT: Condition = Condition("it took longer than transaction.timeout.ms", |it| {
-    it.writer()
-        .zip(it.history.transaction_timeout())
-        .is_some_and(|(op, limit)| {
-            i128::from(op.completed.time) - i128::from(op.invoked.time)
-                > limit.as_nanos().cast_signed()
-        })
-});
-pub const LATE_END_TXN: Condition = Condition(
-    "the transaction version is below 2, and a fault had delayed EndTxn requests",
-    |it| {
-        before_kip_890(it.history)
-            && !it.sources.facts.excuses_aborts
-            && it.writer().is_some_and(|op| op.transactional)
-            && it
-                .history
-                .nemesis
-                .iter()
-                .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
-    },
-);
-pub const LATE_END_TXN_IN_V2: Condition = Condition(
-    "the transaction version is 2, and a fault had delayed or duplicated EndTxn requests",
-    |it| {
-        *it.setting("transaction-version") == 2
-            && it
-                .history
-                .nemesis
-                .iter()
-                .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
-    },
-);
-pub const LATE_PRODUCE: Condition = Condition(
-    "the transaction version is below 2, and a fault had delayed or duplicated Produce requests",
-    |it| {
-        before_kip_890(it.history)
-            && *it.setting("transactions") == true
-            && it.faults(0, it.lead.to.seq).any(|fault| {
-                fault.is(&["delay-request", "duplicate-request"])
-                    && fault.api().is_some_and(|api| api == "Produce")
-            })
-    },
-);
-pub const LATE_MARKER: Condition = Condition(
-    "the transaction version is below 2, and a fault delayed or duplicated WriteTxnMarkers \
-     requests during the transaction",
-    |circumstances| {
-        let delays_markers = |fault: Suspect| {
-            fault.is(&["delay-request", "duplicate-request"])
-                && fault.api().is_some_and(|api| api == "WriteTxnMarkers")
-        };
-        let is_transaction = circumstances.writer().is_some_and(|op| op.transactional);
-        before_kip_890(circumstances.history)
-            && is_transaction
-            && circumstances.faults_of_writer().any(delays_markers)
-    },
-);
-pub const MAY_HAVE_COMMITTED_BEFORE: Condition = Condition(
-    "in that epoch, its producer may have committed an earlier transaction on that partition",
-    |circumstances| follows_other_than(circumstances, Outcome::Fail),
-);
-pub const MAY_HAVE_ABORTED_BEFORE: Condition = Condition(
-    "in that epoch, its producer may have aborted an earlier transaction on that partition",
-    |circumstances| follows_other_than(circumstances, Outcome::Ok),
-);
-pub const FOLLOWS_ABORT: Condition = Condition(
-    "its producer had aborted an earlier transaction on that partition",
-    |it| {
-        it.draft.writer.is_some_and(|id| {
-            let producer = |op| Some(it.history.detail(op)?.producer?.0);
-            let own = producer(it.history.op(id));
-            own.is_some()
-                && it.history.ops()[..id.at()].iter().any(|op| {
-                    let mut sends = it.history.runs_of(op, RunKind::Send);
-                    op.outcome == Outcome::Fail
-                        && producer(op) == own
-                        && sends.any(|run| Some(run.key) == it.group.key)
-                })
-        })
-    },
-);
-pub const READS_PAST_LSO: Condition = Condition(
-    "consumers read past the last stable offset in this run",
-    |it| it.in_run(Kind::ReadPastLso),
-);
-pub const HIDDEN_LATER: Condition = Condition("consumers that came later did not get it", |it| {
-    it.completed(it.polls.passed.last()) > it.completed(it.polls.returned.last())
-        && !it.polls.returned.is_empty()
-});
-pub const HIDDEN_AT_FIRST: Condition =
-    Condition("consumers that came earlier did not get it", |it| {
-        it.completed(it.polls.passed.first())
-            .is_some_and(|at| Some(at) < it.completed(it.polls.returned.first()))
-    });
-pub const NEVER_HIDDEN: Condition =
-    Condition("every consumer that reached its offset got it", |it| {
-        it.polls.passed.is_empty()
-    });
-pub const EPOCH_REUSED: Condition = Condition(
-    "its producer committed a later transaction in the same epoch",
-    |it| {
-        it.draft.writer.is_some_and(|id| {
-            let producer = |op| it.history.detail(op).and_then(|of| of.producer);
-            let own = producer(it.history.op(id));
-            own.is_some()
-                && it.history.ops()[id.at() + 1..]
-                    .iter()
-                    .any(|op| op.outcome == Outcome::Ok && producer(op) == own)
-        })
-    },
-);
 
 // Groups and applications.
 
@@ -676,25 +547,6 @@ pub const ONLY_BROKER_FAULTS: Condition = Condition(
                 .all(|fault| !fault.is(&["application"]))
     },
 );
-
-/// Whether the writer's producer and epoch had an earlier transaction on the incident's partition
-/// that ended otherwise.
-fn follows_other_than(circumstances: &Circumstances, outcome: Outcome) -> bool {
-    let history = circumstances.history;
-    let producer = |op| history.detail(op)?.producer;
-    let Some(writer) = circumstances.draft.writer else {
-        return false;
-    };
-    let own = producer(history.op(writer));
-    let mut earlier = history.ops()[..writer.at()].iter();
-    own.is_some()
-        && earlier.any(|op| {
-            let mut sends = history.runs_of(op, RunKind::Send);
-            op.outcome != outcome
-                && producer(op) == own
-                && sends.any(|run| Some(run.key) == circumstances.group.key)
-        })
-}
 
 /// The length of a list of brokers in the leading finding.
 fn brokers_listed(circumstances: &Circumstances, field: &str) -> Option<u64> {

@@ -1,0 +1,190 @@
+//! The preconditions that concern the transaction of an incident.
+
+use checker_analysis::Kind;
+use checker_analysis::profile::before_kip_890;
+use checker_history::{Op, Outcome, RunKind};
+
+use super::{Circumstances, Condition};
+use crate::blame::delays_end_txn;
+use crate::incident::faults::Suspect;
+use crate::transactions::{error_code, is_fenced};
+
+pub const PLAIN_SEND: Condition = Condition("the send was no transaction", |it| {
+    it.writer().is_some_and(|op| !op.transactional)
+});
+pub const COMMITTED: Condition = Condition("the transaction's commit was acknowledged", |it| {
+    it.writer()
+        .is_some_and(|op| op.transactional && op.outcome == Outcome::Ok)
+});
+pub const ABORTED: Condition = Condition("the transaction was aborted", |it| {
+    it.writer()
+        .is_some_and(|op| op.transactional && op.outcome == Outcome::Fail)
+});
+pub const IN_DOUBT: Condition = Condition("the transaction's commit was not acknowledged", |it| {
+    it.writer()
+        .is_some_and(|op| op.transactional && op.outcome != Outcome::Ok)
+});
+pub const FENCED: Condition = Condition("its producer was fenced", |it| {
+    it.writer().is_some_and(|op| is_fenced(it.history, op))
+});
+pub const NOT_FENCED: Condition = Condition("its producer was not fenced", |circumstances| {
+    !FENCED.1(circumstances)
+});
+pub const UNKNOWN_TO_COORDINATOR: Condition =
+    Condition("the coordinator responded with INVALID_TXN_STATE", |it| {
+        it.writer()
+            .is_some_and(|op| error_code(it.history, op) == Some("INVALID_TXN_STATE"))
+    });
+pub const TIMED_OUT: Condition = Condition("it took longer than transaction.timeout.ms", |it| {
+    it.writer()
+        .zip(it.history.transaction_timeout())
+        .is_some_and(|(op, limit)| {
+            i128::from(op.completed.time) - i128::from(op.invoked.time)
+                > limit.as_nanos().cast_signed()
+        })
+});
+pub const LATE_END_TXN: Condition = Condition(
+    "the transaction version is below 2, and a fault had delayed EndTxn requests",
+    |it| {
+        before_kip_890(it.history)
+            && !it.sources.facts.excuses_aborts
+            && it.writer().is_some_and(|op| op.transactional)
+            && it
+                .history
+                .nemesis
+                .iter()
+                .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
+    },
+);
+pub const LATE_END_TXN_IN_V2: Condition = Condition(
+    "the transaction version is 2, and a fault had delayed or duplicated EndTxn requests",
+    |it| {
+        *it.setting("transaction-version") == 2
+            && it
+                .history
+                .nemesis
+                .iter()
+                .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
+    },
+);
+pub const LATE_PRODUCE: Condition = Condition(
+    "the transaction version is below 2, and a fault had delayed or duplicated Produce requests",
+    |it| {
+        before_kip_890(it.history)
+            && *it.setting("transactions") == true
+            && it.faults(0, it.lead.to.seq).any(|fault| {
+                fault.is(&["delay-request", "duplicate-request"])
+                    && fault.api().is_some_and(|api| api == "Produce")
+            })
+    },
+);
+pub const NO_LATE_PRODUCE: Condition = Condition(
+    "no fault had delayed or duplicated Produce requests",
+    |circumstances| !LATE_PRODUCE.1(circumstances),
+);
+pub const LATE_MARKER: Condition = Condition(
+    "the transaction version is below 2, and a fault delayed or duplicated WriteTxnMarkers \
+     requests during each of the transactions",
+    |circumstances| {
+        let delays_markers = |fault: Suspect| {
+            fault.is(&["delay-request", "duplicate-request"])
+                && fault.api().is_some_and(|api| api == "WriteTxnMarkers")
+        };
+        let met_late_marker = |op: &Op| {
+            let mut faults = circumstances.faults(op.invoked.seq, op.completed.seq);
+            op.transactional && faults.any(delays_markers)
+        };
+        before_kip_890(circumstances.history)
+            && circumstances.writer().is_some_and(met_late_marker)
+            && writers_of_findings(circumstances).all(met_late_marker)
+    },
+);
+pub const MAY_HAVE_COMMITTED_BEFORE: Condition = Condition(
+    "in that epoch, its producer may have committed an earlier transaction on that partition",
+    |circumstances| follows_other_than(circumstances, Outcome::Fail),
+);
+pub const MAY_HAVE_ABORTED_BEFORE: Condition = Condition(
+    "in that epoch, its producer may have aborted an earlier transaction on that partition",
+    |circumstances| follows_other_than(circumstances, Outcome::Ok),
+);
+pub const FOLLOWS_ABORT: Condition = Condition(
+    "its producer had aborted an earlier transaction on that partition",
+    |circumstances| {
+        let mut earlier = earlier_transactions(circumstances).into_iter();
+        earlier.any(|one| one.outcome == Outcome::Fail)
+    },
+);
+pub const READS_PAST_LSO: Condition = Condition(
+    "consumers read past the last stable offset in this run",
+    |it| it.in_run(Kind::ReadPastLso),
+);
+pub const HIDDEN_LATER: Condition = Condition("consumers that came later did not get it", |it| {
+    it.completed(it.polls.passed.last()) > it.completed(it.polls.returned.last())
+        && !it.polls.returned.is_empty()
+});
+pub const HIDDEN_AT_FIRST: Condition =
+    Condition("consumers that came earlier did not get it", |it| {
+        it.completed(it.polls.passed.first())
+            .is_some_and(|at| Some(at) < it.completed(it.polls.returned.first()))
+    });
+pub const NEVER_HIDDEN: Condition =
+    Condition("every consumer that reached its offset got it", |it| {
+        it.polls.passed.is_empty()
+    });
+pub const EPOCH_REUSED: Condition = Condition(
+    "its producer committed a later transaction in the same epoch",
+    |it| {
+        it.draft.writer.is_some_and(|id| {
+            let producer = |op| it.history.detail(op).and_then(|of| of.producer);
+            let own = producer(it.history.op(id));
+            own.is_some()
+                && it.history.ops()[id.at() + 1..]
+                    .iter()
+                    .any(|op| op.outcome == Outcome::Ok && producer(op) == own)
+        })
+    },
+);
+
+/// The operations that wrote the messages of all the findings that lead to this diagnosis.
+fn writers_of_findings<'a>(circumstances: &Circumstances<'a>) -> impl Iterator<Item = &'a Op> {
+    let (facts, group) = (circumstances.sources.facts, circumstances.group);
+    let findings = group.members.iter().filter(|finding| !finding.is_effect);
+    findings.filter_map(move |finding| {
+        let message = &facts.key(group.key?).messages[finding.message? as usize];
+        Some(facts.history.op(message.writer()?))
+    })
+}
+
+/// An earlier transaction of the writer's producer on the incident's partition.
+struct Earlier {
+    outcome: Outcome,
+    is_of_same_epoch: bool,
+}
+
+fn earlier_transactions(circumstances: &Circumstances) -> Vec<Earlier> {
+    let history = circumstances.history;
+    let producer = |op: &Op| history.detail(op)?.producer;
+    let Some(writer) = circumstances.draft.writer else {
+        return Vec::new();
+    };
+    let Some((own_id, own_epoch)) = producer(history.op(writer)) else {
+        return Vec::new();
+    };
+    let as_earlier = |op: &Op| {
+        let (id, epoch) = producer(op)?;
+        let mut sends = history.runs_of(op, RunKind::Send);
+        let is_on_partition = sends.any(|run| Some(run.key) == circumstances.group.key);
+        (id == own_id && is_on_partition).then_some(Earlier {
+            outcome: op.outcome,
+            is_of_same_epoch: epoch == own_epoch,
+        })
+    };
+    let before = history.ops()[..writer.at()].iter();
+    before.filter_map(as_earlier).collect()
+}
+
+/// Whether an earlier transaction of the writer's epoch did not end with this outcome.
+fn follows_other_than(circumstances: &Circumstances, outcome: Outcome) -> bool {
+    let mut earlier = earlier_transactions(circumstances).into_iter();
+    earlier.any(|one| one.is_of_same_epoch && one.outcome != outcome)
+}
