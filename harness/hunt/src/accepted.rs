@@ -1,5 +1,9 @@
 //! `--accepted`: the findings that a user knows, and that no longer fail a hunt.
 
+#[cfg(test)]
+mod kafka_test;
+
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use checker_base::suggest::nearest;
@@ -75,6 +79,14 @@ impl Entry {
             .flat_map(Spanned::get_ref)
             .any(|it| it.get_ref() == anomaly)
     }
+}
+
+/// How the new anomalies of a failure compare with known bugs.
+#[derive(Default)]
+pub(crate) struct Resemblance {
+    pub bugs: BTreeSet<String>,
+    /// The anomalies that resemble none.
+    pub unexplained: Vec<String>,
 }
 
 #[derive(Default)]
@@ -194,7 +206,20 @@ impl Accepted {
         Some(entry.reason.get_ref())
     }
 
-    /// The same for a suspicion.
+    /// Compares each anomaly of a run with the entries, except those that are set aside.
+    pub(crate) fn resemblance(&self, ran: &Ran, given: &Settings, aside: &[String]) -> Resemblance {
+        let anomalies = ran.outcome.verdict.anomalies.keys();
+        let mut resemblance = Resemblance::default();
+        for anomaly in anomalies.filter(|anomaly| !aside.contains(anomaly)) {
+            match self.reason(anomaly, ran, given) {
+                Some(bug) => _ = resemblance.bugs.insert(bug.to_owned()),
+                None => resemblance.unexplained.push(anomaly.clone()),
+            }
+        }
+        resemblance
+    }
+
+    /// Like [`Accepted::reason`], for a suspicion.
     pub(crate) fn reason_of_suspicion(
         &self,
         suspicion: &Suspicion,

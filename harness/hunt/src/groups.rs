@@ -67,6 +67,11 @@ impl Symptoms {
         let first_had_its_worst = self.anomalies.iter().any(|name| name == later.worst());
         // A published bug must not hide another bug with the same anomaly.
         let names_same_bugs = self.tickets == later.tickets && self.resembles == later.resembles;
+        // Nobody reads the later runs of a known bug, so they must have no further anomaly.
+        let had_all = (later.anomalies.iter()).all(|name| self.anomalies.contains(name));
+        if !self.resembles.is_empty() && !had_all {
+            return false;
+        }
         let fails_same_cases = self.cases == later.cases;
         let had_needed_faults = sorts_of(needed).is_subset(&sorts_of(&later.fault_kinds));
         first_had_its_worst && names_same_bugs && fails_same_cases && had_needed_faults
@@ -182,6 +187,17 @@ mod tests {
         assert!(first.cover(&[], &published("KAFKA-15591")));
         assert!(!first.cover(&[], &published("KAFKA-17754")));
         assert!(!first.cover(&[], &symptoms(&["vanished"], &[])));
+    }
+
+    #[test]
+    fn a_known_bug_does_not_hide_a_less_severe_anomaly() {
+        let known = |anomalies| Symptoms {
+            resembles: ["a known bug".to_owned()].into(),
+            ..symptoms(anomalies, &[])
+        };
+        let first = known(&["vanished"]);
+        assert!(first.cover(&[], &known(&["vanished"])));
+        assert!(!first.cover(&[], &known(&["vanished", "duplicate"])));
     }
 
     #[test]

@@ -51,7 +51,7 @@ fn breaks_disks(kind: FaultKind) -> bool {
 type Explains = fn(FaultKind) -> bool;
 
 /// The most characters of a signature, and of a quoted line.
-const SIGNATURE_LENGTH: usize = 120;
+const SIGNATURE_LENGTH: usize = 160;
 const LINE_LENGTH: usize = 400;
 /// The most suspicions of one run. A message may have a part that is never the same.
 const SUSPICIONS_MAX: usize = 20;

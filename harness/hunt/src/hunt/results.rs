@@ -1,11 +1,11 @@
 //! What a hunt does with a run that has ended: it learns from it, counts it, groups its failure,
 //! and stores it if it is the first of its group, or shows why the hunt cannot go on.
 
-use std::collections::BTreeSet;
-
 use anyhow::Context as _;
+use checker_analysis::Kind;
+use checker_analysis::definition::Tag;
 use checker_report::digest::{Digest, Excused};
-use checker_verdict::Conclusion;
+use checker_verdict::{Conclusion, Verdict};
 use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
@@ -30,14 +30,6 @@ enum Role {
     Secondary {
         has_primary_broken_down: bool,
     },
-}
-
-/// How the new anomalies of a failure compare with the known bugs.
-#[derive(Default)]
-struct Resemblance {
-    bugs: BTreeSet<String>,
-    /// The anomalies that resemble none.
-    unexplained: Vec<String>,
 }
 
 impl Hunt {
@@ -130,14 +122,14 @@ impl Hunt {
     /// Counts, groups and stores a run. Fails if the hunt must give up.
     pub(super) fn record_run(&mut self, mut ran: Ran) -> anyhow::Result<()> {
         let conclusion = ran.outcome.verdict.verdict;
-        // An interrupted run proves nothing but a violation.
-        if ran.outcome.summary.interrupted && conclusion != Conclusion::Invalid {
+        let mut known = self.known_anomalies(&ran);
+        if ran.outcome.summary.interrupted && !proves_new_violation(&ran.outcome.verdict, &known) {
             return Ok(());
         }
-        let mut known = self.known_anomalies(&ran);
         self.sort_suspicions(&ran, &mut known);
         let mut entry = self.record.entry(&ran, &known);
-        let resemblance = self.resemblance_of(&ran, &known);
+        let given = &self.setup.subject.given;
+        let resemblance = (self.setup.known_bugs).resemblance(&ran, given, &known.anomalies);
         entry.digest.resembles = resemblance.bugs;
         let new_suspicions =
             suspicions::count(&mut self.summary.suspicions, &known.open_suspicions);
@@ -224,19 +216,6 @@ impl Hunt {
         }
     }
 
-    fn resemblance_of(&self, ran: &Ran, known: &Known) -> Resemblance {
-        let given = &self.setup.subject.given;
-        let anomalies = ran.outcome.verdict.anomalies.keys();
-        let mut resemblance = Resemblance::default();
-        for anomaly in anomalies.filter(|anomaly| !known.anomalies.contains(anomaly)) {
-            match self.setup.known_bugs.reason(anomaly, ran, given) {
-                Some(bug) => _ = resemblance.bugs.insert(bug.to_owned()),
-                None => resemblance.unexplained.push(anomaly.clone()),
-            }
-        }
-        resemblance
-    }
-
     fn situations_of(&self, ran: &Ran) -> Vec<&'static str> {
         let executed = ran.outcome.summary.executed.as_deref().unwrap_or_default();
         let facts = self.setup.subject.facts_of(&ran.args);
@@ -275,6 +254,13 @@ impl Hunt {
     }
 }
 
+/// That is all that an interrupted run can add to a hunt, since its cluster had less time to recover.
+fn proves_new_violation(verdict: &Verdict, known: &Known) -> bool {
+    let is_of_liveness = |name: &str| Kind::named(name).is_some_and(|kind| kind.is(Tag::Liveness));
+    let is_new_violation = |name: &String| !known.anomalies.contains(name) && !is_of_liveness(name);
+    verdict.verdict == Conclusion::Invalid && verdict.anomalies.keys().any(is_new_violation)
+}
+
 /// A secondary workload is no independent sample, so it counts only if it has something to report.
 fn counts_as_run(ran: &Ran, role: Role, was_refused: bool) -> bool {
     let verdict = &ran.outcome.verdict;
@@ -294,5 +280,23 @@ fn counts_as_run(ran: &Ran, role: Role, was_refused: bool) -> bool {
             let excused_harm = Excused::of([&digest]);
             excused_harm.sentence().is_some() || !ran.outcome.summary.suspicions.is_empty()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_that_was_cut_short_is_no_news_beside_a_known_violation() {
+        let mut verdict = Verdict::default();
+        verdict.verdict = Conclusion::Invalid;
+        for anomaly in ["stale-watermark", "not-whole"] {
+            verdict.anomalies.insert(anomaly.to_owned(), 1.into());
+        }
+        let mut known = Known::default();
+        assert!(proves_new_violation(&verdict, &known));
+        known.anomalies.push("stale-watermark".to_owned());
+        assert!(!proves_new_violation(&verdict, &known));
     }
 }

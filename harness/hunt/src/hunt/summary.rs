@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use checker_base::text::capitalised;
 use checker_report::digest::Excused;
-use checker_verdict::Conclusion;
+use checker_verdict::{Conclusion, Verdict};
 use harness_base::exit::{Exit, exit_of};
 use harness_base::flag::Speed;
 use harness_options::flags;
@@ -241,6 +242,19 @@ pub struct Group {
     unshrunk_trial: Option<Trial>,
 }
 
+/// The verdict's own headline may be about an anomaly that is accepted or explained.
+fn headline_about(verdict: &Verdict, anomaly: &str) -> String {
+    let mut incidents = verdict.incidents.iter();
+    match incidents.find(|incident| incident.has(anomaly)) {
+        Some(incident) => format!(
+            "{}: {}",
+            capitalised(verdict.verdict.word()),
+            incident.headline
+        ),
+        None => verdict.headline(),
+    }
+}
+
 impl Group {
     pub(super) fn new(ran: &Ran, symptoms: Symptoms, stored: &Stored, after: Duration) -> Self {
         let verdict = &ran.outcome.verdict;
@@ -255,7 +269,7 @@ impl Group {
             anomalies: symptoms.anomalies().to_vec(),
             cases: symptoms.cases.clone(),
             verdict: verdict.verdict,
-            sentence: verdict.headline(),
+            sentence: headline_about(verdict, symptoms.worst()),
             runs: 1,
             seed: ran.trial.seed,
             found_after_seconds: after.as_secs_f64(),
@@ -328,6 +342,19 @@ mod tests {
             summary.count_drawn_plan(before);
         }
         summary.exit()
+    }
+
+    #[test]
+    fn a_finding_is_told_by_its_new_anomaly_and_not_by_an_accepted_one() {
+        let incident_of = |anomaly: &str| {
+            let mut incident = checker_verdict::Incident::default();
+            incident.findings = vec![format!("{anomaly}/1")];
+            incident.headline = format!("the story of {anomaly}");
+            incident
+        };
+        let mut verdict = Verdict::default();
+        verdict.incidents = vec![incident_of("vanished"), incident_of("unseen")];
+        assert!(headline_about(&verdict, "unseen").ends_with("the story of unseen"));
     }
 
     #[test]
