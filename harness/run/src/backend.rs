@@ -40,7 +40,9 @@ pub(crate) trait Backend {
     fn identity(&self) -> u64;
 
     /// Prepares the nodes for the schedule's faults, when they are ready and no client runs yet.
-    async fn prepare_nodes(&self, _: &Schedule) {}
+    async fn prepare_nodes(&self, _: &Schedule) -> anyhow::Result<()> {
+        Ok(())
+    }
 
     /// Names the run's topics, and journals them on an external cluster.
     fn claim_topics(&self) -> anyhow::Result<Vec<String>>;

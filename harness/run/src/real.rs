@@ -442,17 +442,25 @@ impl Backend for RealRun<'_> {
         }
     }
 
-    async fn prepare_nodes(&self, schedule: &Schedule) {
+    async fn prepare_nodes(&self, schedule: &Schedule) -> anyhow::Result<()> {
         let Some(cluster) = self.cluster() else {
-            return;
+            return Ok(());
         };
         // `harness heal` would not know of proxies on a cluster that outlives the run.
         let proxies = match self.config.is_external() {
             true => Proxies::default(),
             false => Proxies::start(&*cluster, schedule).await,
         };
+        let has_stale_connections = proxies.sees_http;
         let watch = Watch::begin(cluster, proxies).await;
         *lock(&self.watch) = Some(watch);
+        // A broker would learn of the reset of an idle connection to its object store only from a
+        // failed request, and no fault in the history would explain that failure.
+        if has_stale_connections && let Some(runtime) = &self.testbed.runtime {
+            runtime.restart_all().await?;
+            self.testbed.ready(runtime.healing_limit()).await?;
+        }
+        Ok(())
     }
 
     fn claim_topics(&self) -> anyhow::Result<Vec<String>> {

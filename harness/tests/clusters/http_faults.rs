@@ -26,12 +26,15 @@ while True:
 """]
 "#;
 
-/// Runs beside the broker, and uploads one numbered object after another.
+/// Runs beside the broker, and uploads one numbered object after another. It ends if a connection
+/// that it has had from the start is reset.
 const UPLOADS: &str = r#"
 [files]
 "upload.py" = """
-import itertools, time, urllib.request
+import itertools, socket, time, urllib.request
+pooled = socket.create_connection(('{{ services.web[0].ip }}', 8000))
 for number in itertools.count(time.time_ns()):
+    pooled.send(b'x')
     try:
         url = 'http://{{ services.web[0].ip }}:8000/bucket/%d.log' % number
         urllib.request.urlopen(urllib.request.Request(url, b'', method='PUT'))

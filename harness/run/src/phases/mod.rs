@@ -193,7 +193,7 @@ impl Run<'_> {
         if let Some(cases) = self.config.workload.flags.get(&CONFORM) {
             return self.conform(&cases).await;
         }
-        self.backend.prepare_nodes(self.session.schedule).await;
+        self.backend.prepare_nodes(self.session.schedule).await?;
         let workload = self.create_topics().await?;
 
         let (stop, stopped) = watch::channel(false);
