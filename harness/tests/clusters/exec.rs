@@ -166,6 +166,24 @@ fn a_partition_and_a_pause_end_when_the_harness_is_killed() {
 
 #[needs(namespaces, ip_netns)]
 #[test]
+fn heal_removes_rules_from_the_receiver_of_a_hold() {
+    let Some(example) = example() else { return };
+    let hold = "kind = 'hold-request'\nrequest = 'replica-fetch'";
+    let mut harness = spawn_quietly(example.run(&[(500, 90_000, hold)]));
+    until("a hold", || !rules().is_empty());
+    harness.kill().expect("it was running");
+    harness.wait().expect("it is ours");
+    until("the end of the agent", || rules().is_empty());
+
+    // As if the agent had been killed too.
+    assert_runs(&mut agent(1, "cut --tag=left --from=10.77.0.2"), 0, "");
+    let healed = run("heal", &example.path("results"));
+    assert_exit(&healed, 0, "removed the rules on broker 1");
+    assert!(rules().is_empty());
+}
+
+#[needs(namespaces, ip_netns)]
+#[test]
 fn rules_spare_ssh_and_end_without_heartbeats() {
     let Some(_example) = example() else { return };
     let mut command = agent(1, "serve --spare=10250");

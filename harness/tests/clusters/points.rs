@@ -1,4 +1,4 @@
-//! Faults at the points of real brokers' disks, the ledger of a hunt, and suspicions.
+//! Faults at the points of real brokers' disks, holds, the ledger of a hunt, and suspicions.
 
 use std::path::Path;
 use std::process::Output;
@@ -6,7 +6,7 @@ use std::process::Output;
 use serde_json::Value as Json;
 use test_needs::needs;
 
-use crate::support::{HARNESS, assert_exit, harness, healed_faults, run, stored};
+use crate::support::{HARNESS, assert_exit, harness, healed_faults, run, stored, stored_text};
 
 const SMALL: &str = "--runtime namespaces --messages 100 --batch 10 --size 1000 --rate 200 \
                      --producers 1 --partitions 1 --members 0 --no-restart --delivery-timeout 5 \
@@ -181,4 +181,37 @@ fn a_line_of_a_brokers_log_is_a_suspicion_that_fails_a_run_only_on_request() {
     };
     assert_exit(&hunt("slot 17"), 0, "");
     assert_exit(&hunt("slot 18"), 1, "slot 17 is out of sorts");
+}
+
+#[needs(namespaces)]
+#[test]
+fn a_hold_makes_no_follower_connect_again() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let out = dir.path();
+    let hold = "[[fault]]\nat-ms = 1_500\nfor-ms = 300\nkind = 'hold-response'\n\
+                request = 'replica-fetch'\ntarget = { role = 'leader', partition = 0 }\n";
+    assert_exit(&run(&with_faults(out, 4, hold, ""), out), 0, "Valid");
+    let leader = &stored(out, "schedule.json")["executed"][0]["targets"][0];
+    let history = stored_text(out, "history.jsonl");
+    let mut events = history.lines().map(parsed);
+    let asked = events.find(|event| event["value"]["step"] == "asked");
+    let asked_at = asked.expect("the hold began")["time"].as_u64();
+
+    let metrics = stored_text(out, "metrics.jsonl");
+    let of_leader = |sample: &Json| sample["broker"] == *leader;
+    let samples = Vec::from_iter(metrics.lines().map(parsed).filter(of_leader));
+    let accepted = |sample: Option<&Json>| {
+        let name = "broker_connections_accepted_total{listener=\"replication\"}";
+        let count = sample.expect("a sample")["metrics"][name].as_f64();
+        count.expect("the counter")
+    };
+    let is_before = |sample: &&Json| sample["time"].as_u64() < asked_at;
+    let before = accepted(samples.iter().rfind(is_before));
+    let after = accepted(samples.last());
+    // The agent connects once, to see whether the listener speaks plaintext.
+    assert!(after - before <= 1.0, "{before} connections, then {after}");
+}
+
+fn parsed(line: &str) -> Json {
+    serde_json::from_str(line).expect("JSON")
 }
