@@ -199,8 +199,10 @@ fn effective(faults: &[Fault]) -> Criterion {
         .count();
     let skipped = faults.len() - applied;
     let mut says = format!("{effective} of {applied} faults took effect");
-    if skipped > 0 {
-        says += &format!(" ({skipped} more had no target)");
+    if applied == 0 && skipped > 0 {
+        says = "every fault was skipped, and `executed` in schedule.json says why".to_owned();
+    } else if skipped > 0 {
+        says += &format!(", not counting {skipped} that found nothing to act on");
     }
     Criterion {
         name: "faults-effective".to_owned(),

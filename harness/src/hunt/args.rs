@@ -27,7 +27,7 @@ pub struct HuntArgs {
     #[arg(id = "for", long = "for", value_name = "DURATION", default_value = "10m",
         value_parser = parse_time)]
     pub time: Duration,
-    /// Stop after this many runs, if there is time left.
+    /// Stop after this many drawn plans, if there is time left.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: Option<u64>,
     /// How many topics, each with its own drawn settings and clients, share the faults of a run on

@@ -6,6 +6,7 @@ use harness_base::flag::{AnyFlag as _, Definition, InHunts, Scope, Settings};
 use harness_base::invocation::called;
 use harness_base::program::quoted;
 use harness_base::seed;
+use harness_cluster::runtime::namespaces;
 use harness_hunt::hunt::survey::{self, Choices};
 use harness_hunt::hunt::{Limits, Setup, application};
 use harness_hunt::ledger::Ledger;
@@ -52,8 +53,11 @@ pub(super) fn of(
     let shard = crate::runs::shard_of(&job).map_err(usage)?;
     let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
     let accepted = accepted.map_err(|why| (Exit::BadInput, why))?;
-    for warning in accepted.iter().flat_map(|accepted| &accepted.warnings) {
-        to_stderr!("warning: {warning}");
+    // The program has printed these before it started again inside namespaces.
+    if !namespaces::inside() {
+        for warning in accepted.iter().flat_map(|accepted| &accepted.warnings) {
+            to_stderr!("warning: {warning}");
+        }
     }
     let ledger = args.ledger.as_deref().map(Ledger::read).transpose();
     let ledger = ledger.map_err(|why| (Exit::BadInput, why))?;

@@ -204,6 +204,10 @@ impl CrashEffect {
                 about.insert(NEVER_OCCURRED.to_owned(), json!(why));
                 why
             }
+            None if self.skip > 0 => format!(
+                "its points did not occur more than {} times (`skip`) within {:?}",
+                self.skip, self.within
+            ),
             None => format!("none of its points occurred within {:?}", self.within),
         };
         about.insert(WAITED_IN_VAIN.to_owned(), json!(true));

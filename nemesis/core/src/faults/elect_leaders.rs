@@ -66,8 +66,8 @@ impl Behavior for ElectLeaders {
             text += ", and the coordinators";
         }
         format!(
-            "{text}: bursts of {}, {} ms apart, with rests of {} ms",
-            self.rounds, self.every_ms, self.rest_ms
+            "{text}: an election every {} ms, and a rest of {} ms after each burst of {}",
+            self.every_ms, self.rest_ms, self.rounds
         )
     }
 

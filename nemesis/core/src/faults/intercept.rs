@@ -192,7 +192,13 @@ impl Effect for InterceptEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        affected(&self.counts(context).await, &self.request)
+        let counts = self.counts(context).await;
+        // A hold counts only the requests that meet its conditions.
+        if self.is_hold && counts.seen == 0 {
+            let why = format!("no {} request or response met its conditions", self.request);
+            return Err(Failure::NoTarget(why));
+        }
+        affected(&counts, &self.request)
     }
 
     async fn until_held(&self, context: &Context) {
