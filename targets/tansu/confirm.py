@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Shows with kafka-python what a hunt finds in Tansu on S3; see docs/object-stores.md.
 
-`harness exec` runs it while the store fails. The exit code is 0 if all three bugs showed.
+`harness exec` runs it while the store fails. The exit code is 0 if all five bugs showed.
 """
 
 import os
@@ -13,14 +13,17 @@ from pathlib import Path
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import NewTopic
 from kafka.errors import KafkaError
-from kafka.protocol.consumer import FetchRequest
+from kafka.protocol.consumer import FetchRequest, OffsetCommitRequest
 from kafka.record import MemoryRecords
+from kafka.structs import OffsetAndMetadata
 
 sys.path.append(str(Path(__file__).parents[1] / "kafka" / "bugs"))
 from witness import Connection
 
 TOPIC = "confirm"
+GROUP = "confirm"
 SECONDS = 25
+SHORT_WAIT_MS = 10
 
 
 def produce(servers: str) -> dict[bytes, int]:
@@ -38,27 +41,57 @@ def produce(servers: str) -> dict[bytes, int]:
     return acknowledged
 
 
-def fetch(servers: str) -> list[tuple[int, bytes]]:
-    """Every record of one response. A consumer would skip those that it has seen."""
+def connect(servers: str) -> closing[Connection]:
     host, port = servers.split(":")
+    return closing(Connection((host, int(port)), 60))
+
+
+def fetch(servers: str, max_wait_ms: int) -> list[tuple[int, bytes]]:
+    """Every record of one response. A consumer would skip those that it has seen."""
     start = FetchRequest.FetchTopic.FetchPartition(
         partition=0, fetch_offset=0, partition_max_bytes=1 << 22
     )
     request = FetchRequest(
         version=4,
         replica_id=-1,
-        max_wait_ms=20_000,
+        max_wait_ms=max_wait_ms,
         min_bytes=1,
         max_bytes=1 << 22,
         isolation_level=0,
         topics=[FetchRequest.FetchTopic(topic=TOPIC, partitions=[start])],
     )
-    with closing(Connection((host, int(port)), 60)) as connection:
+    with connect(servers) as connection:
         batches = MemoryRecords(connection.request(request).responses[0].partitions[0].records)
     records = []
     while batch := batches.next_batch():
         records += [(it.offset, it.value) for it in batch]
     return records
+
+
+def accepts_foreign_commit(servers: str) -> bool:
+    """Whether a group's offset goes back to what somebody commits who is no member of it."""
+    partition = TopicPartition(TOPIC, 0)
+    member = KafkaConsumer(
+        TOPIC, bootstrap_servers=servers, group_id=GROUP, enable_auto_commit=False
+    )
+    while not member.assignment():
+        member.poll(500)
+    member.commit({partition: OffsetAndMetadata(2, "", -1)})
+    topic = OffsetCommitRequest.OffsetCommitRequestTopic
+    lower = topic.OffsetCommitRequestPartition(
+        partition_index=0, committed_offset=1, committed_metadata=""
+    )
+    request = OffsetCommitRequest(
+        version=2,
+        group_id=GROUP,
+        generation_id_or_member_epoch=12345,
+        member_id="a-former-member",
+        retention_time_ms=-1,
+        topics=[topic(name=TOPIC, partitions=[lower])],
+    )
+    with connect(servers) as connection:
+        connection.request(request)
+    return bool(member.committed(partition) == 1)
 
 
 def main() -> int:
@@ -67,15 +100,23 @@ def main() -> int:
     acknowledged = produce(servers)
     partition = TopicPartition(TOPIC, 0)
     end = KafkaConsumer(bootstrap_servers=servers).end_offsets([partition])[partition]
-    records = fetch(servers)
+    records = fetch(servers, 20_000)
     last = max(offset for offset, _ in records)
     lost = acknowledged.keys() - {value for _, value in records}
     repeated = len(records) - len(set(records))
     print(f"{len(lost)} of {len(acknowledged)} acknowledged messages are not in the log")
     print(f"the last record has offset {last}, and ListOffsets says that the log ends at {end}")
     print(f"one Fetch response has {repeated} records twice")
+    began = time.monotonic()
+    count = len(fetch(servers, SHORT_WAIT_MS))
+    fetch_ms = (time.monotonic() - began) * 1000
+    print(f"a Fetch with a wait of {SHORT_WAIT_MS} ms took {fetch_ms:.0f} ms for {count} records")
+    is_slow = fetch_ms > 10 * SHORT_WAIT_MS
+    has_gone_back = accepts_foreign_commit(servers)
+    print(f"a former member's commit took the group's offset back: {has_gone_back}")
     is_whole = last >= max(acknowledged.values())
-    return 0 if is_whole and lost and end <= last and repeated else 1
+    shown = [is_whole, lost, end <= last, repeated, is_slow, has_gone_back]
+    return 0 if all(shown) else 1
 
 
 if __name__ == "__main__":

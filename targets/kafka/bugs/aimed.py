@@ -5,22 +5,20 @@ See docs/evidence/kafka-bugs.md. It starts up to three brokers from $KAFKA_HOME/
 The exit code is 0 if all showed.
 """
 
-import argparse
 import itertools
 import sys
 import time
 from contextlib import closing
 from typing import Any
 
-from hunted import FILLER, Log, Writer, admin, request
+from hunted import FILLER, Log, Writer, admin, confirm, request
 from kafka import KafkaConsumer, errors
-from kafka.protocol.metadata import FindCoordinatorRequest
 from kafka.protocol.producer import (
     EndTxnRequest,
     InitProducerIdRequest,
     WriteTxnMarkersRequest,
 )
-from standalone import Cluster, temporary_cluster, wait_until
+from standalone import Cluster, wait_until
 from witness import Connection
 
 # A broker that was killed can start again before the controller notices its death.
@@ -156,7 +154,8 @@ def fenced_commit(cluster: Cluster) -> bool:
         if code == errors.UnknownError.errno or time.monotonic() > deadline:
             break
     print(f"commit number {attempt} beside an InitProducerId request got the error code {code}")
-    return "already a pending state PREPARE_EPOCH_FENCE" in cluster.log_of(1)
+    has_met_fencing = "already a pending state PREPARE_EPOCH_FENCE" in cluster.log_of(1)
+    return has_met_fencing and code == errors.UnknownError.errno
 
 
 BUGS = {
@@ -168,21 +167,5 @@ BUGS = {
 }
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("bug", nargs="?", choices=BUGS, help="default: all")
-    chosen = parser.parse_args().bug
-    shown = []
-    with temporary_cluster() as cluster:
-        cluster.start(1, LONG_SESSIONS)
-        # Broker 1 is alone so far, and so becomes the coordinator.
-        find = FindCoordinatorRequest(version=1, key="any", key_type=1)
-        wait_until("there is a coordinator", lambda: request(cluster, 1, find).error_code == 0)
-        for name in [chosen] if chosen else BUGS:
-            shown.append(BUGS[name](cluster))
-            print(f"{name}: {'' if shown[-1] else 'NOT '}confirmed", flush=True)
-    return 0 if all(shown) else 1
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(confirm(BUGS, LONG_SESSIONS, __doc__))

@@ -7,6 +7,7 @@ It starts up to two brokers from $KAFKA_HOME/libs on loopback. The exit code is 
 import argparse
 import sys
 import time
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from typing import Any
 
@@ -319,21 +320,22 @@ BUGS = {
 }
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("bug", nargs="?", choices=BUGS, help="default: all")
+def confirm(bugs: Mapping[str, Callable[[Cluster], bool]], settings: str, about: str) -> int:
+    """Runs the bugs that the command line chooses, after starting broker 1 with the settings."""
+    parser = argparse.ArgumentParser(description=about)
+    parser.add_argument("bug", nargs="?", choices=bugs, help="default: all")
     chosen = parser.parse_args().bug
     shown = []
     with temporary_cluster() as cluster:
-        cluster.start(1, QUICK_CLEANER + SLOW_FOLLOWER)
+        cluster.start(1, settings)
         # Broker 1 is alone so far, and so becomes the coordinator.
         find = FindCoordinatorRequest(version=1, key="any", key_type=1)
         wait_until("there is a coordinator", lambda: request(cluster, 1, find).error_code == 0)
-        for name in [chosen] if chosen else BUGS:
-            shown.append(BUGS[name](cluster))
+        for name in [chosen] if chosen else bugs:
+            shown.append(bugs[name](cluster))
             print(f"{name}: {'' if shown[-1] else 'NOT '}confirmed", flush=True)
     return 0 if all(shown) else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(confirm(BUGS, QUICK_CLEANER + SLOW_FOLLOWER, __doc__))
