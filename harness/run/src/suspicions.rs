@@ -165,7 +165,12 @@ fn signature_of_line(line: &str, pattern: &str) -> Option<(String, String)> {
     if !matches(&format!("{pattern}*"), rest) {
         return None;
     }
-    let mut words = Vec::from_iter(rest.split_whitespace().map(without_numbers));
+    // A panic of Rust has its message on the next line, so only its place tells it from others.
+    let in_signature = |word: &str| match word.contains(".rs:") {
+        true => word.to_owned(),
+        false => without_numbers(word),
+    };
+    let mut words = Vec::from_iter(rest.split_whitespace().map(in_signature));
     // Lists of numbers differ in their lengths.
     words.dedup();
     let signature = clip(&visible(&words.join(" ")), SIGNATURE_LENGTH);
@@ -202,8 +207,13 @@ mod tests {
         ] {
             assert_eq!(signature(line).as_deref(), Some(expected));
         }
-        let panic = signature("thread 'wal' panicked at log/src/space.rs:41:9:");
-        assert_eq!(panic.as_deref(), Some("panicked at log/src/space.rs:N:"));
+    }
+
+    #[test]
+    fn panics_at_different_places_have_different_signatures() {
+        let at = |place: &str| signature(&format!("thread 'a' panicked at /crate-0.6.0/{place}:"));
+        assert_ne!(at("store.rs:41:9"), at("store.rs:616:9"));
+        assert_ne!(at("store.rs:41:9"), at("fetch.rs:41:9"));
     }
 
     #[test]

@@ -134,6 +134,11 @@ impl<'a> Suspect<'a> {
         targets.any(Json::is_string) && !self.fault.is_of_application()
     }
 
+    /// Whether it stopped or failed a broker's request to its object store.
+    pub fn is_at_http_point(&self) -> bool {
+        aimed::is_at_http_point(self.value)
+    }
+
     /// Whether it kept a follower from fetching from a leader. `None` stands for any broker.
     pub fn separates(&self, leader: Option<i64>, follower: Option<i64>) -> bool {
         let is = |wanted: Option<i64>, it: &Json| wanted.is_none_or(|id| *it == id);

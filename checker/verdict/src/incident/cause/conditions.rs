@@ -155,6 +155,14 @@ pub const SERVICE_FAILED: Condition =
     Condition("a supporting service had a fault during the send", |it| {
         it.faults_of_writer().any(|fault| fault.is_of_service())
     });
+pub const UPLOAD_STOPPED: Condition = Condition(
+    "a fault was aimed at a request to an object store during the send",
+    |circumstances| {
+        circumstances
+            .faults_of_writer()
+            .any(|fault| fault.is_at_http_point())
+    },
+);
 pub const EARLIER_CRASH: Condition = Condition("a broker had crashed before", |it| {
     it.faults(0, it.committed().seq)
         .any(|fault| fault.is_crash())

@@ -124,6 +124,12 @@ const RECORDS: &[Rule] = &[
         &[SOME_NOT_SERVED, HOLE],
         "Fetch responses leave out batches that the log holds.",
     ),
+    candidates(
+        REWRITE,
+        &[NO_OFFSET, IDEMPOTENT, UPLOAD_STOPPED],
+        "The broker recorded the batch's sequence number before its upload, and took the retry for \
+         a duplicate, or a later batch overtook it. The objects in the store tell which.",
+    ),
     cause(
         REWRITE,
         &[NO_OFFSET, IDEMPOTENT, SEND_MET_FAULT],

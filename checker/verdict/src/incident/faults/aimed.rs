@@ -1,4 +1,4 @@
-//! Says what a fault did that was aimed at a point of a disk, or at one request.
+//! Says what a fault did that was aimed at a point of a disk or an object store, or at one request.
 
 use checker_base::text::{capitalised, clip, in_words};
 use serde_json::Value as Json;
@@ -17,7 +17,7 @@ pub(super) fn action(kind: &str, step: &Json, whom: &str) -> Option<String> {
         "io-error-at-point" => format!("gave {whom} an I/O error as it {}", operation(point()?)?),
         "park-at-point" => match point().and_then(operation) {
             Some(operation) => format!("parked a thread of {whom} before it {operation}"),
-            None => format!("parked threads of {whom} before they used the disk"),
+            None => format!("parked threads of {whom} before they used its storage"),
         },
         "hold-request" => format!("held {} to {whom}", request(step)?),
         "hold-response" => format!("held the response of {whom} to {}", request(step)?),
@@ -41,6 +41,7 @@ fn operation(point: &str) -> Option<String> {
         "fsync" => "synced",
         "open" => "opened",
         "read" => "read",
+        method if is_http_method(method) => &format!("sent {method} for"),
         _ => return None,
     };
     let with_thread = rest
@@ -60,6 +61,16 @@ fn operation(point: &str) -> Option<String> {
     ))
 }
 
+/// Whether the fault of that step hit a request to an object store.
+pub(super) fn is_at_http_point(step: &Json) -> bool {
+    let point = step["point"].as_str().unwrap_or_default();
+    point.split(' ').next().is_some_and(is_http_method)
+}
+
+fn is_http_method(word: &str) -> bool {
+    ["GET", "HEAD", "PUT", "POST", "DELETE"].contains(&word)
+}
+
 /// `one ReplicaFetch request of broker 3`
 fn request(step: &Json) -> Option<String> {
     let api = String::from_iter(step["request"].as_str()?.split('-').map(capitalised));
@@ -76,6 +87,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_point_of_an_object_store_is_named_with_its_method() {
+        let step = json!({"point": "PUT /bucket/N.log"});
+        let said = action("kill-at-point", &step, "broker 2");
+        let expected = "killed broker 2 before it sent PUT for `/bucket/N.log`";
+        assert_eq!(said.as_deref(), Some(expected));
+        assert!(is_at_http_point(&step));
+        assert!(!is_at_http_point(&json!({"point": "fsync /log"})));
+    }
 
     #[test]
     fn a_point_and_a_hold_are_named() {
