@@ -226,7 +226,10 @@ fn kafka_17754_is_not_named_where_it_is_ruled_out() {
 /// A transaction of one producer and epoch, which writes its offset as the value.
 fn transaction_at(offset: u32, outcome: &str) -> String {
     use serde_json::json;
-    let of_type = |kind: &str, send| json!({"process": 0, "type": kind, "f": "txn", "producer": [7, 0], "value": [send]});
+    let of_type = |kind: &str, send| {
+        let sends = [send];
+        json!({"process": 0, "type": kind, "f": "txn", "producer": [7, 0], "value": sends})
+    };
     let invocation = of_type("invoke", json!(["send", "x", offset]));
     let completion = of_type(outcome, json!(["send", "x", [offset, offset]]));
     format!("{invocation}\n{completion}")
@@ -412,7 +415,12 @@ fn a_valid_verdict_counts_its_transactions() {
 
 #[test]
 fn a_broker_that_is_added_and_removed_is_the_cause_only_of_its_own_reassignment() {
-    let failed_recovery = |value: serde_json::Value| serde_json::json!({"process": "sampler", "type": "fail", "f": "recovered", "value": value});
+    let failed_recovery = |value: serde_json::Value| {
+        let mut recovery = serde_json::json!({"process": "sampler", "f": "recovered"});
+        recovery["type"] = "fail".into();
+        recovery["value"] = value;
+        recovery
+    };
     let contradictory =
         failed_recovery(serde_json::json!({"missing": "partition 0", "added-and-removed": [2]}));
     let stuck = failed_recovery(serde_json::json!({"missing": "partition 1"}));

@@ -254,7 +254,7 @@ impl Hunt {
     }
 }
 
-/// That is all that an interrupted run can add to a hunt, since its cluster had less time to recover.
+/// An interrupted run can add nothing else to a hunt, since its cluster had less time to recover.
 fn proves_new_violation(verdict: &Verdict, known: &Known) -> bool {
     let is_of_liveness = |name: &str| Kind::named(name).is_some_and(|kind| kind.is(Tag::Liveness));
     let is_new_violation = |name: &String| !known.anomalies.contains(name) && !is_of_liveness(name);

@@ -22,8 +22,8 @@ use super::{Run, TICK};
 const STOP_WITHIN: Duration = Duration::from_secs(25);
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// The failed recovery, if the reassignment of a fault has been waited for in vain. A later fault may
-/// get it going again, so the final recovery need not see it.
+/// The failed recovery, if the reassignment of a fault has been waited for in vain. A later fault
+/// may get it going again, so the final recovery need not see it.
 pub(super) fn unfinished_move(step: &Step) -> Option<history::Event> {
     let (state, Action::Reassign { partition, .. }) = (&step.value["measured"], &step.fault.action)
     else {
