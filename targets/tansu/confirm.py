@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Shows with kafka-python what a hunt finds in Tansu on S3; see docs/object-stores.md.
 
-`harness exec` runs it while the store fails. The exit code is 0 if all five bugs showed.
+`harness exec` runs it while the store fails. The exit code is 0 if all the bugs showed.
 """
 
 import os
@@ -9,10 +9,12 @@ import sys
 import time
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import Any
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import NewTopic
 from kafka.errors import KafkaError
+from kafka.protocol.admin import DeleteRecordsRequest, DescribeConfigsRequest
 from kafka.protocol.consumer import FetchRequest, OffsetCommitRequest
 from kafka.record import MemoryRecords
 from kafka.structs import OffsetAndMetadata
@@ -46,13 +48,12 @@ def connect(servers: str) -> closing[Connection]:
     return closing(Connection((host, int(port)), 60))
 
 
-def fetch(servers: str, max_wait_ms: int) -> list[tuple[int, bytes]]:
-    """Every record of one response. A consumer would skip those that it has seen."""
+def fetch_response(servers: str, version: int, max_wait_ms: int) -> Any:
     start = FetchRequest.FetchTopic.FetchPartition(
         partition=0, fetch_offset=0, partition_max_bytes=1 << 22
     )
     request = FetchRequest(
-        version=4,
+        version=version,
         replica_id=-1,
         max_wait_ms=max_wait_ms,
         min_bytes=1,
@@ -61,7 +62,13 @@ def fetch(servers: str, max_wait_ms: int) -> list[tuple[int, bytes]]:
         topics=[FetchRequest.FetchTopic(topic=TOPIC, partitions=[start])],
     )
     with connect(servers) as connection:
-        batches = MemoryRecords(connection.request(request).responses[0].partitions[0].records)
+        return connection.request(request)
+
+
+def fetch(servers: str, max_wait_ms: int) -> list[tuple[int, bytes]]:
+    """Every record of one response. A consumer would skip those that it has seen."""
+    response = fetch_response(servers, 4, max_wait_ms)
+    batches = MemoryRecords(response.responses[0].partitions[0].records)
     records = []
     while batch := batches.next_batch():
         records += [(it.offset, it.value) for it in batch]
@@ -94,6 +101,33 @@ def accepts_foreign_commit(servers: str) -> bool:
     return bool(member.committed(partition) == 1)
 
 
+def closes_connection(servers: str, request: Any) -> bool:
+    try:
+        with connect(servers) as connection:
+            connection.request(request)
+    except ConnectionResetError:
+        print(f"a {type(request).__name__} closed its connection")
+        return True
+    return False
+
+
+def breaks_protocol(servers: str) -> bool:
+    """Whether three requests in versions that the broker advertises all go wrong."""
+    tags = fetch_response(servers, 12, SHORT_WAIT_MS).unknown_tags
+    print(f"a response to Fetch v12 has these fields of a later version: {tags}")
+    resource = DescribeConfigsRequest.DescribeConfigsResource(
+        resource_type=2, resource_name=TOPIC, configuration_keys=["retention.ms"]
+    )
+    describe = DescribeConfigsRequest(version=4, resources=[resource])
+    topic = DeleteRecordsRequest.DeleteRecordsTopic
+    nothing = topic.DeleteRecordsPartition(partition_index=0, offset=0)
+    delete = DeleteRecordsRequest(
+        version=1, topics=[topic(name=TOPIC, partitions=[nothing])], timeout_ms=1_000
+    )
+    closed = [closes_connection(servers, request) for request in (describe, delete)]
+    return bool(tags) and all(closed)
+
+
 def main() -> int:
     servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
     KafkaAdminClient(bootstrap_servers=servers).create_topics([NewTopic(TOPIC, 1, 1)])
@@ -116,7 +150,7 @@ def main() -> int:
     print(f"a former member's commit took the group's offset back: {has_gone_back}")
     is_whole = last >= max(acknowledged.values())
     shown = [is_whole, lost, end <= last, repeated, is_slow, has_gone_back]
-    return 0 if all(shown) else 1
+    return 0 if breaks_protocol(servers) and all(shown) else 1
 
 
 if __name__ == "__main__":
