@@ -142,10 +142,12 @@ class Writer:
 
     def __init__(self, log: Log, name: str | None = None) -> None:
         self.log, self.name, self.id, self.sequence = log, name, -1, 0
+        self.coordinator = 1
         wait_until("the producer has an id", self.init)
 
     def ask(self, kind: Any, **fields: Any) -> Any:
-        return request(self.log.cluster, 1, kind(version=1, transactional_id=self.name, **fields))
+        message = kind(version=1, transactional_id=self.name, **fields)
+        return request(self.log.cluster, self.coordinator, message)
 
     def init(self) -> bool:
         self.id = self.ask(InitProducerIdRequest, transaction_timeout_ms=600_000).producer_id
@@ -155,16 +157,20 @@ class Writer:
         self.sequence += 1
         return batch([record], self.id, self.sequence - 1, self.name is not None)
 
+    def first_request(self, _record: Record) -> Any:
+        """What a transaction with this record begins with."""
+        return AddPartitionsToTxnRequest(
+            version=1,
+            v3_and_below_transactional_id=self.name,
+            v3_and_below_producer_id=self.id,
+            v3_and_below_producer_epoch=0,
+            v3_and_below_topics=[(self.log.topic, [0])],
+        )
+
     def begin(self) -> None:
         def is_added() -> bool:
-            message = AddPartitionsToTxnRequest(
-                version=1,
-                v3_and_below_transactional_id=self.name,
-                v3_and_below_producer_id=self.id,
-                v3_and_below_producer_epoch=0,
-                v3_and_below_topics=[(self.log.topic, [0])],
-            )
-            topic = request(self.log.cluster, 1, message).results_by_topic_v3_and_below[0]
+            response = request(self.log.cluster, self.coordinator, self.first_request(FILLER))
+            topic = response.results_by_topic_v3_and_below[0]
             return bool(topic.results_by_partition[0].partition_error_code == 0)
 
         wait_until("the transaction has begun", is_added)
