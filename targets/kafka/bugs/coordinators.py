@@ -13,7 +13,16 @@ from functools import partial
 from typing import Any
 
 from aimed import connect, send
-from hunted import PREFERRED_ELECTION, SLOW_FOLLOWER, Log, Record, Writer, admin, confirm, request
+from hunted import (
+    PREFERRED_ELECTION,
+    SLOW_FOLLOWER,
+    Log,
+    Record,
+    Writer,
+    admin,
+    confirm,
+    request,
+)
 from kafka import TopicPartition, errors
 from kafka.protocol.metadata import MetadataRequest
 from kafka.protocol.producer import EndTxnRequest, ProduceRequest
