@@ -11,13 +11,25 @@ import time
 from contextlib import closing
 from typing import Any
 
-from hunted import FILLER, Log, Writer, admin, confirm, request
+from hunted import (
+    FILLER,
+    QUICK_CLEANER,
+    SHORT_SEGMENTS,
+    Log,
+    Writer,
+    admin,
+    confirm,
+    offsets,
+    request,
+)
 from kafka import KafkaConsumer, errors
+from kafka.protocol.admin import ListGroupsRequest
 from kafka.protocol.producer import (
     EndTxnRequest,
     InitProducerIdRequest,
     WriteTxnMarkersRequest,
 )
+from kafka.structs import OffsetAndMetadata
 from standalone import Cluster, wait_until
 from witness import Connection
 
@@ -34,7 +46,7 @@ def connect(cluster: Cluster, node: int) -> closing[Connection]:
 
 def start_replica(cluster: Cluster, node: int) -> None:
     if node not in cluster.running:
-        cluster.start(node, RARE_CHECKPOINTS)
+        cluster.start(node, RARE_CHECKPOINTS + QUICK_CLEANER)
 
 
 def end_offset(log: Log, node: int) -> int | None:
@@ -158,10 +170,57 @@ def fenced_commit(cluster: Cluster) -> bool:
     return has_met_fencing and code == errors.UnknownError.errno
 
 
+def missing_snapshot(cluster: Cluster) -> bool:
+    leader, follower = 2, 3
+    start_replica(cluster, leader)
+    start_replica(cluster, follower)
+    settings = {
+        "cleanup.policy": "compact",
+        # The high watermark then stands still while the leader is alone.
+        "min.insync.replicas": "2",
+        "unclean.leader.election.enable": "true",
+    }
+    state = Log(cluster, "__consumer_offsets", [leader, follower], settings | SHORT_SEGMENTS)
+    partition = Log(cluster, "consumed", [1], {}).partition
+
+    def commit_offsets() -> None:
+        consumer = KafkaConsumer(bootstrap_servers=cluster.addresses[1], group_id="snapshot")
+        with closing(consumer):
+            for offset in range(10):
+                consumer.commit({partition: OffsetAndMetadata(offset, "", -1)})
+                time.sleep(0.1)
+
+    commit_offsets()
+    stored = end_offset(state, leader) or 0
+    # A graceful shutdown stores the high watermark.
+    cluster.stop(leader)
+    cluster.start(leader)
+    wait_until("both replicas are in the ISR", lambda: len(state.isr()) == 2)
+    commit_offsets()
+    cluster.stop(follower)
+    state.await_leader(leader)
+    wait_until("the cleaner has passed that offset", lambda: first_offset(state) > stored)
+    cluster.kill(leader)
+    cluster.start(leader)
+    state.await_leader(leader)
+
+    loaded = "Finished loading of metadata from __consumer_offsets-0"
+    wait_until("the coordinator has loaded its log", lambda: loaded in cluster.log_of(leader))
+    code = request(cluster, leader, ListGroupsRequest(version=0)).error_code
+    print(f"with its high watermark at the removed offset {stored}, ListGroups got the code {code}")
+    cluster.start(follower)
+    return code == errors.UnknownError.errno and "No in-memory snapshot" in cluster.log_of(leader)
+
+
+def first_offset(log: Log) -> int:
+    return min(offsets(log.fetch()), default=0)
+
+
 BUGS = {
     "late-marker": late_marker,
     "fenced-commit": fenced_commit,
     "rewound-log": rewound_log,
+    "missing-snapshot": missing_snapshot,
     # This leaves a broker that cannot start.
     "full-index": full_index,
 }

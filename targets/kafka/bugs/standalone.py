@@ -56,6 +56,7 @@ class Cluster:
                 controller.listener.names=CONTROLLER
                 controller.quorum.voters=1@{self.addresses[0]}
                 log.dirs={self.folder}/data{node}
+                offsets.topic.num.partitions=1
                 transaction.state.log.num.partitions=1
                 transaction.state.log.replication.factor=1
                 transaction.state.log.min.isr=1
