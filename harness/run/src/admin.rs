@@ -110,7 +110,8 @@ impl Admin for TopicAdmin {
     }
 
     async fn added_and_removed(&self, partition: u32) -> Vec<NodeId> {
-        let (topic, partitions) = (&self.clients.topic, self.clients.partitions);
+        let topic = &self.clients.topic;
+        let partitions = self.clients.partitions;
         let all = self.brokers.ids();
         let listed = (self.brokers).reassignments_through(topic, partitions, &all, WITHIN);
         let mut listed = listed.await.unwrap_or_default();

@@ -229,7 +229,8 @@ async fn reassignment(
     testbed: &Testbed,
     views: &BTreeMap<i32, ClusterView>,
 ) -> Option<Shortfall> {
-    let (brokers, all) = (&testbed.direct, testbed.direct.ids());
+    let brokers = &testbed.direct;
+    let all = brokers.ids();
     let listed =
         brokers.reassignments_through(&clients.topic, clients.partitions, &all, WITHIN * 2);
     // A reassignment that contradicts itself must not hide one that is stuck for another reason.

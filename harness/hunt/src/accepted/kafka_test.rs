@@ -79,7 +79,8 @@ impl Failed {
 
     fn accepts_suspicion(&self, signature: &str) -> bool {
         let suspicion = Suspicion::new(signature.to_owned(), String::new(), String::new());
-        let (bugs, given) = (known_bugs(), Settings::default());
+        let bugs = known_bugs();
+        let given = Settings::default();
         let reason = bugs.reason_of_suspicion(&suspicion, &self.ran, &given);
         reason.is_some()
     }

@@ -9,73 +9,91 @@ use crate::blame::delays_end_txn;
 use crate::incident::faults::Suspect;
 use crate::transactions::{error_code, is_fenced};
 
-pub const PLAIN_SEND: Condition = Condition("the send was no transaction", |it| {
-    it.writer().is_some_and(|op| !op.transactional)
+pub const PLAIN_SEND: Condition = Condition("the send was no transaction", |circumstances| {
+    circumstances.writer().is_some_and(|op| !op.transactional)
 });
-pub const COMMITTED: Condition = Condition("the transaction's commit was acknowledged", |it| {
-    it.writer()
-        .is_some_and(|op| op.transactional && op.outcome == Outcome::Ok)
-});
-pub const ABORTED: Condition = Condition("the transaction was aborted", |it| {
-    it.writer()
+pub const COMMITTED: Condition = Condition(
+    "the transaction's commit was acknowledged",
+    |circumstances| {
+        circumstances
+            .writer()
+            .is_some_and(|op| op.transactional && op.outcome == Outcome::Ok)
+    },
+);
+pub const ABORTED: Condition = Condition("the transaction was aborted", |circumstances| {
+    circumstances
+        .writer()
         .is_some_and(|op| op.transactional && op.outcome == Outcome::Fail)
 });
-pub const IN_DOUBT: Condition = Condition("the transaction's commit was not acknowledged", |it| {
-    it.writer()
-        .is_some_and(|op| op.transactional && op.outcome != Outcome::Ok)
-});
-pub const FENCED: Condition = Condition("its producer was fenced", |it| {
-    it.writer().is_some_and(|op| is_fenced(it.history, op))
+pub const IN_DOUBT: Condition = Condition(
+    "the transaction's commit was not acknowledged",
+    |circumstances| {
+        circumstances
+            .writer()
+            .is_some_and(|op| op.transactional && op.outcome != Outcome::Ok)
+    },
+);
+pub const FENCED: Condition = Condition("its producer was fenced", |circumstances| {
+    circumstances
+        .writer()
+        .is_some_and(|op| is_fenced(circumstances.history, op))
 });
 pub const NOT_FENCED: Condition = Condition("its producer was not fenced", |circumstances| {
     !FENCED.1(circumstances)
 });
-pub const UNKNOWN_TO_COORDINATOR: Condition =
-    Condition("the coordinator responded with INVALID_TXN_STATE", |it| {
-        it.writer()
-            .is_some_and(|op| error_code(it.history, op) == Some("INVALID_TXN_STATE"))
-    });
-pub const TIMED_OUT: Condition = Condition("it took longer than transaction.timeout.ms", |it| {
-    it.writer()
-        .zip(it.history.transaction_timeout())
-        .is_some_and(|(op, limit)| {
-            i128::from(op.completed.time) - i128::from(op.invoked.time)
-                > limit.as_nanos().cast_signed()
-        })
-});
-pub const LATE_END_TXN: Condition = Condition(
-    "the transaction version is below 2, and a fault had delayed EndTxn requests",
-    |it| {
-        before_kip_890(it.history)
-            && !it.sources.facts.excuses_aborts
-            && it.writer().is_some_and(|op| op.transactional)
-            && it
-                .history
-                .nemesis
-                .iter()
-                .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
+pub const UNKNOWN_TO_COORDINATOR: Condition = Condition(
+    "the coordinator responded with INVALID_TXN_STATE",
+    |circumstances| {
+        circumstances
+            .writer()
+            .is_some_and(|op| error_code(circumstances.history, op) == Some("INVALID_TXN_STATE"))
     },
 );
-pub const LATE_END_TXN_IN_V2: Condition = Condition(
-    "the transaction version is 2, and a fault had delayed or duplicated EndTxn requests",
-    |it| {
-        *it.setting("transaction-version") == 2
-            && it
-                .history
-                .nemesis
-                .iter()
-                .any(|step| step.at.seq < it.draft.scope.to.seq && delays_end_txn(step))
+pub const TIMED_OUT: Condition = Condition(
+    "it took longer than transaction.timeout.ms",
+    |circumstances| {
+        circumstances
+            .writer()
+            .zip(circumstances.history.transaction_timeout())
+            .is_some_and(|(op, limit)| {
+                i128::from(op.completed.time) - i128::from(op.invoked.time)
+                    > limit.as_nanos().cast_signed()
+            })
     },
 );
+pub const LATE_END_TXN: Condition =
+    Condition(
+        "the transaction version is below 2, and a fault had delayed EndTxn requests",
+        |circumstances| {
+            before_kip_890(circumstances.history)
+                && !circumstances.sources.facts.excuses_aborts
+                && circumstances.writer().is_some_and(|op| op.transactional)
+                && circumstances.history.nemesis.iter().any(|step| {
+                    step.at.seq < circumstances.draft.scope.to.seq && delays_end_txn(step)
+                })
+        },
+    );
+pub const LATE_END_TXN_IN_V2: Condition =
+    Condition(
+        "the transaction version is 2, and a fault had delayed or duplicated EndTxn requests",
+        |circumstances| {
+            *circumstances.setting("transaction-version") == 2
+                && circumstances.history.nemesis.iter().any(|step| {
+                    step.at.seq < circumstances.draft.scope.to.seq && delays_end_txn(step)
+                })
+        },
+    );
 pub const LATE_PRODUCE: Condition = Condition(
     "the transaction version is below 2, and a fault had delayed or duplicated Produce requests",
-    |it| {
-        before_kip_890(it.history)
-            && *it.setting("transactions") == true
-            && it.faults(0, it.lead.to.seq).any(|fault| {
-                fault.is(&["delay-request", "duplicate-request"])
-                    && fault.api().is_some_and(|api| api == "Produce")
-            })
+    |circumstances| {
+        before_kip_890(circumstances.history)
+            && *circumstances.setting("transactions") == true
+            && circumstances
+                .faults(0, circumstances.lead.to.seq)
+                .any(|fault| {
+                    fault.is(&["delay-request", "duplicate-request"])
+                        && fault.api().is_some_and(|api| api == "Produce")
+                })
     },
 );
 pub const NO_LATE_PRODUCE: Condition = Condition(
@@ -116,29 +134,38 @@ pub const FOLLOWS_ABORT: Condition = Condition(
 );
 pub const READS_PAST_LSO: Condition = Condition(
     "consumers read past the last stable offset in this run",
-    |it| it.in_run(Kind::ReadPastLso),
+    |circumstances| circumstances.in_run(Kind::ReadPastLso),
 );
-pub const HIDDEN_LATER: Condition = Condition("consumers that came later did not get it", |it| {
-    it.completed(it.polls.passed.last()) > it.completed(it.polls.returned.last())
-        && !it.polls.returned.is_empty()
-});
-pub const HIDDEN_AT_FIRST: Condition =
-    Condition("consumers that came earlier did not get it", |it| {
-        it.completed(it.polls.passed.first())
-            .is_some_and(|at| Some(at) < it.completed(it.polls.returned.first()))
-    });
-pub const NEVER_HIDDEN: Condition =
-    Condition("every consumer that reached its offset got it", |it| {
-        it.polls.passed.is_empty()
-    });
+pub const HIDDEN_LATER: Condition = Condition(
+    "consumers that came later did not get it",
+    |circumstances| {
+        circumstances.completed(circumstances.polls.passed.last())
+            > circumstances.completed(circumstances.polls.returned.last())
+            && !circumstances.polls.returned.is_empty()
+    },
+);
+pub const HIDDEN_AT_FIRST: Condition = Condition(
+    "consumers that came earlier did not get it",
+    |circumstances| {
+        circumstances
+            .completed(circumstances.polls.passed.first())
+            .is_some_and(|at| {
+                Some(at) < circumstances.completed(circumstances.polls.returned.first())
+            })
+    },
+);
+pub const NEVER_HIDDEN: Condition = Condition(
+    "every consumer that reached its offset got it",
+    |circumstances| circumstances.polls.passed.is_empty(),
+);
 pub const EPOCH_REUSED: Condition = Condition(
     "its producer committed a later transaction in the same epoch",
-    |it| {
-        it.draft.writer.is_some_and(|id| {
-            let producer = |op| it.history.detail(op).and_then(|of| of.producer);
-            let own = producer(it.history.op(id));
+    |circumstances| {
+        circumstances.draft.writer.is_some_and(|id| {
+            let producer = |op| circumstances.history.detail(op).and_then(|of| of.producer);
+            let own = producer(circumstances.history.op(id));
             own.is_some()
-                && it.history.ops()[id.at() + 1..]
+                && circumstances.history.ops()[id.at() + 1..]
                     .iter()
                     .any(|op| op.outcome == Outcome::Ok && producer(op) == own)
         })
