@@ -208,7 +208,11 @@ fn a_series_goes_on_when_a_rebuild_replaces_the_harness() {
     series.args(flags.split_whitespace()).arg(&out);
     let series = series.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let series = series.expect("it starts");
-    until("the first run has begun", || out.exists());
+    let has_sent = || {
+        let history = std::fs::read_to_string(out.join("latest/history.jsonl"));
+        history.is_ok_and(|history| history.contains(r#""invoke""#))
+    };
+    until("the first run has begun its workload", has_sent);
     std::fs::remove_file(&program).expect("it can be removed");
     assert_exit(&series.wait_with_output().expect("it ends"), 0, "2 valid");
 }
