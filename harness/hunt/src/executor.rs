@@ -74,6 +74,14 @@ impl Executor {
         cluster.features(&config, &schedule_of(&args, 0)?).map(Some)
     }
 
+    /// `None` if the runs are simulations.
+    pub fn real_cluster(&mut self) -> Option<&mut ReusedCluster> {
+        match &mut self.backend {
+            Backend::Simulations(_) => None,
+            Backend::Cluster(cluster) => Some(cluster),
+        }
+    }
+
     /// Returns `None` if a signal came first.
     pub fn run_one(&mut self, subject: &Subject, trial: Trial) -> anyhow::Result<Option<Ran>> {
         let mut result = None;
@@ -86,7 +94,7 @@ impl Executor {
 
     /// Passes each run to `receive`, in order, until that asks for a break or a signal arrives.
     /// Simulations run ahead, and those that follow a break are discarded. The folder of a real run
-    /// lasts only until the next one begins.
+    /// is a temporary one.
     pub fn run_all(
         &mut self,
         subject: &Subject,
@@ -105,8 +113,8 @@ impl Executor {
                     if cluster.is_interrupted() {
                         break;
                     }
-                    let ran =
-                        subject.execute_together(trial?, |runs| cluster.run_together(runs))?;
+                    let ran = subject.execute_together(trial?, |runs| cluster.run_together(runs))?;
+                    let ran = ran.into_ran(Ok)?;
                     // An interrupted run may still have proven a failure.
                     if receive(ran)?.is_break() {
                         break;

@@ -11,7 +11,7 @@ use harness_cluster::target::DurabilityName;
 use harness_options::schedules::{self, ScheduleFile};
 use harness_options::store::{self, Start, Stored};
 use harness_options::{Choice, RunOptions, RuntimeName, driven, flags, schedule_of};
-use harness_run::{Branch, Config, OpenDriver, Outcome};
+use harness_run::{Branch, Config, OpenDriver, Outcome, Recorded, Summary};
 use nemesis_core::{FaultKind, Schedule};
 
 use crate::draw::Validator;
@@ -41,7 +41,14 @@ pub struct Ran {
 struct Prepared {
     trial: Trial,
     args: RunOptions,
+    schedule: Schedule,
     start: Start,
+}
+
+/// A trial that has run with its secondaries, and what each of them has returned.
+pub(crate) struct Executed<T> {
+    /// The primary comes first.
+    runs: Vec<(Prepared, T)>,
 }
 
 impl Subject {
@@ -156,15 +163,16 @@ impl Subject {
         self.execute_together(trial, |runs| {
             let (config, schedule) = runs.first().context("there is no run")?;
             Ok(vec![run(config, schedule)?])
-        })
+        })?
+        .into_ran(Ok)
     }
 
     /// Runs a trial and its secondaries, which follow it in the list that `run` gets.
-    pub(crate) fn execute_together(
+    pub(crate) fn execute_together<T>(
         &self,
         mut primary: Trial,
-        run: impl FnOnce(&[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>>,
-    ) -> anyhow::Result<Ran> {
+        run: impl FnOnce(&[(Config, Schedule)]) -> anyhow::Result<Vec<T>>,
+    ) -> anyhow::Result<Executed<T>> {
         let mut secondaries = std::mem::take(&mut primary.secondaries);
         // Only the primary may restart the brokers.
         if !self.given.is_given(&flags::NO_RESTART) {
@@ -177,19 +185,14 @@ impl Subject {
         let mut runs = Vec::new();
         for trial in std::iter::once(primary).chain(secondaries) {
             let (args, schedule) = self.prepare_with_secrets(&trial)?;
-            runs.push((self.config_of(&args, &trial), schedule));
+            runs.push((self.config_of(&args, &trial), schedule.clone()));
             let start = Start::now();
-            prepared.push(Prepared { trial, args, start });
+            prepared.push(Prepared { trial, args, schedule, start });
         }
 
-        let outcomes = run(&runs)?;
-
-        let schedules = runs.into_iter().map(|(_, schedule)| schedule);
-        let mut ended = (prepared.into_iter().zip(schedules).zip(outcomes))
-            .map(|((prepared, schedule), outcome)| prepared.ended(schedule, outcome));
-        let mut primary = ended.next().context("there is no run")?;
-        primary.secondaries = ended.collect();
-        Ok(primary)
+        let results = run(&runs)?;
+        let runs = prepared.into_iter().zip(results).collect();
+        Ok(Executed { runs })
     }
 
     fn prepare_with_secrets(&self, trial: &Trial) -> anyhow::Result<(RunOptions, Schedule)> {
@@ -215,14 +218,34 @@ impl Subject {
     }
 }
 
+impl<T> Executed<T> {
+    pub fn into_ran(self, outcome_of: fn(T) -> anyhow::Result<Outcome>) -> anyhow::Result<Ran> {
+        let mut ended = Vec::new();
+        for (prepared, result) in self.runs {
+            ended.push(prepared.ended(outcome_of(result)?));
+        }
+        let mut ended = ended.into_iter();
+        let mut primary = ended.next().context("there is no run")?;
+        primary.secondaries = ended.collect();
+        Ok(primary)
+    }
+}
+
+impl Executed<Recorded> {
+    /// The primary's comes first.
+    pub fn summaries(&self) -> impl Iterator<Item = &Summary> {
+        self.runs.iter().map(|(_, recorded)| &recorded.summary)
+    }
+}
+
 impl Prepared {
-    fn ended(mut self, schedule: Schedule, outcome: Outcome) -> Ran {
+    fn ended(mut self, outcome: Outcome) -> Ran {
         let history = outcome.history.as_ref();
         self.trial.lasted_ms = history.map_or(0, |history| main_phase_ms(&history.parsed));
         Ran {
             trial: self.trial,
             args: self.args,
-            schedule,
+            schedule: self.schedule,
             start: self.start,
             outcome,
             secondaries: Vec::new(),
@@ -254,6 +277,11 @@ impl Validator for Subject {
 }
 
 impl Ran {
+    /// Whether the cluster was fit for another run after this one and its secondaries.
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.outcome.has_recovered() && self.secondaries.iter().all(Self::has_recovered)
+    }
+
     /// Stores the run in `folder`, which is empty or missing, with its report.
     pub fn store(&mut self, folder: &Path) -> anyhow::Result<Stored> {
         let unwritable = || format!("{} cannot be written", folder.display());

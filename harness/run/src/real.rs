@@ -17,7 +17,7 @@ use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::interrupt::{self, Leftover, Reminder};
 use harness_base::payload;
 use harness_base::seed::{self, Use};
-use harness_base::threads::{lock, on_thread};
+use harness_base::threads::lock;
 use harness_cluster::artifacts::Artifacts;
 use harness_cluster::runtime::driver::DriverRun;
 use harness_cluster::runtime::{ClusterSpec, RuntimeError};
@@ -37,10 +37,11 @@ use crate::backend::{Backend, Stop};
 use crate::config::{Config, MAX_VERSIONS};
 use crate::event::{Event, Observer};
 use crate::leftovers::journal_dir;
-use crate::outcome::{self, Outcome, Summary};
+use crate::outcome::{Outcome, Summary};
 use crate::phases::Session;
 use crate::points::Watch;
 use crate::proxies::Proxies;
+use crate::recorded::{Check, Recorded};
 use crate::settings::{self, ConfigEvent};
 use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
@@ -54,7 +55,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     let source = ClusterSource::of(config, &schedule.spec.kinds)?;
     concealed::wipe_command_line();
     let tokio = runtime()?;
-    let outcome = tokio.block_on(async {
+    let recorded = tokio.block_on(async {
         let shutdown = listen(observer.clone())?;
         run_on(
             config,
@@ -67,7 +68,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     });
     // A request to a broker that never responds must not keep the process alive.
     tokio.shutdown_background();
-    outcome
+    recorded?.checked()
 }
 
 pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
@@ -81,14 +82,15 @@ pub fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
     shutdown.context("cannot install signal handlers")
 }
 
-/// Runs on the `reused` cluster, or else on one of its own.
+/// Runs on the `reused` cluster, and does not wait for the verdict. Without one, it runs on a
+/// cluster of its own, and waits.
 pub async fn run_on(
     config: &Config,
     schedule: &Schedule,
     (source, reused): (&ClusterSource, Option<&RealCluster>),
     observer: Observer,
     (shutdown, sharing): (ShutdownSignal, Sharing),
-) -> anyhow::Result<Outcome> {
+) -> anyhow::Result<Recorded> {
     let folder = config.open_folder()?;
     let began = Instant::now();
     let logs = concealed::OpenLogs::new(folder.path());
@@ -179,12 +181,17 @@ pub async fn run_on(
         summary.testbed_failures.push(error.to_string());
     }
     (session.observer)(Event::Checking(&summary.testbed_failures));
-    let leave = futures_util::future::OptionFuture::from(cluster.map(|it| it.leave(config.keep)));
-    let (verdict, left) = tokio::join!(on_thread("check", move || outcome::check(&path)), leave);
+    let check = Check::start(path);
     // The history has ended, so a failure to clean up is only a warning.
-    if let Some(Err(error)) = left {
+    if let Some(cluster) = cluster
+        && let Err(error) = cluster.leave(config.keep).await
+    {
         notice!("warning: {error:#}");
         summary.note("warnings", json!([format!("{error:#}")]));
+    }
+    let mut check = check?;
+    if reused.is_none() {
+        check.ended().await;
     }
     written.context("the history is incomplete")?;
     drop(logs);
@@ -200,7 +207,7 @@ pub async fn run_on(
     summary.broker = source.broker().map(Artifacts::describe);
     summary.interrupted |= session.shutdown.is_requested() && !stays_up;
     summary.elapsed = began.elapsed();
-    Ok(Outcome::in_folder(verdict?, folder, summary))
+    Ok(Recorded { summary, folder, check })
 }
 
 /// A running cluster.

@@ -3,8 +3,9 @@
 //! Each run has new topics, and a folder with its own part of the brokers' logs. The cluster is
 //! replaced when the brokers' settings change, after a run that it did not recover from, and after
 //! each run of an application. Reuse can be suspended, since a replay has no warm brokers.
+//! The next run may begin while the last one is still being checked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -26,14 +27,17 @@ use serde_json::{Value as Json, json};
 
 use crate::config::{Config, MAX_VERSIONS};
 use crate::event::Observer;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, Summary};
 use crate::real::{self, RealCluster};
+use crate::recorded::Recorded;
 use crate::sharing::Sharing;
 use crate::shutdown::ShutdownSignal;
 use crate::source::ClusterSource;
 use crate::suspicions;
 
 const WITHIN: Duration = Duration::from_secs(10);
+/// The folders of the runs that go on, and those of the runs that are being checked meanwhile.
+const RUN_FOLDERS_KEPT: usize = 2;
 
 /// The optional parts of Kafka's protocol that a cluster advertises.
 #[derive(Clone, Copy, Debug, Default)]
@@ -66,16 +70,21 @@ pub struct ReusedCluster {
     min_isr: Option<i32>,
     /// Whether each run gets a new cluster.
     is_single_use: bool,
+    /// The temporary folders of the latest runs, oldest first. They outlast their cluster.
+    run_folders: VecDeque<PathBuf>,
+    clusters_started: u64,
 }
 
 struct Running {
     source: ClusterSource,
     cluster: RealCluster,
-    /// The brokers' data and logs, and the folders of the runs.
+    /// The brokers' data and logs.
     folder: Folder,
     _logs: concealed::OpenLogs,
     /// The settings that the brokers were started with.
     settings: Json,
+    /// Whether the next run needs a new cluster, whatever its settings are.
+    is_worn_out: bool,
 }
 
 impl ReusedCluster {
@@ -90,6 +99,8 @@ impl ReusedCluster {
             running: None,
             min_isr: None,
             is_single_use: false,
+            run_folders: VecDeque::new(),
+            clusters_started: 0,
         }
     }
 
@@ -147,7 +158,7 @@ impl ReusedCluster {
         })
     }
 
-    /// Like [`crate::run`]. The outcome's folder is a temporary one, which the next call removes.
+    /// Like [`crate::run`]. The outcome's folder is a temporary one, which later calls remove.
     pub fn run(&mut self, config: &Config, schedule: &Schedule) -> anyhow::Result<Outcome> {
         Ok(self
             .run_together(&[(config.clone(), schedule.clone())])?
@@ -156,6 +167,38 @@ impl ReusedCluster {
 
     /// Several such runs at once, which all have the brokers and the faults of the first.
     pub fn run_together(&mut self, all: &[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>> {
+        let recorded = self.record_together(all)?.into_iter();
+        let outcomes: anyhow::Result<Vec<_>> = recorded.map(Recorded::checked).collect();
+        let is_fit = outcomes.as_ref().is_ok_and(|all| all.iter().all(Outcome::has_recovered));
+        if !is_fit {
+            self.replace();
+        }
+        outcomes
+    }
+
+    /// Gives the next run a new cluster.
+    pub fn replace(&mut self) {
+        if let Some(running) = &mut self.running {
+            running.is_worn_out = true;
+        }
+    }
+
+    /// How many clusters it has started or joined so far.
+    #[must_use]
+    pub fn clusters_started(&self) -> u64 {
+        self.clusters_started
+    }
+
+    /// Whether the next run may have the cluster of the last one.
+    #[must_use]
+    pub fn is_reusable(&self) -> bool {
+        self.running.iter().any(|running| !running.is_worn_out)
+    }
+
+    /// Like [`Self::run_together`], but does not wait for the verdicts. The caller must
+    /// [`Self::replace`] the cluster unless each outcome says [`Outcome::has_recovered`]. The runs'
+    /// folders last until the next call but one.
+    pub fn record_together(&mut self, all: &[(Config, Schedule)]) -> anyhow::Result<Vec<Recorded>> {
         let (config, schedule) = all.first().context("no run")?;
         let observer = self.observer.clone();
         let notices = crate::event::sink_for(observer.clone());
@@ -163,10 +206,8 @@ impl ReusedCluster {
         // An application's topics, groups and transactional ids have the same names in each run.
         let is_reusable = config.workload.command().is_none() || config.is_external();
         let is_reusable = is_reusable && !self.is_single_use;
+        let runs = self.next_run_folder(config);
         let (tokio, shutdown, running) = self.provide(config, schedule)?;
-        let runs = running.folder.path().with_extension("runs");
-        // Whoever wanted the last run's folder has moved it.
-        let _ = std::fs::remove_dir_all(&runs);
         let mut all = all.to_vec();
         for (config, _) in &mut all {
             config.folder = Some(Folder::create(&runs, config.seed)?.path().to_owned());
@@ -188,28 +229,40 @@ impl ReusedCluster {
                     );
                     run.inspect(move |_| sharing.leave())
                 });
-        let mut outcome: anyhow::Result<Vec<_>> =
-            tokio.block_on(join_all(each)).into_iter().collect();
-        let is_healthy = is_reusable
-            && outcome.as_ref().is_ok_and(|all| {
-                let topics = Vec::from_iter(all.iter().flat_map(|it| it.summary.topics.clone()));
-                all.iter().all(has_recovered) && tokio.block_on(running.reset(&topics)).is_ok()
-            });
-        for folder in outcome.iter().flatten().filter_map(|it| it.folder.as_ref()) {
-            copy_logs(&running.folder, &logs, folder).context("the brokers' logs")?;
-            concealed::wipe_logs(folder.path());
+        let ended = tokio.block_on(join_all(each));
+        running.is_worn_out = true;
+        let mut recorded = ended.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
+
+        let summaries = || recorded.iter().map(|run| &run.summary);
+        if is_reusable && summaries().all(Summary::has_recovered) {
+            let topics = Vec::from_iter(summaries().flat_map(|summary| summary.topics.clone()));
+            running.is_worn_out = tokio.block_on(running.reset(&topics)).is_err();
+        }
+        for run in &recorded {
+            copy_logs(&running.folder, &logs, &run.folder).context("the brokers' logs")?;
+            concealed::wipe_logs(run.folder.path());
         }
         // All these runs have the same logs.
-        if let Some(primary) = outcome.iter_mut().flatten().next()
-            && let Some(folder) = &primary.folder
-        {
-            let found = suspicions::in_logs(config, folder.path());
+        if let Some(primary) = recorded.first_mut() {
+            let found = suspicions::in_logs(config, primary.folder.path());
             primary.summary.suspicions.extend(found);
         }
-        if !is_healthy {
-            running.settings = Json::Null;
+        Ok(recorded)
+    }
+
+    /// Names a folder for runs, and removes the oldest. Whoever wanted its runs has moved them.
+    fn next_run_folder(&mut self, config: &Config) -> PathBuf {
+        // Several hunts may share one folder for results, and each may be PID 1.
+        let now = jiff::Timestamp::now().as_nanosecond();
+        let name = format!("{now}.runs");
+        let folder = clusters_dir(&config.out).join(name);
+        self.run_folders.push_back(folder.clone());
+        if self.run_folders.len() > RUN_FOLDERS_KEPT
+            && let Some(oldest) = self.run_folders.pop_front()
+        {
+            remove(&oldest);
         }
-        outcome
+        folder
     }
 
     /// Returns a cluster with the broker settings of `config`.
@@ -233,7 +286,8 @@ impl ReusedCluster {
             limits,
             self.is_single_use
         ]);
-        if self.is_single_use || self.running.iter().any(|it| it.settings != settings) {
+        let is_unfit = |running: &Running| running.is_worn_out || running.settings != settings;
+        if self.is_single_use || self.running.iter().any(is_unfit) {
             self.take_down();
         }
         // It may enter namespaces, which is possible only before the first thread is started.
@@ -265,12 +319,14 @@ impl ReusedCluster {
             let cluster = started.with_context(|| {
                 format!("no cluster was started in {}", folder.path().display())
             })?;
+            self.clusters_started += 1;
             self.running = Some(Running {
                 source,
                 cluster,
                 folder,
                 _logs: logs,
                 settings,
+                is_worn_out: false,
             });
         }
         let running = self.running.as_mut().context("no cluster")?;
@@ -285,7 +341,7 @@ impl ReusedCluster {
             claim.give_up_if_unused();
         }
         match tokio.block_on(running.cluster.leave(false)) {
-            Ok(()) => remove(&running.folder),
+            Ok(()) => remove(running.folder.path()),
             Err(error) => notice!("warning: {error:#}"),
         }
     }
@@ -294,6 +350,9 @@ impl ReusedCluster {
 impl Drop for ReusedCluster {
     fn drop(&mut self) {
         self.take_down();
+        for folder in &self.run_folders {
+            remove(folder);
+        }
         // A request to a broker that never responds must not keep the process alive.
         if let Some(tokio) = self.tokio.take() {
             tokio.shutdown_background();
@@ -320,12 +379,25 @@ impl Running {
     }
 }
 
-fn has_recovered(outcome: &Outcome) -> bool {
-    !matches!(outcome.verdict.verdict, Conclusion::Stalled | Conclusion::Infrastructure)
-        // An invalid run may not have recovered either.
-        && !outcome.verdict.anomalies.contains_key(Kind::NotWhole.name())
-        && outcome.summary.exits.is_empty()
-        && outcome.summary.testbed_failures.is_empty()
+impl Outcome {
+    /// Whether the cluster was fit for another run after this one.
+    #[must_use]
+    pub fn has_recovered(&self) -> bool {
+        !matches!(self.verdict.verdict, Conclusion::Stalled | Conclusion::Infrastructure)
+            // An invalid run may not have recovered either.
+            && !self.verdict.anomalies.contains_key(Kind::NotWhole.name())
+            && self.summary.has_recovered()
+    }
+}
+
+impl Summary {
+    /// What the run itself has seen of that. The checker may find more.
+    fn has_recovered(&self) -> bool {
+        let mut violations = self.violations.iter();
+        !violations.any(|violation| violation.name == Kind::NotWhole.name())
+            && self.exits.is_empty()
+            && self.testbed_failures.is_empty()
+    }
 }
 
 /// Hidden, so that the index does not take its contents for runs.
@@ -333,11 +405,11 @@ fn clusters_dir(out: &Path) -> PathBuf {
     out.join(".clusters")
 }
 
-fn remove(cluster: &Folder) {
+/// Removes a folder in [`clusters_dir`], and that too if it is then empty.
+fn remove(folder: &Path) {
     // What cannot be removed is of no use to anybody, and does no harm.
-    let _ = std::fs::remove_dir_all(cluster.path().with_extension("runs"));
-    let _ = std::fs::remove_dir_all(cluster.path());
-    let _ = cluster.path().parent().map(std::fs::remove_dir);
+    let _ = std::fs::remove_dir_all(folder);
+    let _ = folder.parent().map(std::fs::remove_dir);
 }
 
 /// A schedule for which a cluster gets the disks, clocks and proxies of all these kinds.

@@ -33,3 +33,19 @@ fn a_hunt_that_spends_its_time_on_starting_still_runs_a_drawn_plan() {
     assert_eq!(summary["drawn-plans"], 1, "{progress}");
     assert_eq!(summary["runs"], 2, "{progress}");
 }
+
+#[test]
+fn plans_that_are_checked_during_the_next_are_all_counted_and_leave_no_folder() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let flags = "hunt --runtime local --brokers 1 --for 1h --runs 3 --seed 1 --nemesis none --json \
+                 --no-conform --no-shrink --workloads-per-run 1 --time 2s --no-restart \
+                 --seeded-bug hw-sync-5s";
+    let output = run(flags, out.path());
+    let progress = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{progress}");
+    let summary: Json = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(summary["drawn-plans"], 3, "{progress}");
+    assert_eq!(summary["verdicts"]["invalid"], 4, "{progress}");
+    assert!(out.path().join("latest/report.html").is_file());
+    assert!(!out.path().join(".clusters").exists());
+}

@@ -1,12 +1,13 @@
 //! The hunt: it runs drawn plans until its time is up, and stores and shrinks what fails.
 //!
 //! [`Hunt::search`] is the loop. `survey` finds out what may be drawn, `conformance` and
-//! `unsupported` narrow that down, `results` takes in each run, and `record` and `summary` keep the
-//! accounts.
+//! `unsupported` narrow that down, `overlap` runs plans on a real cluster, `results` takes in each
+//! run, and `record` and `summary` keep the accounts.
 
 pub mod application;
 mod clients;
 mod conformance;
+mod overlap;
 mod record;
 mod results;
 mod summary;
@@ -114,7 +115,7 @@ struct Hunt {
     summary: Summary,
     began: Instant,
     deadline: Instant,
-    /// The number of seeds whose runs have been taken in.
+    /// The number of seeds whose runs have ended.
     seeds_used: u64,
     are_cases_due: bool,
     /// The anomalies that are true of the `--odd` brokers, or that a failed case explains.
@@ -172,8 +173,10 @@ impl Hunt {
             if self.are_cases_due && self.summary.runs >= RUNS_BEFORE_CASES {
                 // Simulated plans are cheap, so they need not avoid what a case shows to be broken.
                 self.run_cases(executor)?;
+            } else if let Some(cluster) = executor.real_cluster() {
+                self.run_plans_on(cluster)?;
             } else {
-                self.run_drawn_plans(executor)?;
+                self.simulate_plans(executor)?;
             }
         }
     }
@@ -223,10 +226,19 @@ impl Hunt {
         self.setup.limits.plans.unwrap_or(u64::MAX) - self.seeds_used
     }
 
-    /// Runs the plans of the next seeds, until the loop has something else to do: to shrink a new
-    /// failure, to draw from less or from other points, to run the cases, or to end. It always runs
-    /// one.
-    fn run_drawn_plans(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+    fn unused_seeds(&self) -> impl Iterator<Item = u64> + use<> {
+        let all = (self.setup.shard).seeds(self.setup.choices.first_seed, u64::MAX);
+        all.skip(self.seeds_used as usize)
+    }
+
+    fn has_new_group(&self) -> bool {
+        self.summary.groups.iter().any(Group::awaits_shrinking)
+    }
+
+    /// Simulates the plans of the next seeds, until the loop has something else to do: to shrink a
+    /// new failure, to draw from less or from other points, to run the cases, or to end. It always
+    /// runs one.
+    fn simulate_plans(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
         // The runs change the hunt while further plans are drawn from these copies.
         let subject = self.setup.subject.clone();
         let capabilities = self.capabilities.clone();
@@ -236,10 +248,9 @@ impl Hunt {
         if self.are_cases_due {
             most = most.min(RUNS_BEFORE_CASES - self.summary.runs);
         }
-        let all_seeds = (self.setup.shard).seeds(self.setup.choices.first_seed, u64::MAX);
         let trials = (0..most)
             .take_while(|&number| number == 0 || Instant::now() < deadline)
-            .zip(all_seeds.skip(self.seeds_used as usize))
+            .zip(self.unused_seeds())
             .map(|(_, seed)| draw_trial(seed, &capabilities, &subject).map_err(anyhow::Error::msg));
 
         executor.run_all(&subject, trials, |ran| {
@@ -249,10 +260,9 @@ impl Hunt {
             self.summary.count_drawn_plan(before);
             taken_in?;
 
-            let has_new_group = self.summary.groups.iter().any(Group::awaits_shrinking);
             let draws_less = self.capabilities.excluded != capabilities.excluded;
             let has_tried_points = self.capabilities.ledger != capabilities.ledger;
-            match has_new_group || draws_less || has_tried_points {
+            match self.has_new_group() || draws_less || has_tried_points {
                 true => Ok(ControlFlow::Break(())),
                 false => Ok(ControlFlow::Continue(())),
             }

@@ -9,6 +9,7 @@ use checker_verdict::{Conclusion, Verdict};
 use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
+use harness_run::Summary;
 use nemesis_core::{Capability, FaultKind};
 
 use super::record::Known;
@@ -23,21 +24,42 @@ const TESTBED_FAILURES_IN_A_ROW: u32 = 5;
 const TESTBED_FAILURES_STORED: u64 = 3;
 
 /// Whose faults a workload ran under.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Primary,
-    /// It shares the cluster and the faults of the primary, which may have broken down under them.
-    Secondary {
-        has_primary_broken_down: bool,
-    },
+    /// It shares the cluster and the faults of the primary.
+    Secondary,
+}
+
+/// The state of a cluster, as far as another run on it has shown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClusterState {
+    Sound,
+    /// That run has reported it, and a stall of this one is no news.
+    BrokenDown,
 }
 
 impl Hunt {
     /// Takes in a run, and the secondary workloads that shared its faults.
-    pub(super) fn take_in_trial(&mut self, mut primary: Ran) -> anyhow::Result<()> {
-        self.exclude_unsupported_faults(&primary);
+    pub(super) fn take_in_trial(&mut self, primary: Ran) -> anyhow::Result<()> {
+        let ledger_was_written = self.take_in_faults(&primary.outcome.summary);
+        self.take_in_verdicts(primary, ClusterState::Sound)?;
+        ledger_was_written
+    }
+
+    /// The part of that which needs no verdict, and decides the faults of the next plan.
+    pub(super) fn take_in_faults(&mut self, primary: &Summary) -> anyhow::Result<()> {
+        self.exclude_unsupported_faults(primary);
+        self.update_ledger(primary)
+    }
+
+    /// The rest of it. `before` is the state in which the run has found its cluster.
+    pub(super) fn take_in_verdicts(
+        &mut self,
+        mut primary: Ran,
+        before: ClusterState,
+    ) -> anyhow::Result<()> {
         self.summary.count_faults(&primary);
-        let ledger_was_written = self.update_ledger(&primary);
 
         let secondaries = std::mem::take(&mut primary.secondaries);
         let has_primary_broken_down = primary.outcome.summary.executed.is_none()
@@ -45,18 +67,18 @@ impl Hunt {
                 primary.outcome.verdict.verdict,
                 Conclusion::Stalled | Conclusion::Infrastructure
             );
-        self.learn_from_workload(primary, Role::Primary)?;
+        let beside_primary = match has_primary_broken_down {
+            true => ClusterState::BrokenDown,
+            false => before,
+        };
+        self.learn_from_workload(primary, Role::Primary, before)?;
         for secondary in secondaries {
-            let role = Role::Secondary {
-                has_primary_broken_down,
-            };
-            self.learn_from_workload(secondary, role)?;
+            self.learn_from_workload(secondary, Role::Secondary, beside_primary)?;
         }
-        ledger_was_written
+        Ok(())
     }
 
-    fn update_ledger(&mut self, ran: &Ran) -> anyhow::Result<()> {
-        let run = &ran.outcome.summary;
+    fn update_ledger(&mut self, run: &Summary) -> anyhow::Result<()> {
         let draws_points = self
             .capabilities
             .kinds
@@ -72,21 +94,21 @@ impl Hunt {
         written.with_context(|| format!("the ledger {} cannot be written", file.display()))
     }
 
-    fn exclude_unsupported_faults(&mut self, ran: &Ran) {
+    fn exclude_unsupported_faults(&mut self, run: &Summary) {
         // A service that has spoken HTTP before has merely closed one connection.
-        self.has_seen_http |= unsupported::had_effect(ran, FaultKind::is_of_http);
+        self.has_seen_http |= unsupported::had_effect(run, FaultKind::is_of_http);
         if !self.has_seen_http
-            && let Some(why) = unsupported::faults(ran, FaultKind::is_of_http)
+            && let Some(why) = unsupported::faults(run, FaultKind::is_of_http)
         {
             self.capabilities.kinds.retain(|kind| !kind.is_of_http());
             self.exclude(Exclusion::of_values(&flags::NEMESIS, "http-*"), why);
         }
         let reassigns = |kind: FaultKind| kind.needs(Capability::Reassignments);
-        if let Some(why) = unsupported::faults(ran, reassigns) {
+        if let Some(why) = unsupported::faults(run, reassigns) {
             self.exclude_kinds(reassigns, why);
         }
-        self.has_held |= unsupported::had_effect(ran, FaultKind::is_hold);
-        if let Some(why) = unsupported::holds(ran).filter(|_| !self.has_held) {
+        self.has_held |= unsupported::had_effect(run, FaultKind::is_hold);
+        if let Some(why) = unsupported::holds(run).filter(|_| !self.has_held) {
             self.exclude_kinds(FaultKind::is_hold, why);
         }
     }
@@ -101,7 +123,7 @@ impl Hunt {
         }
     }
 
-    fn learn_from_workload(&mut self, ran: Ran, role: Role) -> anyhow::Result<()> {
+    fn learn_from_workload(&mut self, ran: Ran, role: Role, cluster: ClusterState) -> anyhow::Result<()> {
         self.summary.clients.count(&ran);
         self.exclude_suspects(&ran);
 
@@ -113,7 +135,7 @@ impl Hunt {
             }
         }
 
-        if counts_as_run(&ran, role, was_refused) {
+        if counts_as_run(&ran, role, cluster, was_refused) {
             self.record_run(ran)?;
         }
         Ok(())
@@ -262,20 +284,16 @@ fn proves_new_violation(verdict: &Verdict, known: &Known) -> bool {
 }
 
 /// A secondary workload is no independent sample, so it counts only if it has something to report.
-fn counts_as_run(ran: &Ran, role: Role, was_refused: bool) -> bool {
+fn counts_as_run(ran: &Ran, role: Role, cluster: ClusterState, was_refused: bool) -> bool {
     let verdict = &ran.outcome.verdict;
     match (verdict.verdict, role) {
         (Conclusion::Invalid, _) => true,
-        // The cluster lacks a drawn setting, and that is no failure.
-        (Conclusion::Stalled | Conclusion::Infrastructure, _) if was_refused => false,
+        // If the cluster lacks a drawn setting, that is no failure.
+        (Conclusion::Stalled | Conclusion::Infrastructure, _) => {
+            !was_refused && cluster == ClusterState::Sound
+        }
         (_, Role::Primary) => true,
-        (
-            Conclusion::Stalled | Conclusion::Infrastructure,
-            Role::Secondary {
-                has_primary_broken_down,
-            },
-        ) => !has_primary_broken_down,
-        (_, Role::Secondary { .. }) => {
+        (_, Role::Secondary) => {
             let digest = Digest::of("", &serde_json::json!({}), Some(verdict), None);
             let excused_harm = Excused::of([&digest]);
             excused_harm.sentence().is_some() || !ran.outcome.summary.suspicions.is_empty()

@@ -3,6 +3,7 @@
 use checker_verdict::Conclusion;
 use harness_base::flag::Settings;
 use harness_options::flags::{COMPACTION, COMPRESSION, TOPIC_CONFIG};
+use harness_run::Summary;
 use nemesis_core::FaultKind;
 use nemesis_core::executor::ExecutedFault;
 
@@ -78,29 +79,29 @@ fn cleans_too_slowly(ran: &Ran) -> bool {
 }
 
 /// Why a run has shown that the cluster can never have faults of some kinds.
-pub(super) fn faults(ran: &Ran, is_wanted: impl Fn(FaultKind) -> bool) -> Option<&str> {
-    let unsupported = executed(ran, is_wanted).find(|fault| fault.unsupported)?;
+pub(super) fn faults(run: &Summary, is_wanted: impl Fn(FaultKind) -> bool) -> Option<&str> {
+    let unsupported = executed(run, is_wanted).find(|fault| fault.unsupported)?;
     unsupported.skipped.as_deref()
 }
 
 /// Why nothing can be held, if a run has waited in vain for requests that followers always send.
-pub(super) fn holds(ran: &Ran) -> Option<&str> {
+pub(super) fn holds(run: &Summary) -> Option<&str> {
     let is_of_fetch =
         |fault: &&ExecutedFault| fault.measured["about"]["request"] == "replica-fetch";
-    let holds = executed(ran, FaultKind::is_hold).filter(is_of_fetch);
+    let holds = executed(run, FaultKind::is_hold).filter(is_of_fetch);
     let reasons = Vec::from_iter(holds.filter_map(|fault| fault.skipped.as_deref()));
     reasons.get(HOLDS_IN_VAIN - 1).copied()
 }
 
 /// Whether a fault of some kinds took effect.
-pub(super) fn had_effect(ran: &Ran, is_wanted: impl Fn(FaultKind) -> bool) -> bool {
-    executed(ran, is_wanted).any(|fault| fault.effective_ms.is_some())
+pub(super) fn had_effect(run: &Summary, is_wanted: impl Fn(FaultKind) -> bool) -> bool {
+    executed(run, is_wanted).any(|fault| fault.effective_ms.is_some())
 }
 
 fn executed(
-    ran: &Ran,
+    run: &Summary,
     is_wanted: impl Fn(FaultKind) -> bool,
 ) -> impl Iterator<Item = &ExecutedFault> {
-    let all = ran.outcome.summary.executed.iter().flatten();
+    let all = run.executed.iter().flatten();
     all.filter(move |executed| is_wanted(executed.fault.action.kind()))
 }
