@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use crate::admin::ClusterChange;
 use crate::agent::disk::objects::HttpPoints;
@@ -268,6 +269,13 @@ pub trait Cluster: Send + Sync {
             node: self.nodes().first().copied().unwrap_or(NodeId(0)),
             why: "this cluster has no command for it".to_owned(),
         })
+    }
+
+    /// Returns a future that completes when the broker's metadata next changes, or the broker ends.
+    /// Only a simulation can see that. Chains poll a broker that has no such future.
+    fn next_metadata_change(&self, node: NodeId) -> Option<BoxFuture<'static, ()>> {
+        let _ = node;
+        None
     }
 
     /// Measures the state of the broker's process.

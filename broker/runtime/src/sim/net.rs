@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Instant, Sleep, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use crate::sim::pipe::{Backlog, Pipe, Shared};
 use crate::sim::process::{self, locked};
@@ -43,7 +43,6 @@ impl Pipe {
 pub struct SimReadHalf {
     world: World,
     pipe: Shared,
-    timer: Option<Pin<Box<Sleep>>>,
 }
 
 /// The sending half.
@@ -66,7 +65,6 @@ impl SimStream {
             read: SimReadHalf {
                 world: world.clone(),
                 pipe: incoming.clone(),
-                timer: None,
             },
             write: SimWriteHalf {
                 world: world.clone(),
@@ -84,15 +82,6 @@ impl SimStream {
 }
 
 impl SimReadHalf {
-    /// Waits until `at`.
-    fn wait(&mut self, at: Instant, context: &mut Context<'_>) -> Poll<()> {
-        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(at)));
-        if timer.deadline() != at {
-            timer.as_mut().reset(at);
-        }
-        timer.as_mut().poll(context)
-    }
-
     /// Moves arrived bytes into `buffer`, or returns the next arrival time if it is known.
     fn take(&self, context: &Context<'_>, buffer: &mut ReadBuf<'_>) -> Taken {
         let pipe = &mut *locked(&self.pipe);
@@ -153,7 +142,7 @@ enum Taken {
 
 impl AsyncRead for SimReadHalf {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
@@ -162,7 +151,7 @@ impl AsyncRead for SimReadHalf {
                 Taken::Some | Taken::End => Poll::Ready(Ok(())),
                 Taken::Reset => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
                 Taken::Nothing(None) => Poll::Pending,
-                Taken::Nothing(Some(at)) => match self.wait(at, context) {
+                Taken::Nothing(Some(at)) => match locked(&self.pipe).poll_until(at, context) {
                     Poll::Ready(()) => continue,
                     Poll::Pending => Poll::Pending,
                 },
@@ -176,6 +165,7 @@ impl Drop for SimReadHalf {
         let mut pipe = locked(&self.pipe);
         pipe.reader_gone = true;
         pipe.segments.clear();
+        pipe.timer = None;
         pipe.wake_writer();
     }
 }
@@ -215,7 +205,10 @@ impl SimWriteHalf {
         }
         pipe.segments.push_back((arrives, bytes.freeze()));
         pipe.bytes += sent;
-        pipe.wake_reader();
+        // Otherwise the reader is waiting for an earlier segment, and finds this one behind it.
+        if pipe.segments.len() == 1 {
+            pipe.wake_reader_at(arrives);
+        }
         Poll::Ready(Ok(sent))
     }
 

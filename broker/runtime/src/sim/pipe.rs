@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddrV4;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::Waker;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// One direction of a connection.
 pub struct Pipe {
@@ -25,6 +26,8 @@ pub struct Pipe {
     pub was_cut: bool,
     pub reader: Option<Waker>,
     pub writer: Option<Waker>,
+    /// Wakes the reader at the next arrival.
+    pub timer: Option<Pin<Box<Sleep>>>,
 }
 
 pub type Shared = Arc<Mutex<Pipe>>;
@@ -43,6 +46,7 @@ impl Pipe {
             was_cut: false,
             reader: None,
             writer: None,
+            timer: None,
         }))
     }
 
@@ -50,6 +54,25 @@ impl Pipe {
         if let Some(waker) = self.reader.take() {
             waker.wake();
         }
+    }
+
+    /// A reader that was woken at once would only set this timer, which costs a poll of its task.
+    pub fn wake_reader_at(&mut self, at: Instant) {
+        let Some(reader) = self.reader.take() else {
+            return;
+        };
+        match self.poll_until(at, &mut Context::from_waker(&reader)) {
+            Poll::Ready(()) => reader.wake(),
+            Poll::Pending => self.reader = Some(reader),
+        }
+    }
+
+    pub fn poll_until(&mut self, at: Instant, context: &mut Context<'_>) -> Poll<()> {
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(at)));
+        if timer.deadline() != at {
+            timer.as_mut().reset(at);
+        }
+        timer.as_mut().poll(context)
     }
 
     pub fn wake_writer(&mut self) {

@@ -46,13 +46,47 @@ pub async fn list_offsets(
     partitions: i32,
     within: Duration,
 ) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
-    let mut all: BTreeMap<i32, PartitionOffsets> = BTreeMap::new();
     let lookups = [
         (EARLIEST, READ_UNCOMMITTED),
         (LATEST, READ_COMMITTED),
         (LATEST, READ_UNCOMMITTED),
     ];
-    for (timestamp, isolation) in lookups {
+    look_up(conn, (topic, partitions), &lookups, within).await
+}
+
+/// Like [`list_offsets`], with one request instead of three if the broker leads no partition.
+pub(super) async fn list_offsets_of_follower(
+    conn: &mut Conn,
+    topic: &str,
+    partitions: i32,
+    within: Duration,
+) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
+    let high_watermark = [(LATEST, READ_UNCOMMITTED)];
+    let offsets = look_up(conn, (topic, partitions), &high_watermark, within).await?;
+    match leads_nothing(&offsets) {
+        true => Ok(offsets),
+        false => list_offsets(conn, topic, partitions, within).await,
+    }
+}
+
+/// Whether the broker has denied that it leads any of the partitions.
+pub(super) fn leads_nothing(offsets: &BTreeMap<i32, PartitionOffsets>) -> bool {
+    let is_denied = |offsets: &PartitionOffsets| {
+        let refusal = offsets.refused.as_deref();
+        offsets.high_watermark.is_none() && refusal == Some("NOT_LEADER_OR_FOLLOWER")
+    };
+    offsets.values().all(is_denied)
+}
+
+/// Sends one request for each timestamp and isolation level.
+async fn look_up(
+    conn: &mut Conn,
+    (topic, partitions): (&str, i32),
+    lookups: &[(i64, i8)],
+    within: Duration,
+) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
+    let mut all: BTreeMap<i32, PartitionOffsets> = BTreeMap::new();
+    for &(timestamp, isolation) in lookups {
         let version = conn.version_of::<ListOffsetsRequest>(VERSION_MAX)?;
         if isolation == READ_COMMITTED && version < WITH_ISOLATION {
             continue;

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::admin::{delete_groups, describe_topic};
 use super::node_ids::NodeIds;
-use super::offsets::list_offsets_in_epoch;
+use super::offsets::{leads_nothing, list_offsets_in_epoch, list_offsets_of_follower};
 use super::quota::QuotaWait;
 use super::settings::{BROKER, TOPIC, settings_of};
 use super::{
@@ -47,6 +47,8 @@ struct Slot {
     login: Mutex<JoinSet<Result<Conn, RequestError>>>,
     /// Its ListOffsets responses have no leader epoch.
     omits_epochs: AtomicBool,
+    /// It led none of the partitions whose offsets it was asked for last.
+    led_nothing: AtomicBool,
 }
 
 impl Brokers {
@@ -58,6 +60,7 @@ impl Brokers {
             conn: Mutex::new(None),
             login: Mutex::default(),
             omits_epochs: AtomicBool::new(false),
+            led_nothing: AtomicBool::new(false),
         };
         let slots = addresses
             .into_iter()
@@ -281,7 +284,12 @@ impl Brokers {
         if slot.omits_epochs.load(Ordering::Relaxed) {
             return list_offsets_in_epoch(conn, self.kafka_id(id), topic, partitions, within).await;
         }
-        let offsets = list_offsets(conn, topic, partitions, within).await?;
+        let offsets = match slot.led_nothing.load(Ordering::Relaxed) {
+            true => list_offsets_of_follower(conn, topic, partitions, within).await?,
+            false => list_offsets(conn, topic, partitions, within).await?,
+        };
+        slot.led_nothing
+            .store(leads_nothing(&offsets), Ordering::Relaxed);
         let mut led = offsets.values().filter(|one| one.high_watermark.is_some());
         let omits = led.any(|one| one.epoch.is_none());
         slot.omits_epochs.store(omits, Ordering::Relaxed);

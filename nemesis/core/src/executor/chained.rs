@@ -120,11 +120,17 @@ async fn steps(
         let each = tasks.iter_mut().enumerate();
         join_all(each.map(|(at, task)| running.fault(at, task))).await
     };
-    let watched = (chain.partition, context.cluster.nodes());
+    let observing = observe(
+        &*context.roles,
+        &*context.cluster,
+        chain.partition,
+        &observed,
+        start,
+    );
     let applied = tokio::select! {
         biased;
         applied = faults => applied,
-        () = observe(&*context.roles, watched, &observed, start) => Vec::new(),
+        () = observing => Vec::new(),
     };
     let mut states = Some(json!(observed.borrow().states));
     let mut outcomes = Vec::new();

@@ -8,15 +8,18 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::admin::Admin;
+use crate::cluster::Cluster;
 use crate::node::NodeId;
 use crate::replica::{PartitionState, Replica};
 use crate::roles::{Leadership, ReplicaSet, Roles};
 
 /// The brokers take turns, so this is the time between two requests to any of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
+/// A broker that announces its changes is still asked this often, because it may have been paused.
+const ANNOUNCED_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often each event has happened since the chain began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -96,16 +99,19 @@ struct PartitionView {
 /// Keeps `observed` up to date. It never returns.
 pub(super) async fn observe(
     roles: &dyn Roles,
-    (partition, brokers): (u32, Vec<NodeId>),
+    cluster: &dyn Cluster,
+    partition: u32,
     observed: &watch::Sender<Observed>,
     start: Instant,
 ) {
+    let brokers = cluster.nodes();
     observed.send_modify(|it| it.brokers.clone_from(&brokers));
     let round = POLL_INTERVAL * brokers.len() as u32;
     let poll = |(turn, broker)| async move {
         sleep(POLL_INTERVAL * turn).await;
         let (mut previous, mut was_silent) = (None::<PartitionState>, false);
         loop {
+            let next_change = cluster.next_metadata_change(broker);
             let response = roles.partition_state(partition, broker).await;
             let is_back = std::mem::replace(&mut was_silent, response.is_none());
             if let Some(state) = response {
@@ -120,7 +126,10 @@ pub(super) async fn observe(
                     observed.merge(PartitionView { state, changed }, at_ms) || is_back
                 });
             }
-            sleep(round).await;
+            match next_change.filter(|_| !was_silent) {
+                Some(change) => _ = timeout(ANNOUNCED_INTERVAL, change).await,
+                None => sleep(round).await,
+            }
         }
     };
     join_all((0..).zip(brokers).map(poll)).await;

@@ -20,6 +20,7 @@ use broker::meta::handle::MetadataHandle;
 use broker::net;
 use broker::sim::{World, process};
 use broker::storage::Storage as _;
+use futures_util::future::BoxFuture;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::peers::PeerProxy;
 use nemesis_core::agent::{AgentCommand, AgentReply};
@@ -315,6 +316,13 @@ impl Cluster for SimCluster {
             ahead_ms: reported - broker::clock::unix_millis(),
             within_ms: 0,
         })
+    }
+
+    fn next_metadata_change(&self, node: NodeId) -> Option<BoxFuture<'static, ()>> {
+        let mut images = self.machine(node).ok()?.metadata()?.watch_image();
+        images.mark_unchanged();
+        // An error means that the broker has ended.
+        Some(Box::pin(async move { _ = images.changed().await }))
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
