@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use harness_base::flag::{Setting, Settings, Shrink};
-use nemesis_core::{Action, Chain, Fault, FaultKind, Timing, Trigger};
+use nemesis_core::{Action, Chain, Fault, FaultKind, Replica, Target, Timing, Trigger};
 
 /// The main phase lasts this much longer than its last fault is scheduled to.
 const TAIL_MS: u64 = 1_000;
@@ -128,6 +128,9 @@ impl Plan {
     #[must_use]
     pub fn without(&self, ids: &[u32]) -> Self {
         let mut plan = self.clone();
+        for chain in &self.chains {
+            plan.pass_on_first_role(chain, ids);
+        }
         for chain in &mut plan.chains {
             for at in 1..chain.faults.len() {
                 let (removed, next) = (chain.faults[at - 1], &mut chain.faults[at]);
@@ -148,6 +151,28 @@ impl Plan {
             }
         }
         plan
+    }
+
+    /// If the fault that chooses a chain's [`Replica::Same`] is among the `removed`, the next fault
+    /// that remains and is aimed at that broker gets its role.
+    fn pass_on_first_role(&mut self, chain: &Chain, removed: &[u32]) {
+        let same = Target::Replica {
+            which: Replica::Same,
+        };
+        let mut first_role = None;
+        for timing in &chain.faults {
+            let action = &mut self.faults[timing.fault as usize - 1].action;
+            let Some(target) = action.target_mut().filter(|target| target.is_role()) else {
+                continue;
+            };
+            let role = first_role.get_or_insert_with(|| target.clone());
+            if !removed.contains(&timing.fault) {
+                if *target == same {
+                    target.clone_from(role);
+                }
+                return;
+            }
+        }
     }
 
     /// The plan without one setting, which then has its default.

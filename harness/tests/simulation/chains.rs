@@ -75,6 +75,40 @@ fn each_fault_waits_for_its_trigger_and_a_replay_repeats_the_run() {
 }
 
 #[test]
+fn a_chain_follows_one_broker_after_it_has_lost_its_role() {
+    const ONE_BROKER: &str = r#"
+        [[chain]]
+        at-ms = 500
+
+        [[chain.fault]]
+        kind = "slow-disk"
+        sync-ms = 20
+        target = { role = "node", node = 3 }
+        for-ms = 10
+
+        [[chain.fault]]
+        kind = "kill"
+        target = { role = "leader", partition = 0 }
+        until = "new-leader"
+        for-ms = 10
+
+        [[chain.fault]]
+        when = "isr-expanded"
+        kind = "pause"
+        target = { role = "replica", which = "same" }
+        for-ms = 300
+    "#;
+    let dir = tempfile::tempdir().expect("a folder");
+    let (code, errors) = run(dir.path(), ONE_BROKER, "");
+    assert_eq!(code, 0, "{errors}");
+    let schedule = read(dir.path(), "out/latest/schedule.json");
+    let schedule: Json = serde_json::from_str(&schedule).expect("JSON");
+    let [slow_disk, kill, pause] = [0, 1, 2].map(|at| &schedule["executed"][at]["targets"]);
+    assert_eq!(pause, kill);
+    assert_ne!(pause, slow_disk, "a fixed node is no role");
+}
+
+#[test]
 fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
     let dir = tempfile::tempdir().expect("a folder");
     for (right, wrong, line, fix) in [

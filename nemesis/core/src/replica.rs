@@ -45,6 +45,8 @@ pub enum Replica {
     OutOfSync,
     /// The broker to which a reassignment would move a replica.
     Spare,
+    /// The broker that had the first role at which a fault of the chain was aimed.
+    Same,
 }
 
 impl fmt::Display for Replica {
@@ -56,6 +58,7 @@ impl fmt::Display for Replica {
             Self::Joiner => "the replica that joined the ISR",
             Self::OutOfSync => "an out-of-sync replica",
             Self::Spare => "a broker without a replica",
+            Self::Same => "the same broker",
         })
     }
 }

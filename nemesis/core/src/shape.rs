@@ -56,6 +56,14 @@ pub enum Target {
     },
 }
 
+impl Target {
+    /// Whether it stands for whichever broker has a role, and not for a fixed node or a service.
+    #[must_use]
+    pub fn is_role(&self) -> bool {
+        !matches!(self, Self::Node { .. } | Self::Service { .. })
+    }
+}
+
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -24,6 +24,7 @@ use crate::effect::{Context, Effect, Failure, NOTHING, keep_active};
 use crate::fault::{Action, Resolved};
 use crate::kind::FaultKind;
 use crate::node::NodeId;
+use crate::shape::Target;
 
 const CONTROLLER_POLL: Duration = Duration::from_millis(50);
 const ACKNOWLEDGEMENT_POLL: Duration = Duration::from_millis(1);
@@ -176,6 +177,7 @@ impl Running<'_> {
                 task.fault.describe()
             ));
         };
+        self.remember_target(&task.fault.action, &resolved);
         match task.await_moment(context, &mut resolved).await {
             Ok(None) => {}
             Ok(Some(why)) => return Applied::Skipped(why),
@@ -204,6 +206,15 @@ impl Running<'_> {
         match self.hold(at, task, &resolved).await {
             Ok(skipped) => Applied::Healed(resolved, skipped),
             Err(error) => Applied::Failed(resolved.targets, error),
+        }
+    }
+
+    fn remember_target(&self, action: &Action, resolved: &Resolved) {
+        if action.target().is_some_and(Target::is_role) {
+            let target = resolved.targets.first().copied();
+            self.observed.send_modify(|observed| {
+                observed.first_with_role = observed.first_with_role.or(target);
+            });
         }
     }
 

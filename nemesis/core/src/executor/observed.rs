@@ -38,6 +38,8 @@ pub(super) struct Observed {
     last_leader: Option<NodeId>,
     old_leader: Option<NodeId>,
     joiner: Option<NodeId>,
+    /// The broker that [`Replica::Same`] stands for.
+    pub first_with_role: Option<NodeId>,
     brokers: Vec<NodeId>,
     /// Each state with its time, for the history.
     pub states: Vec<Value>,
@@ -85,6 +87,7 @@ impl Observed {
             Replica::OutOfSync => followers.find(|node| !self.state.isr.contains(node)),
             Replica::OldLeader => self.old_leader,
             Replica::Joiner => self.joiner,
+            Replica::Same => self.first_with_role,
             Replica::Spare => self.state.spare(&self.brokers),
         }
     }
