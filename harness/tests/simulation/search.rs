@@ -46,8 +46,7 @@ fn a_wrong_log_start_in_a_final_read_is_not_taken_for_unseen_records() {
 #[test]
 fn the_index_has_the_groups_of_its_hunt() {
     let dir = tempfile::tempdir().expect("a folder");
-    let hunt =
-        format!("{HUNT} --runs 8 --no-shrink --seeded-bug hw-is-leo --nemesis partition,kill");
+    let hunt = format!("{HUNT} --runs 8 --no-shrink --seeded-bug M04 --nemesis partition,kill");
     let found = ok(dir.path(), &hunt, 1);
     let index = ok(dir.path(), "index results", 0);
     let sizes = |groups: &Json, size: fn(&Json) -> (String, u64)| {

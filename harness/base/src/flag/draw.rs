@@ -68,6 +68,8 @@ pub struct Timer {
     pub range: RangeInclusive<u64>,
     /// Whether the setting is itself a range, from the drawn value to twice that: `400-800`.
     pub is_range: bool,
+    /// The most that it is in a simulation with short timers, if it decides how long a plan takes.
+    pub most_if_short: Option<u64>,
 }
 
 impl Timer {
@@ -77,6 +79,15 @@ impl Timer {
             name: name.to_owned(),
             range,
             is_range: false,
+            most_if_short: None,
+        }
+    }
+
+    #[must_use]
+    pub fn short_up_to(self, most: u64) -> Self {
+        Self {
+            most_if_short: Some(most),
+            ..self
         }
     }
 }

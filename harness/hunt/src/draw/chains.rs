@@ -7,6 +7,7 @@ mod elections;
 mod holds;
 mod lost_disk;
 mod moves;
+mod one_broker;
 mod points;
 mod replication;
 

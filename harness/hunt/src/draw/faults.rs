@@ -23,6 +23,8 @@ const CHAINS_WITH_HOLDS: usize = 10;
 const REAL_CHAINS_WITH_REQUESTS: usize = 4;
 /// The share of the other plans whose chains have elections beside them.
 const ELECTIONS_PERCENT: u32 = 85;
+/// In a simulation, elections cost more than the faults beside them.
+const SIMULATED_ELECTIONS_PERCENT: u32 = 15;
 
 /// A plan while its faults are being drawn.
 struct Draft<'a> {
@@ -52,7 +54,10 @@ pub(super) fn draw(
         _ if !chains.can_elect() => false,
         Theme::Elections | Theme::DiskPoints => true,
         Theme::Replication | Theme::Requests | Theme::Mixed | Theme::Holds => {
-            chains.rng.percent(ELECTIONS_PERCENT)
+            chains.rng.percent(match capabilities.is_simulated {
+                true => SIMULATED_ELECTIONS_PERCENT,
+                false => ELECTIONS_PERCENT,
+            })
         }
         _ => false,
     };
@@ -137,7 +142,7 @@ impl<'a> Draft<'a> {
 
     fn add_holds(&mut self) {
         for number in 1..=CHAINS_WITH_HOLDS {
-            let may_restart = number == CHAINS_WITH_HOLDS;
+            let may_restart = number == CHAINS_WITH_HOLDS || self.capabilities.is_simulated;
             let steps = self.chains.around_hold(may_restart);
             self.add_chain(steps);
         }

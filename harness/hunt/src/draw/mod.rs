@@ -33,19 +33,41 @@ const LOST_DISK_PERCENT: u32 = 7;
 const LOST_DISK_STREAM: u32 = 19;
 /// 2^64 divided by the golden ratio.
 const GOLDEN_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
-/// The themes of faults that are aimed at a broker's own operations. Each has its share of the
-/// plans that are left, and the kinds that it needs.
-const AIMED_THEMES: [(Theme, u32, Needs); 3] = [
-    (Theme::DiskPoints, 40, FaultKind::is_at_points),
-    (Theme::Holds, 18, FaultKind::is_hold),
-    (Theme::Elections, 15, |kind| kind == FaultKind::ElectLeaders),
+
+/// A theme of faults that are aimed at a broker's own operations.
+struct AimedTheme {
+    theme: Theme,
+    needs: fn(FaultKind) -> bool,
+    /// Its share of the plans that the themes before it have left.
+    real_percent: u32,
+    /// A simulated restart costs nothing, so themes that avoid restarts gain less there.
+    simulated_percent: u32,
+}
+
+const AIMED_THEMES: [AimedTheme; 3] = [
+    AimedTheme {
+        theme: Theme::DiskPoints,
+        needs: FaultKind::is_at_points,
+        real_percent: 40,
+        simulated_percent: 0,
+    },
+    AimedTheme {
+        theme: Theme::Holds,
+        needs: FaultKind::is_hold,
+        real_percent: 18,
+        simulated_percent: 7,
+    },
+    AimedTheme {
+        theme: Theme::Elections,
+        needs: |kind| kind == FaultKind::ElectLeaders,
+        real_percent: 15,
+        simulated_percent: 3,
+    },
 ];
 
-type Needs = fn(FaultKind) -> bool;
-
 /// Whether only plans of certain themes have faults of this kind.
-pub(crate) fn is_aimed(kind: FaultKind) -> bool {
-    AIMED_THEMES.iter().any(|(_, _, needs)| needs(kind))
+fn is_aimed(kind: FaultKind) -> bool {
+    AIMED_THEMES.iter().any(|aimed| (aimed.needs)(kind))
 }
 
 /// What a cluster and the user's flags leave to the search.
@@ -299,7 +321,7 @@ fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
     if theme == Theme::Services {
         return theme;
     }
-    if let Some(aimed) = aimed_theme(&cluster.kinds, streams.seed) {
+    if let Some(aimed) = aimed_theme(cluster, streams.seed) {
         return aimed;
     }
     let mut draws = |kind: FaultKind, least_percent: u32, stream: u32| {
@@ -323,11 +345,16 @@ fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
 
 /// The aimed theme of a seed, if it has one. A real hunt has only a few plans, so independent draws
 /// could miss a theme. Multiples of the golden ratio give each its share of any few seeds in a row.
-fn aimed_theme(offered: &[FaultKind], seed: u64) -> Option<Theme> {
+fn aimed_theme(cluster: &Capabilities, seed: u64) -> Option<Theme> {
+    let offered = &cluster.kinds;
     let position = seed.wrapping_mul(GOLDEN_STEP) as f64 / u64::MAX as f64;
     let mut taken = 0.0;
-    for (theme, least_percent, needs) in AIMED_THEMES {
-        let kinds = offered.iter().filter(|kind| needs(**kind)).count();
+    for aimed in AIMED_THEMES {
+        let least_percent = match cluster.is_simulated {
+            true => aimed.simulated_percent,
+            false => aimed.real_percent,
+        };
+        let kinds = offered.iter().filter(|kind| (aimed.needs)(**kind)).count();
         if kinds == 0 {
             continue;
         }
@@ -335,7 +362,7 @@ fn aimed_theme(offered: &[FaultKind], seed: u64) -> Option<Theme> {
         let share = share_of_kinds.max(f64::from(least_percent) / 100.0);
         taken += share * (1.0 - taken);
         if position <= taken {
-            return Some(theme);
+            return Some(aimed.theme);
         }
     }
     None

@@ -107,9 +107,10 @@ fn no_election_follows_a_power_loss_in_its_chain() {
                 continue;
             };
             for election in steps.filter(|&step| kind(step) == ElectLeaders) {
-                assert_eq!(election + 1, power_loss, "{plan:?}");
-                let ends_with_it = chain.faults[election].until == Some(Trigger::NextFault);
-                let has_ended = chain.faults[power_loss].when == Trigger::PreviousHealed;
+                assert!(election < power_loss, "{plan:?}");
+                let ends_with_it = election + 1 == power_loss
+                    && chain.faults[election].until == Some(Trigger::NextFault);
+                let has_ended = chain.faults[election + 1].when == Trigger::PreviousHealed;
                 assert!(ends_with_it || has_ended, "{plan:?}");
                 before_power_losses += 1;
             }
@@ -120,8 +121,10 @@ fn no_election_follows_a_power_loss_in_its_chain() {
 
 #[test]
 fn any_eight_seeds_in_a_row_have_several_plans_at_disk_points() {
-    let offered = Vec::from_iter(FaultKind::every());
-    let themes = Vec::from_iter((0..2_000).map(|seed| super::aimed_theme(&offered, seed)));
+    let mut cluster = simulated();
+    cluster.is_simulated = false;
+    cluster.kinds = FaultKind::every().collect();
+    let themes = Vec::from_iter((0..2_000).map(|seed| super::aimed_theme(&cluster, seed)));
     for themes in themes.windows(8) {
         let at_points = themes
             .iter()
@@ -417,4 +420,34 @@ fn any_two_plans_for_an_application_refuse_its_writes_depose_its_leader_and_kill
         BTreeSet::from_iter(plans.iter().flat_map(Plan::kinds)).len(),
         KINDS.len()
     );
+}
+
+#[test]
+fn some_chains_follow_one_broker_and_shrinking_keeps_them_on_it() {
+    let same = Target::Replica {
+        which: nemesis_core::Replica::Same,
+    };
+    let first_roles = |plan: &Plan| {
+        let first_role = |episode: &Vec<u32>| {
+            let actions = episode
+                .iter()
+                .map(|id| &plan.faults[*id as usize - 1].action);
+            let mut targets = actions.filter_map(|action| action.target());
+            targets.find(|target| target.is_role()).cloned()
+        };
+        Vec::from_iter(plan.episodes().iter().filter_map(first_role))
+    };
+    let follows = |plan: &&Plan| {
+        let mut faults = plan.faults.iter();
+        faults.any(|fault| fault.action.target() == Some(&same))
+    };
+    let plans = plans(&simulated());
+    assert!(plans.iter().filter(follows).count() > 400);
+    for plan in plans.iter().filter(follows).take(100) {
+        assert!(!first_roles(plan).contains(&same), "{plan:?}");
+        for fault in &plan.faults {
+            let smaller = plan.without(&[fault.id]);
+            assert!(!first_roles(&smaller).contains(&same), "{smaller:?}");
+        }
+    }
 }

@@ -11,8 +11,8 @@ use nemesis_core::{
     Action, Capability, Chain, FaultKind, HuntedCluster, Listener, Replica, Shape, Target, Trigger,
 };
 
+use crate::draw::Capabilities;
 use crate::draw::application::Application;
-use crate::draw::{Capabilities, is_aimed};
 use crate::ledger::Ledger;
 use crate::{Plan, Ran, Refusal, Service, Step, Subject, Trial};
 
@@ -59,8 +59,6 @@ pub fn kinds(subject: &Subject) -> Result<Vec<FaultKind>, Refusal> {
     Ok(FaultKind::every()
         .filter(|kind| kind.is_hunted(cluster, all.contains(kind)))
         .filter(is_possible)
-        // Simulated seeds keep their plans, unless the user names these kinds.
-        .filter(|kind| !subject.is_simulated() || !is_aimed(*kind))
         .collect())
 }
 
@@ -74,9 +72,12 @@ fn reference_timers(is_simulated: bool) -> Vec<Timer> {
     election.is_range = true;
     timers.extend(match is_simulated {
         true => vec![
-            Timer::new("broker-session-timeout-ms", 600..=6_000),
-            Timer::new("replica-lag-time-max-ms", 300..=3_000),
-            election,
+            Timer::new("broker-session-timeout-ms", 600..=6_000).short_up_to(1_200),
+            Timer::new("replica-lag-time-max-ms", 300..=3_000).short_up_to(1_200),
+            election.short_up_to(500),
+            // Each fault changes the ISR of every partition, and so writes metadata for it.
+            Timer::new("offsets-topic-num-partitions", 2..=6).short_up_to(3),
+            Timer::new("transaction-state-partitions", 2..=6).short_up_to(3),
         ],
         // A busy machine must not cause elections.
         false => vec![

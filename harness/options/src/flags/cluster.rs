@@ -61,22 +61,7 @@ harness_base::flags! {
     BROKER_CONFIG: Repeated<Setting> = pairs("broker-config")
         .brief("A setting for every broker; may be repeated")
         .in_hunts(InHunts::Anywhere)
-        .drawn_per_cluster("the brokers' timers", |draw, rng| {
-            // Independent timers, so that every order in which they can expire occurs.
-            for timer in draw.timers {
-                if rng.percent(70) {
-                    let value = rng.log_uniform(*timer.range.start(), *timer.range.end());
-                    let end = timer.is_range.then(|| format!("-{}", value * 2));
-                    let text = format!("{value}{}", end.unwrap_or_default());
-                    // The user's own settings are not among the timers, so they fix none.
-                    draw.plan.set(&BROKER_CONFIG, (timer.name.clone(), text));
-                    // Which timer governs what is unknown, so the longest sets the pace.
-                    if timer.name.ends_with("ms") {
-                        draw.speed.failover_ms = draw.speed.failover_ms.max(value);
-                    }
-                }
-            }
-        });
+        .drawn_per_cluster("the brokers' timers", super::timers::draw);
 
     /// Your own server.properties, whose settings every broker of --target gets. The target keeps
     /// its own ids, addresses, directories and security, and --broker-config overrides the file.

@@ -4,6 +4,7 @@
 mod cluster;
 mod faults;
 mod results;
+mod timers;
 mod topic_settings;
 
 use harness_base::flag::{self, AnyFlag, Flag, Registry, Scope};

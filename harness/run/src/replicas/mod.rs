@@ -14,7 +14,7 @@ mod restart;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink};
+use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
 use harness_kafka::kafka::{PartitionView, newest};
 use harness_workload::sampler::Sampler;
 use harness_workload::traffic::Clients;
@@ -36,8 +36,10 @@ harness_base::flags! {
             .shrunk(Shrink::Keep)
             .needs(&[Need::OwnTopic])
             .drawn("auto or off", |draw, rng| {
-                // On a real cluster it takes longer than the faults do.
-                if !draw.is_simulated && rng.percent(70) {
+                // It can show a bug many plans before a client does, but takes time on a real
+                // cluster. A crash at a disk point usually damages only one replica.
+                let may_skip = !draw.is_simulated && draw.theme != Theme::DiskPoints;
+                if may_skip && rng.percent(25) {
                     draw.set(&COMPARE_REPLICAS, "off".to_owned());
                 }
             });

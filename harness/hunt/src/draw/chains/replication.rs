@@ -18,12 +18,13 @@ impl<'a> Chains<'a> {
         let has_followers = u32::from(self.facts.replicas > 1);
         let has_two_followers = u32::from(self.facts.replicas > 2);
         let weight_of_coordination = if self.has_coordinator() { 70 } else { 5 };
-        let draws: [(u32, Draw<'a>); 7] = [
+        let draws: [(u32, Draw<'a>); 8] = [
             (30, Self::failovers),
             (25 * has_followers, Self::shrink),
             (45 * has_followers, Self::expansion),
             (20 * has_followers, Self::recovery),
             (weight_of_coordination, Self::coordination),
+            (40, Self::history_of_one_broker),
             (10, Self::random),
             (12 * has_two_followers, Self::second_shrink),
         ];
