@@ -203,7 +203,11 @@ impl Run<'_> {
         }
         let (mut topics, brokers) = (Topics::new(), &self.testbed.direct);
         for clients in &self.topics {
-            let views = brokers.views(Some(&clients.topic), METADATA_WITHIN).await;
+            let mut views = brokers.views(Some(&clients.topic), METADATA_WITHIN).await;
+            if views.is_empty() {
+                // Behind proxies, nothing else has used these connections since the restart.
+                views = brokers.views(Some(&clients.topic), METADATA_WITHIN).await;
+            }
             let id = views.values().find_map(|view| view.topic_id);
             let replicas = newest(&views)
                 .into_iter()
