@@ -40,7 +40,11 @@ pub struct Recovered {
 #[derive(Default)]
 struct Shortfall {
     what: String,
+    /// The number of the partition that it is about.
+    number: Option<i32>,
     partition: Option<Unsettled>,
+    /// The brokers that do not respond.
+    silent: Vec<i32>,
 }
 
 /// The partition that a [`Shortfall`] is about.
@@ -62,7 +66,7 @@ impl From<String> for Shortfall {
     fn from(what: String) -> Self {
         Self {
             what,
-            partition: None,
+            ..Self::default()
         }
     }
 }
@@ -165,10 +169,10 @@ pub async fn wait(
     let recovered = Recovered {
         whole,
         after: began.elapsed(),
-        missing: shortfall.what,
+        missing: shortfall.what.clone(),
         unknown,
     };
-    record(clients, &recovered, shortfall.partition, is_throttled);
+    record(clients, &recovered, shortfall, is_throttled);
     recovered
 }
 
@@ -199,7 +203,11 @@ fn what_is_missing(
 ) -> Option<Shortfall> {
     let silent = testbed.silent(views);
     if !silent.is_empty() {
-        return Some(format!("brokers {silent:?} do not respond").into());
+        return Some(Shortfall {
+            what: format!("brokers {silent:?} do not respond"),
+            silent,
+            ..Shortfall::default()
+        });
     }
     let newest = newest(views);
     if newest.len() != usize::try_from(clients.partitions).unwrap_or(0) {
@@ -208,7 +216,11 @@ fn what_is_missing(
     }
     for (partition, view) in &newest {
         if view.leader.is_none() {
-            return Some(format!("partition {partition} has no leader").into());
+            return Some(Shortfall {
+                what: format!("partition {partition} has no leader"),
+                number: Some(*partition),
+                ..Shortfall::default()
+            });
         }
         if view.isr.len() != view.replicas.len() {
             return Some(Shortfall {
@@ -216,7 +228,9 @@ fn what_is_missing(
                     "partition {partition} is under-replicated: replicas {:?}, ISR {:?}",
                     view.replicas, view.isr
                 ),
+                number: Some(*partition),
                 partition: Some(Unsettled::UnderReplicated(view.clone())),
+                ..Shortfall::default()
             });
         }
     }
@@ -241,8 +255,12 @@ async fn reassignment(
         "the reassignment of partition {partition} has not finished: replicas {:?}, ISR {:?}",
         view.replicas, view.isr
     );
-    let partition = Some(Unsettled::Reassigning(view, reassignment));
-    Some(Shortfall { what, partition })
+    Some(Shortfall {
+        what,
+        number: Some(partition),
+        partition: Some(Unsettled::Reassigning(view, reassignment)),
+        ..Shortfall::default()
+    })
 }
 
 /// Probes several times with a short timeout, because one long probe could not be interrupted.
@@ -265,12 +283,7 @@ async fn probe(clients: &Clients, plan: &mut Plan) -> bool {
     false
 }
 
-fn record(
-    clients: &Clients,
-    recovered: &Recovered,
-    partition: Option<Unsettled>,
-    is_throttled: bool,
-) {
+fn record(clients: &Clients, recovered: &Recovered, shortfall: Shortfall, is_throttled: bool) {
     let kind = if recovered.whole {
         Kind::Ok
     } else {
@@ -285,7 +298,13 @@ fn record(
         let keys = recovered.unknown.iter().map(|one| clients.key(*one));
         value["unknown-partitions"] = keys.collect();
     }
-    match partition {
+    if let Some(number) = shortfall.number {
+        value["key"] = json!(clients.key(number));
+    }
+    if !shortfall.silent.is_empty() {
+        value["silent"] = json!(shortfall.silent);
+    }
+    match shortfall.partition {
         Some(Unsettled::UnderReplicated(view)) => {
             value["replicas"] = json!(view.replicas);
             value["isr"] = json!(view.isr);
