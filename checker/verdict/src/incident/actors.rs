@@ -2,7 +2,7 @@
 
 use checker_analysis::Kind;
 use checker_base::text::{clip, moment};
-use checker_history::{Function, History, Moment, Op, Outcome};
+use checker_history::{Function, History, Moment, Op, OpId, Outcome};
 
 use super::draft::partition;
 use super::groups::Group;
@@ -41,6 +41,21 @@ pub(super) fn transaction(history: &History, op: &Op) -> Option<(Moment, String)
             format!("Transaction {} ({}) {end}.", op.index, names.join(", ")),
         )
     })
+}
+
+/// The group and the transactional id that an incident concerns, each with the topic in which its
+/// coordinator keeps it.
+pub(super) fn names(history: &History, group: &Group, writer: Option<OpId>) -> Vec<String> {
+    let detail = writer.and_then(|writer| history.detail(history.op(writer)));
+    let transactional_id = detail.and_then(|detail| detail.transactional_id.as_deref());
+    let mut names = Vec::new();
+    if let Some(name) = group.lead().details["group"].as_str() {
+        names.extend([name, "__consumer_offsets"]);
+    }
+    if let Some(id) = transactional_id {
+        names.extend([id, "__transaction_state"]);
+    }
+    names.into_iter().map(str::to_owned).collect()
 }
 
 /// The offset commits that a group's leading finding names.

@@ -10,7 +10,8 @@ use super::draft::{Draft, OUTCOME, What, partition, plural};
 use super::faults::{self, Suspect};
 use super::groups::{Family, Group};
 use super::records::{Fate, Sightings};
-use super::{Incident, Sources, Step, effects, other};
+use super::stuck::Stuck;
+use super::{Incident, Sources, Step, actors, effects, other, replicas};
 use crate::blame::{Blame, Grounds};
 
 /// The most further partitions that a story names.
@@ -61,6 +62,12 @@ impl Draft {
 }
 
 impl Part<'_> {
+    /// Whether it is about the records of a partition, and not about a group or an application.
+    fn is_of_log(&self) -> bool {
+        let lead = self.group.lead();
+        lead.details["group"].is_null() && !lead.kind.is_of_application()
+    }
+
     /// The restart, or the fault that fits best.
     fn event(&self) -> (bool, Option<u32>) {
         (
@@ -162,6 +169,13 @@ impl Joined<'_> {
             more => Some(format!("{} partitions", more + 1)),
         };
         let name = |key| history.keys().name(key).to_owned();
+        let stuck = Stuck::of(sources, first.group);
+        let key = first.group.key.or(stuck.key);
+        let first_offset = offsets.map(|(first, _)| first);
+        let replicas = key.filter(|_| first.is_of_log());
+        let replicas = replicas.map(|key| replicas::tell(sources.facts, key, first_offset));
+        let mut subjects = Vec::from_iter(key.map(name));
+        subjects.extend(actors::names(history, first.group, first.draft.writer));
         Incident {
             headline: self.headline(place.as_deref(), !sources.faults.is_empty()),
             story: steps.into_iter().map(step).collect(),
@@ -178,6 +192,11 @@ impl Joined<'_> {
             faults: Vec::from_iter(suspects.iter().map(|it| it.fault.window.id.clone())),
             findings: self.first_findings(),
             blame: first.blame,
+            stuck: stuck.text(),
+            stuck_since: stuck.since.and_then(time),
+            replicas: replicas.unwrap_or_default(),
+            subjects,
+            log_lines: Vec::new(),
         }
     }
 

@@ -4,7 +4,8 @@
 //! merely follow from others. [`rewrite`] tells of records that were lost or replaced,
 //! [`application`] of a user's application, and [`other`] of everything else. [`cause`] names a
 //! cause whose preconditions the history shows, and [`join`] joins the partitions that one event
-//! hit. An incident adds no finding and changes no verdict.
+//! hit. [`stuck`] and [`replicas`] add evidence that needs no rule about causes. An
+//! incident adds no finding and changes no verdict.
 
 mod actors;
 mod application;
@@ -17,7 +18,9 @@ mod join;
 mod leaders;
 mod other;
 mod records;
+mod replicas;
 mod rewrite;
+mod stuck;
 
 use checker_analysis::facts::Facts;
 use checker_analysis::{Evidence, Findings};
@@ -71,6 +74,21 @@ pub struct Incident {
     /// Whose failure it is, if it is an incident of a user's application.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blame: Option<Blame>,
+    /// If progress has ended: what is stuck, where, since when, and with which last response.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stuck: String,
+    /// When that progress ended, in ns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stuck_since: Option<i64>,
+    /// What the replicas of its partition held when they were compared.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub replicas: String,
+    /// The names that a broker's log may have for it: its partition, group and transactional id.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub subjects: Vec<String>,
+    /// Lines of the brokers' logs about those. A check sees no log, and so leaves this empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub log_lines: Vec<Step>,
 }
 
 /// One sentence of an incident's story.
@@ -81,6 +99,15 @@ pub struct Step {
     pub time: Option<i64>,
     /// The sentence.
     pub says: String,
+}
+
+impl Step {
+    /// `time` is in ns.
+    #[must_use]
+    pub fn at(time: i64, says: String) -> Self {
+        let time = Some(time);
+        Self { time, says }
+    }
 }
 
 impl Incident {
@@ -100,6 +127,10 @@ impl Incident {
                 .iter()
                 .map(|(label, text)| format!("{label}: {text}")),
         );
+        if !self.log_lines.is_empty() {
+            lines.push("From the brokers' logs:".to_owned());
+            lines.extend(self.log_lines.iter().map(line));
+        }
         if !self.findings.is_empty() {
             lines.push(format!("Evidence: {}", self.findings.join(", ")));
         }
@@ -110,6 +141,8 @@ impl Incident {
     #[must_use]
     pub fn cause(&self) -> Vec<(&'static str, String)> {
         let mut parts = vec![
+            ("Stuck", self.stuck.clone()),
+            ("Replicas at the end", self.replicas.clone()),
             ("Likely cause", self.likely_cause.clone()),
             ("Because", self.preconditions.join("; ") + "."),
             ("Cause not shown", self.undecided.clone()),

@@ -1,0 +1,204 @@
+//! What the replicas of an incident's partition held when they were compared, at the end of the run.
+
+use std::collections::BTreeMap;
+
+use checker_analysis::facts::Facts;
+use checker_base::text::{capitalised, moment};
+use checker_history::{Audit, AuditRecord, History, KeyId};
+
+use super::draft::partition;
+use crate::phrase::joined;
+
+/// Sentences about the replicas' records at `offset`, about the first offset at which they differ,
+/// and about their ends. There are none if the replicas were not compared.
+pub(super) fn tell(facts: &Facts, key: KeyId, offset: Option<i64>) -> String {
+    let history = facts.history;
+    let of_key = history.audits.iter().filter(|audit| audit.key == key);
+    let by_broker = BTreeMap::from_iter(of_key.map(|audit| (audit.broker, audit)));
+    let audits = Vec::from_iter(by_broker.into_values());
+    if audits.len() < 2 {
+        return String::new();
+    }
+
+    let held_at = |offset| by_description(&audits, |audit| held(history, audit, offset));
+    let name = partition(history, key);
+    let mut sentences = Vec::new();
+    if let Some(offset) = offset {
+        let held = held_at(offset);
+        sentences.push(format!("At offset {offset} of {name}, {held}."));
+    }
+    match first_difference(history, &audits) {
+        Some(first) => {
+            sentences.push(match offset == Some(first) {
+                true => "That is the first offset at which they differ.".to_owned(),
+                false => format!(
+                    "The replicas of {name} first differ at offset {first}, where {}.",
+                    held_at(first)
+                ),
+            });
+            sentences.extend(first_send(facts, &audits, first));
+        }
+        None => sentences.push(format!(
+            "The replicas of {name} agree wherever two of them have a record."
+        )),
+    }
+    sentences.push(capitalised(&by_description(&audits, end)) + ".");
+    sentences.join(" ")
+}
+
+/// `brokers 1 and 2 held X; broker 3 held Y`
+fn by_description(audits: &[&Audit], describe: impl Fn(&Audit) -> String) -> String {
+    let mut groups: Vec<(String, Vec<String>)> = Vec::new();
+    for audit in audits {
+        let description = describe(audit);
+        let broker = audit.broker.to_string();
+        match groups.iter_mut().find(|(known, _)| *known == description) {
+            Some((_, brokers)) => brokers.push(broker),
+            None => groups.push((description, vec![broker])),
+        }
+    }
+    let clause = |(description, brokers): &(String, Vec<String>)| {
+        let noun = if brokers.len() == 1 {
+            "broker"
+        } else {
+            "brokers"
+        };
+        format!("{noun} {} {description}", joined(brokers))
+    };
+    Vec::from_iter(groups.iter().map(clause)).join("; ")
+}
+
+fn record_at(audit: &Audit, offset: i64) -> Option<&AuditRecord> {
+    let position = audit
+        .records
+        .binary_search_by_key(&offset, |record| record.offset);
+    let record = &audit.records[position.ok()?];
+    let marks_unread_rest = audit.is_incomplete() && Some(offset) == audit.log_end;
+    (!marks_unread_rest).then_some(record)
+}
+
+fn held(history: &History, audit: &Audit, offset: i64) -> String {
+    let Some(record) = record_at(audit, offset) else {
+        let absence = if audit.log_start > Some(offset) {
+            "had deleted the record"
+        } else if audit.is_incomplete() {
+            "could not be read"
+        } else {
+            "had no message"
+        };
+        return absence.to_owned();
+    };
+    let what = match record.value.is_null() {
+        true => "a record that is no message".to_owned(),
+        false => format!("message {}", history.values().json(record.value)),
+    };
+    format!("held {what}{}", of_epoch(record))
+}
+
+fn end(audit: &Audit) -> String {
+    match audit.records.last() {
+        _ if audit.is_incomplete() => "could not be read to the end".to_owned(),
+        Some(last) => format!(
+            "had the last record at offset {}{}",
+            last.offset,
+            of_epoch(last)
+        ),
+        None => "had no record".to_owned(),
+    }
+}
+
+fn of_epoch(record: &AuditRecord) -> String {
+    match record.epoch {
+        ..0 => String::new(),
+        epoch => format!(" (leader epoch {epoch})"),
+    }
+}
+
+/// The lowest offset at which two replicas hold different records, or one has a hole. Replicas of a
+/// compacted topic are cleaned independently, so their holes do not count.
+fn first_difference(history: &History, audits: &[&Audit]) -> Option<i64> {
+    let has_holes = history.compacts();
+    let differs = |record: &AuditRecord, other: &Audit| match record_at(other, record.offset) {
+        Some(theirs) => {
+            let are_epochs_known = record.epoch >= 0 && theirs.epoch >= 0;
+            record.value != theirs.value || are_epochs_known && record.epoch != theirs.epoch
+        }
+        None => !has_holes && surrounds(other, record.offset),
+    };
+    let first_of = |audit: &&Audit| {
+        let mut records = audit.records.iter();
+        let is_real = |record: &AuditRecord| record_at(audit, record.offset).is_some();
+        let found = records
+            .find(|record| audits.iter().any(|other| differs(record, other)) && is_real(record));
+        found.map(|record| record.offset)
+    };
+    audits.iter().filter_map(first_of).min()
+}
+
+/// Whether a replica has records both before and after an offset.
+fn surrounds(audit: &Audit, offset: i64) -> bool {
+    let (first, last) = (audit.records.first(), audit.records.last());
+    first.is_some_and(|first| first.offset < offset)
+        && last.is_some_and(|last| offset < last.offset)
+}
+
+/// The replicas cannot have differed before any of their messages at an offset was sent.
+fn first_send(facts: &Facts, audits: &[&Audit], offset: i64) -> Option<String> {
+    let sent_at = |audit: &&Audit| {
+        let key = facts.key(audit.key);
+        let message = key.find(record_at(audit, offset)?.value)?;
+        let writer = key.messages[message as usize].writer()?;
+        Some(facts.history.op(writer).invoked.time).filter(|time| *time >= 0)
+    };
+    let earliest = audits.iter().filter_map(sent_at).min()?;
+    Some(format!(
+        "The earliest message there was sent at {}.",
+        moment(earliest)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use checker_base::Options;
+    use checker_history::script::script;
+    use serde_json::{Value as Json, json};
+
+    /// The evidence for the loss of message 2, which was acknowledged at offset 1.
+    fn evidence(logs: &[Json]) -> String {
+        let mut history =
+            "0 ok send t-0=1@0 t-0=2@1\n0 ok send t-0=3@2\n1 ok poll t-0:1@0,3@2\n".to_owned();
+        for (broker, records) in (1..).zip(logs) {
+            let value = json!({"t-0": {"broker": broker, "records": records}});
+            let audit = json!({"process": 7, "type": "ok", "f": "audit", "value": value});
+            history += &format!("{audit}\n");
+        }
+        let verdict = crate::check(&script(&history), &Options::default()).expect("a verdict");
+        verdict.incidents[0].replicas.clone()
+    }
+
+    #[test]
+    fn each_replica_is_named_with_what_it_held_and_where_it_ended() {
+        let whole = json!([[0, 0, 1], [1, 0, 2], [2, 1, 3]]);
+        let text = evidence(&[whole.clone(), json!([[0, 0, 1], [2, 1, 3]]), whole]);
+        let held = "At offset 1 of partition 0, brokers 1 and 3 held message 2 (leader epoch 0); \
+                    broker 2 had no message. That is the first offset at which they differ.";
+        assert!(text.starts_with(held), "{text}");
+        let ends = "Brokers 1, 2 and 3 had the last record at offset 2 (leader epoch 1).";
+        assert!(text.ends_with(ends), "{text}");
+    }
+
+    #[test]
+    fn an_earlier_difference_is_found_and_a_shorter_log_is_none() {
+        let text = evidence(&[json!([[0, 0, 1], [2, 1, 3]]), json!([[0, 1, 1], [2, 1, 3]])]);
+        let first = "first differ at offset 0, where broker 1 held message 1 (leader epoch 0); \
+                     broker 2 held message 1 (leader epoch 1).";
+        assert!(text.contains(first), "{text}");
+        let text = evidence(&[json!([[0, 0, 1], [2, 1, 3]]), json!([[0, 0, 1]])]);
+        assert!(text.contains("agree wherever"), "{text}");
+    }
+
+    #[test]
+    fn one_log_is_no_comparison() {
+        assert_eq!(evidence(&[json!([[0, 0, 1], [2, 1, 3]])]), "");
+    }
+}
