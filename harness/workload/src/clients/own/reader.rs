@@ -19,7 +19,7 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::fetching::{self, Session};
-use super::metadata::ClusterMetadata;
+use super::metadata::{ClusterMetadata, Leader};
 use super::{aborted, classify};
 use crate::clients::{ClientOptions, ClientSettings, OffsetReset, ReadProblem, Received};
 use harness_base::history::Polled;
@@ -45,6 +45,8 @@ struct Position {
     at: i64,
     /// An offset to look up before the next fetch.
     lookup: Option<OffsetSpec>,
+    /// The leader to which the last fetch went.
+    fetched_from: Option<Leader>,
     /// Responses with several batches so far.
     deliveries: u32,
     /// Leader epoch of the last record, or -1.
@@ -56,6 +58,15 @@ struct Position {
     ended: bool,
     /// When the last successful response arrived, and the last retriable error since then.
     last_success: (Instant, Option<Code>),
+}
+
+impl Position {
+    /// Whether a reset is due because an earlier leader called the offset out of range. Each
+    /// replica applies retention by itself, so this leader may still have the offset.
+    fn was_refused_by_other_than(&self, leader: Leader) -> bool {
+        let resets = matches!(self.lookup, Some(OffsetSpec::Earliest | OffsetSpec::Latest));
+        resets && self.fetched_from.is_some_and(|earlier| earlier != leader)
+    }
 }
 
 struct Completed {
@@ -95,6 +106,7 @@ impl OwnReader {
             at: next,
             // librdkafka's logical offset for the log start is negative.
             lookup: (next < 0).then_some(OffsetSpec::Earliest),
+            fetched_from: None,
             deliveries: 0,
             epoch: -1,
             reported_end: None,
@@ -195,6 +207,12 @@ impl OwnReader {
             let Some(leader) = self.metadata.leader(partition) else {
                 continue;
             };
+            if let Some(position) = self.positions.get_mut(&partition)
+                && position.was_refused_by_other_than(leader)
+            {
+                position.lookup = None;
+                continue;
+            }
             let Some(checkout) = self.metadata.take(leader.id) else {
                 self.metadata.mark_stale();
                 continue;
@@ -238,6 +256,7 @@ impl OwnReader {
                 continue;
             }
             position.in_flight = true;
+            position.fetched_from = Some(leader);
             by_leader.entry(leader.id).or_default().push(
                 FetchPartition::default()
                     .with_partition(*partition)
