@@ -318,6 +318,8 @@ impl Incarnation {
 
     /// Opens the log of a partition assigned to this broker, and starts its actor.
     fn open(&mut self, tp: TopicPartition, topic: &str, assignment: PartitionEpoch) -> bool {
+        // Other lines have only the topic's id.
+        info!(partition = %tp, name = topic, "the replica is opened");
         let (mailbox, receiver) = mpsc::unbounded_channel();
         let held_pending = Arc::new(AtomicBool::new(false));
         let on_held = {

@@ -73,30 +73,57 @@ fn timestamp(text: &str) -> Option<i128> {
 ///
 /// # Errors
 /// When reading fails.
-pub fn read(mut reader: impl BufRead, name: String, start: Option<i128>) -> io::Result<BrokerLog> {
+pub fn read(reader: impl BufRead, name: String, start: Option<i128>) -> io::Result<BrokerLog> {
     let mut log = BrokerLog {
         name,
         ..BrokerLog::default()
     };
+    for_each_line(reader, start, |line| keep(&mut log, line))?;
+    Ok(log)
+}
+
+pub(crate) fn for_each_line(
+    mut reader: impl BufRead,
+    start: Option<i128>,
+    mut take: impl FnMut(LogLine),
+) -> io::Result<()> {
     let mut bytes = Vec::new();
+    let mut number = 0;
     loop {
         bytes.clear();
         let read = (&mut reader).take(LINE).read_until(b'\n', &mut bytes)?;
         if read == 0 {
-            return Ok(log);
+            return Ok(());
         }
         let cut = bytes.last() != Some(&b'\n') && read as u64 == LINE;
         if cut {
             skip_line(&mut reader)?;
         }
-        log.lines += 1;
+        number += 1;
         let plain = without_colour(&String::from_utf8_lossy(&bytes));
         let mut text = plain.trim_end().to_owned();
         if cut {
             text.push('…');
         }
-        keep(&mut log, text, start);
+        take(LogLine {
+            number,
+            time: time_of(&text, start),
+            alarm: is_error(&text) || text.contains("WARN"),
+            text,
+        });
     }
+}
+
+fn is_error(line: &str) -> bool {
+    let mut words = ["ERROR", "panicked at", "FATAL"].into_iter();
+    words.any(|word| line.contains(word))
+}
+
+/// Whether a line has the name of a partition, group or transaction as a word of its own.
+#[must_use]
+pub fn names(line: &str, name: &str) -> bool {
+    let is_separator = |character: char| !character.is_alphanumeric() && !"._-".contains(character);
+    line.split(is_separator).any(|word| word == name)
 }
 
 fn skip_line(reader: &mut impl BufRead) -> io::Result<()> {
@@ -134,19 +161,11 @@ const LEADERSHIP: [&str; 9] = [
     "leader", "epoch", "truncat", "ISR", "isr", "fence", "fencing", "election", "recover",
 ];
 
-fn keep(log: &mut BrokerLog, text: String, start: Option<i128>) {
-    let error = ["ERROR", "panicked at", "FATAL"]
-        .iter()
-        .any(|word| text.contains(word));
-    let warning = !error && text.contains("WARN");
+fn keep(log: &mut BrokerLog, line: LogLine) {
+    let error = is_error(&line.text);
+    log.lines = line.number;
     log.errors += u64::from(error);
-    log.warnings += u64::from(warning);
-    let line = LogLine {
-        number: log.lines,
-        time: time_of(&text, start),
-        alarm: error || warning,
-        text,
-    };
+    log.warnings += u64::from(line.alarm && !error);
     let notable = line.alarm || LEADERSHIP.iter().any(|word| line.text.contains(word));
     if notable && log.notable.len() < NOTABLE {
         log.notable.push(line.clone());

@@ -1,7 +1,7 @@
 //! Reads a run's folder leniently. Missing or broken files become remarks on the page, because an
 //! interrupted run needs its report the most.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use checker_base::Options;
@@ -92,6 +92,9 @@ pub fn read(dir: &Path) -> Result<Folder, RenderError> {
         folder.metrics = metrics::read(io::BufReader::new(file));
     }
     folder.logs = logs(dir, folder.run.as_ref())?;
+    if let Some(verdict) = &mut folder.verdict {
+        crate::log_quotes::add(verdict, dir);
+    }
     if folder
         .history
         .as_ref()
@@ -177,23 +180,26 @@ fn json(remarks: &mut Vec<String>, dir: &Path, name: &str) -> Result<Option<Json
     }
 }
 
-fn logs(dir: &Path, run: Option<&Json>) -> Result<Vec<BrokerLog>, RenderError> {
-    let Ok(entries) = fs::read_dir(dir.join("brokers")) else {
-        return Ok(Vec::new());
-    };
+/// The brokers' logs, each with its file's name without the extension.
+pub(crate) fn log_files(dir: &Path) -> Vec<(String, PathBuf)> {
+    let entries = fs::read_dir(dir.join("brokers")).into_iter().flatten();
     let mut paths: Vec<_> = entries
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
         .collect();
     paths.sort();
     paths.truncate(MOST_LOGS);
+    let named = |path: PathBuf| {
+        let stem = path.file_stem().unwrap_or_default();
+        (stem.to_string_lossy().into_owned(), path)
+    };
+    paths.into_iter().map(named).collect()
+}
+
+fn logs(dir: &Path, run: Option<&Json>) -> Result<Vec<BrokerLog>, RenderError> {
     let start = run.and_then(broker_log::started);
     let mut logs = Vec::new();
-    for path in paths {
-        let stem = path
-            .file_stem()
-            .map(|stem| stem.to_string_lossy().into_owned());
-        let name = stem.unwrap_or_default();
+    for (name, path) in log_files(dir) {
         if let Some(file) = open(&path)? {
             let log = broker_log::read(io::BufReader::new(file), name, start);
             logs.push(log.map_err(|reason| RenderError::Unreadable { path, reason })?);

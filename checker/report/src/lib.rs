@@ -27,6 +27,7 @@ pub mod escaper;
 pub mod facts;
 pub mod folder;
 pub mod glossary;
+pub mod log_quotes;
 pub mod metrics;
 mod operations;
 pub mod shell;

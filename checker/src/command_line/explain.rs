@@ -31,7 +31,8 @@ impl Explain {
         let (story, name) = match self.finding.as_str() {
             MISSING => return self.missing(&check_path(&self.path, &options)?),
             "" => {
-                let verdict = check_again(&self.path, &options)?;
+                let mut verdict = check_again(&self.path, &options)?;
+                checker_report::log_quotes::add(&mut verdict, &self.path);
                 if verdict.anomalies.is_empty() && !verdict.missing.is_empty() {
                     return self.missing(&verdict);
                 }

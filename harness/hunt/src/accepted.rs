@@ -346,16 +346,14 @@ fn has_signature(verdict: &Verdict, anomaly: &str, signature: &str) -> bool {
 }
 
 fn are_partitions_named(verdict: &Verdict, anomaly: &str, lines: &[String]) -> bool {
-    let is_named = |partition: &String| lines.iter().any(|line| names(line, partition));
+    let is_named = |partition: &String| {
+        lines
+            .iter()
+            .any(|line| checker_report::broker_log::names(line, partition))
+    };
     every_incident(verdict, anomaly, |incident| {
         incident.key.as_ref().is_some_and(is_named) && incident.other_keys.iter().all(is_named)
     })
-}
-
-/// Whether a line has the partition as a whole word.
-fn names(line: &str, partition: &str) -> bool {
-    let is_separator = |character: char| !character.is_alphanumeric() && !"._-".contains(character);
-    line.split(is_separator).any(|word| word == partition)
 }
 
 #[cfg(test)]

@@ -113,7 +113,8 @@ impl Executor {
                     if cluster.is_interrupted() {
                         break;
                     }
-                    let ran = subject.execute_together(trial?, |runs| cluster.run_together(runs))?;
+                    let ran =
+                        subject.execute_together(trial?, |runs| cluster.run_together(runs))?;
                     let ran = ran.into_ran(Ok)?;
                     // An interrupted run may still have proven a failure.
                     if receive(ran)?.is_break() {

@@ -187,7 +187,12 @@ impl Subject {
             let (args, schedule) = self.prepare_with_secrets(&trial)?;
             runs.push((self.config_of(&args, &trial), schedule.clone()));
             let start = Start::now();
-            prepared.push(Prepared { trial, args, schedule, start });
+            prepared.push(Prepared {
+                trial,
+                args,
+                schedule,
+                start,
+            });
         }
 
         let results = run(&runs)?;

@@ -36,7 +36,8 @@ impl Start {
 
 pub fn run_file(args: &RunOptions, seed: u64, start: &Start, outcome: &Outcome) -> RunFile {
     let (mut file, summary) = (RunFile::default(), &outcome.summary);
-    file.started = Some(start.time.to_string());
+    // The brokers' logs are dated by it, and a cluster may have been started in between.
+    file.started = Some(summary.began_at.unwrap_or(start.time).to_string());
     file.seconds = start.clock.elapsed().as_secs_f64();
     file.seed = Some(seed);
     file.command = Some(repeat::command_of_seed(args, seed));
@@ -106,6 +107,11 @@ pub fn outcome(
         let written = std::fs::write(folder.file("history.jsonl"), &history.lines);
         written.context("the history cannot be written")?;
     }
+    if let Some(faults) = faults
+        && let Err(error) = keep_simulated_logs(args, faults, outcome, (&folder, file))
+    {
+        notice!("the brokers' logs were not kept: {error:#}");
+    }
     let executed = outcome.summary.executed.as_deref();
     // A run that died may have stored its execution already.
     if let Some(faults) = faults
@@ -130,6 +136,34 @@ pub fn outcome(
         replay,
         confidence,
     })
+}
+
+/// Runs a simulation that has failed again, for the logs that it discarded the first time.
+fn keep_simulated_logs(
+    args: &RunOptions,
+    schedule: &Schedule,
+    outcome: &Outcome,
+    (folder, file): (&Folder, &RunFile),
+) -> anyhow::Result<()> {
+    let has_incident = !outcome.verdict.incidents.is_empty();
+    let Some(history) = outcome
+        .history
+        .as_ref()
+        .filter(|_| has_incident && IS_DETERMINISTIC)
+    else {
+        return Ok(());
+    };
+    let config = args.resolve(file.seed.unwrap_or_default());
+    let (again, logs) = harness_run::simulate_with_logs(&config, schedule)?;
+    let is_same = again
+        .history
+        .is_some_and(|again| again.lines == history.lines);
+    anyhow::ensure!(
+        is_same,
+        "the seed gave another history when it was run again"
+    );
+    let started = file.started.as_deref().unwrap_or_default().parse()?;
+    Ok(logs.write(folder, started)?)
 }
 
 /// Stores a run whose test bed failed, or that died without a verdict.

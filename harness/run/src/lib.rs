@@ -62,6 +62,7 @@ pub use reuse::{Features, ReusedCluster};
 pub use setup::setup;
 pub use shutdown::{Shutdown, ShutdownSignal};
 pub use simulated::IS_DETERMINISTIC;
+pub use simulated::logs::{LogLine, Logs, simulate_with_logs};
 pub use source::ManagedRuntime;
 
 /// Runs the workload under the schedule's faults, checks the history, and cleans up.

@@ -77,6 +77,8 @@ pub struct Summary {
     /// The run's duration by its own clock, real or simulated.
     pub elapsed: Duration,
     pub interrupted: bool,
+    /// The time of day from which the times in a real run's history count.
+    pub began_at: Option<jiff::Timestamp>,
     /// Measurements of each phase, for `run.json`.
     pub notes: Map<String, Json>,
 }

@@ -112,6 +112,7 @@ pub async fn run_on(
         broker: source.broker(),
     });
     let path = folder.file("history.jsonl");
+    let began_at = jiff::Timestamp::now();
     let (recorder, writer, violation) =
         history::start_watched(&path, settings::online_checker(config))?;
     let faults = schedule.faults.iter();
@@ -207,7 +208,12 @@ pub async fn run_on(
     summary.broker = source.broker().map(Artifacts::describe);
     summary.interrupted |= session.shutdown.is_requested() && !stays_up;
     summary.elapsed = began.elapsed();
-    Ok(Recorded { summary, folder, check })
+    summary.began_at = Some(began_at);
+    Ok(Recorded {
+        summary,
+        folder,
+        check,
+    })
 }
 
 /// A running cluster.

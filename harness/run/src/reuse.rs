@@ -169,7 +169,9 @@ impl ReusedCluster {
     pub fn run_together(&mut self, all: &[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>> {
         let recorded = self.record_together(all)?.into_iter();
         let outcomes: anyhow::Result<Vec<_>> = recorded.map(Recorded::checked).collect();
-        let is_fit = outcomes.as_ref().is_ok_and(|all| all.iter().all(Outcome::has_recovered));
+        let is_fit = outcomes
+            .as_ref()
+            .is_ok_and(|all| all.iter().all(Outcome::has_recovered));
         if !is_fit {
             self.replace();
         }

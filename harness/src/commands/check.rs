@@ -17,7 +17,7 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
     let options = Options::default().with_profile(profile.unwrap_or_default());
     match checker_verdict::check_path(path, &options) {
         Ok(verdict) => {
-            print(&verdict, json);
+            print(&verdict, json, path);
             if let Some(stored) = stored(path).filter(|_| !chosen) {
                 compare(&stored, &verdict);
             }
@@ -46,12 +46,12 @@ fn compare(stored: &serde_json::Value, verdict: &Verdict) {
     }
 }
 
-fn print(verdict: &Verdict, json: bool) {
+fn print(verdict: &Verdict, json: bool, path: &Path) {
     if json {
         let text = serde_json::to_string(verdict).expect("a verdict is JSON");
         to_stdout!("{text}");
     } else {
-        crate::runs::print_verdict(verdict, "");
+        crate::runs::print_verdict(verdict, "", path);
         for (name, total) in &verdict.totals {
             to_stdout!("  {name}: {total}");
         }

@@ -3,7 +3,6 @@
 use std::iter::successors;
 use std::path::{Path, PathBuf};
 
-use checker::command_line::print;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_hunt::cause::{Condition, Effect};
@@ -32,7 +31,11 @@ pub(crate) fn shrink(args: &OnRunArgs) -> Result<Exit, Refusal> {
         to_stdout!("{}", serde_json::json!(file));
     } else {
         if let Some(verdict) = shrunk_verdict(&args.dir) {
-            to_stdout_raw!("{}", print::incidents(&verdict, print::INCIDENTS_SHOWN));
+            crate::runs::print_verdict(
+                &verdict,
+                "",
+                &args.dir.join(harness_results::stored::SHRUNK),
+            );
         }
         for line in file.lines() {
             to_stdout!("{line}");

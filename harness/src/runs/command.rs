@@ -153,7 +153,7 @@ fn run_one(
         if !config.workload.stays_up() {
             print_not_checked(verdict);
         }
-        print_verdict(verdict, "");
+        print_verdict(verdict, "", stored.folder.path());
         for suspicion in &outcome.summary.suspicions {
             let place = stored.folder.shown(&suspicion.place);
             to_stdout!("suspicion: {} ({place})", suspicion.signature);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
@@ -214,14 +215,16 @@ impl Console {
     }
 }
 
-/// Prints the headline after `prefix`, and the incidents.
-pub fn print_verdict(verdict: &Verdict, prefix: &str) {
+/// Prints the headline after `prefix`, and the incidents with quotes from the logs in `folder`.
+pub fn print_verdict(verdict: &Verdict, prefix: &str, folder: &Path) {
     if !verdict.cases.is_empty() {
         return print_cases(verdict, prefix);
     }
+    let mut verdict = verdict.clone();
+    checker_report::log_quotes::add(&mut verdict, folder);
     to_stdout_raw!(
         "{prefix}{}",
-        print::incidents(verdict, print::INCIDENTS_SHOWN)
+        print::incidents(&verdict, print::INCIDENTS_SHOWN)
     );
 }
 

@@ -182,7 +182,7 @@ impl Tally {
             }));
         }
         print_not_checked(verdict);
-        print_verdict(verdict, &format!("seed {seed}: "));
+        print_verdict(verdict, &format!("seed {seed}: "), stored.folder.path());
         let summary = &outcome.summary;
         for lines in [&summary.panics, &summary.testbed_failures, &summary.exits] {
             lines.iter().for_each(|line| to_stdout!("  {line}"));

@@ -51,6 +51,56 @@ fn failed_run() -> (tempfile::TempDir, String) {
 }
 
 #[test]
+fn an_incident_shows_the_replicas_and_quotes_the_logs_of_a_second_run() {
+    let (dir, printed) = failed_run();
+    assert!(
+        printed.contains("Replicas at the end: At offset "),
+        "{printed}"
+    );
+    let (_, quotes) = printed
+        .split_once("From the brokers' logs:")
+        .expect(&printed);
+    let truncation = "broker 1: INFO truncating what the leader does not have";
+    let mut truncations = quotes.lines().filter(|line| line.contains(truncation));
+    assert!(
+        truncations.any(|line| line.contains("partition=sim-")),
+        "{printed}"
+    );
+    assert!(text_of(dir.path(), "explain").1.contains(truncation));
+    assert!(read(dir.path(), "results/latest/report.html").contains(truncation));
+    let verdict = read(dir.path(), "results/latest/verdict.json");
+    assert!(
+        !verdict.contains(truncation),
+        "a verdict rests on the history alone"
+    );
+}
+
+#[test]
+fn a_stall_says_what_is_stuck_on_which_broker_since_when_and_with_which_response() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let plan = ZOMBIE
+        .replace("zombie-self-isr", "isr-never-shrinks")
+        .replace(
+            "time = 7",
+            "time = 16\nfailover-limit = 10\nno-restart = true",
+        )
+        .replace("5_000", "14_000")
+        .replace("controller", "replication")
+        .replace(r#"role = "leader""#, r#"role = "follower""#);
+    std::fs::write(dir.path().join("plan.toml"), plan).expect("a schedule file");
+    let (_, printed) = text_of(dir.path(), "--schedule plan.toml --seed 1");
+    let stuck = printed.lines().find(|line| line.contains("Stuck: "));
+    let stuck = stuck.expect(&printed);
+    for part in [
+        "The last write to partition 0 (last led by broker 1) was acknowledged at ",
+        "fault 1 (single-port network partition)",
+        "The last offsets came from broker 1 at ",
+    ] {
+        assert!(stuck.contains(part), "{printed}");
+    }
+}
+
+#[test]
 fn every_output_tells_the_same_incident_and_the_next_step() {
     let (dir, printed) = failed_run();
     let dir = dir.path();

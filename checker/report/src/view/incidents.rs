@@ -2,7 +2,7 @@
 
 use checker_base::text::{capitalised, clip, moment};
 use checker_draw::svg;
-use checker_verdict::Incident;
+use checker_verdict::{Incident, Step};
 use serde_json::Value as Json;
 
 use super::attention::Attention;
@@ -16,6 +16,8 @@ pub(super) struct IncidentView {
     pub steps: Vec<(String, String)>,
     /// Labelled sentences.
     pub cause: Vec<(&'static str, String)>,
+    /// The time of each line that is quoted from a log, and its text.
+    pub log_lines: Vec<(String, String)>,
     /// SVG; empty if the history has no times.
     pub picture: String,
     /// The id and the title of each card that has some of its evidence.
@@ -24,17 +26,24 @@ pub(super) struct IncidentView {
 
 pub(super) fn incidents(facts: &Facts<'_>, attention: &Attention) -> Vec<IncidentView> {
     let view = |(at, incident): (usize, &Incident)| {
-        let steps = incident.story.iter().take(STEPS_MAX).map(|step| {
+        let timed = |step: &Step| {
             let time = step.time.map(moment).unwrap_or_default();
             (time, clip(&step.says, 600))
-        });
+        };
+        let steps = incident.story.iter().take(STEPS_MAX).map(timed);
         let scene = chart::incident::picture(incident, facts.history, &facts.faults);
         let picture = scene.map(|scene| svg::draw(&scene, &format!("c-incident-{at}")));
         let cards = attention.cards.iter().filter(|it| incident.has(&it.name));
         IncidentView {
             headline: capitalised(&clip(&incident.headline, 300)),
             steps: steps.collect(),
-            cause: Vec::from_iter(incident.cause().iter().map(|it| (it.0, clip(&it.1, 600)))),
+            cause: Vec::from_iter(incident.cause().iter().map(|it| (it.0, clip(&it.1, 900)))),
+            log_lines: incident
+                .log_lines
+                .iter()
+                .take(STEPS_MAX * 2)
+                .map(timed)
+                .collect(),
             picture: picture.unwrap_or_default(),
             evidence: Vec::from_iter(cards.map(|it| (it.id.clone(), it.title.clone()))),
         }

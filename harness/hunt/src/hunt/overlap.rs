@@ -72,7 +72,10 @@ impl Hunt {
             true => after_earlier,
             false => ClusterState::Sound,
         };
-        let last = Unchecked { runs: runs?, before };
+        let last = Unchecked {
+            runs: runs?,
+            before,
+        };
         self.seeds_used += 1;
         if before == ClusterState::BrokenDown {
             cluster.replace();
@@ -111,6 +114,9 @@ fn beside<A, B: Send>(work: impl FnOnce() -> A, other_work: impl FnOnce() -> B +
         let other = scope.spawn(other_work);
         let result = work();
         let other_result = other.join();
-        (result, other_result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        (
+            result,
+            other_result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+        )
     })
 }

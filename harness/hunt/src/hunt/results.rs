@@ -123,7 +123,12 @@ impl Hunt {
         }
     }
 
-    fn learn_from_workload(&mut self, ran: Ran, role: Role, cluster: ClusterState) -> anyhow::Result<()> {
+    fn learn_from_workload(
+        &mut self,
+        ran: Ran,
+        role: Role,
+        cluster: ClusterState,
+    ) -> anyhow::Result<()> {
         self.summary.clients.count(&ran);
         self.exclude_suspects(&ran);
 

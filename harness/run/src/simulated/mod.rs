@@ -6,6 +6,7 @@ mod disks;
 mod elections;
 mod full_disk;
 mod lateness;
+pub(crate) mod logs;
 mod operator;
 pub(crate) mod settings;
 
