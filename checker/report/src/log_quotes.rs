@@ -17,8 +17,18 @@ const QUOTES_MAX: usize = 10;
 /// Of the lines of one broker that differ only in their numbers.
 const ALIKE_MAX: usize = 2;
 const QUOTE_CHARACTERS: usize = 220;
-/// The most lines that are considered for one incident.
-const CANDIDATES_MAX: usize = 5_000;
+/// The most lines of one log and one rank that are considered for an incident.
+const CANDIDATES_MAX: usize = 1_000;
+/// Quotes reach the terminal, and so the logs of build servers. A line with one of these may not.
+const SIGNS_OF_SECRETS: [&str; 7] = [
+    "password",
+    "secret",
+    "token",
+    "credential",
+    "authorization:",
+    "jaas",
+    "://",
+];
 /// How far before and after its story an incident's time reaches.
 const MARGIN_NS: i64 = 2_000_000_000;
 const UUID_LENGTH: usize = 36;
@@ -42,9 +52,18 @@ struct Search<'a> {
     moments: Vec<i64>,
     span: RangeInclusive<i64>,
     candidates: Vec<Candidate>,
+    /// How many of them there are of each log and rank.
+    counts: BTreeMap<(String, (bool, bool)), usize>,
 }
 
-/// Fills in the incidents' `log_lines` from the run's folder. Without readable logs, it does nothing.
+impl Candidate {
+    /// The lowest is quoted first.
+    fn rank(&self) -> (bool, bool) {
+        (!self.is_grave, self.is_indirect)
+    }
+}
+
+/// Fills in the incidents' `log_lines` from the logs in a run's folder, if it has any.
 pub fn add(verdict: &mut Verdict, dir: &Path) {
     let incidents = verdict.incidents.iter_mut().take(INCIDENTS_MAX);
     let mut searches = Vec::from_iter(incidents.filter_map(Search::new));
@@ -86,6 +105,7 @@ impl<'a> Search<'a> {
             moments,
             span: from..=to,
             candidates: Vec::new(),
+            counts: BTreeMap::new(),
         })
     }
 
@@ -111,14 +131,30 @@ impl<'a> Search<'a> {
                 .iter()
                 .any(|id| id.to_string() == broker);
         let is_wanted = is_direct || is_brokers_alarm || subjects.any(|name| is_named(name));
-        if is_wanted && self.candidates.len() < CANDIDATES_MAX {
-            self.candidates.push(Candidate {
-                broker: broker.to_owned(),
-                time,
-                text: without_timestamp(&line.text).to_owned(),
-                is_grave: line.alarm || line.text.to_lowercase().contains("truncat"),
-                is_indirect: !is_direct,
-            });
+        if !is_wanted {
+            return;
+        }
+        let lower_case = line.text.to_lowercase();
+        if SIGNS_OF_SECRETS
+            .iter()
+            .any(|sign| lower_case.contains(sign))
+        {
+            return;
+        }
+        let candidate = Candidate {
+            broker: broker.to_owned(),
+            time,
+            text: without_timestamp(&line.text).to_owned(),
+            is_grave: line.alarm || lower_case.contains("truncat"),
+            is_indirect: !is_direct,
+        };
+        let count = self
+            .counts
+            .entry((broker.to_owned(), candidate.rank()))
+            .or_insert(0);
+        *count += 1;
+        if *count <= CANDIDATES_MAX {
+            self.candidates.push(candidate);
         }
     }
 
@@ -131,7 +167,7 @@ impl<'a> Search<'a> {
                 .min()
         };
         self.candidates
-            .sort_by_key(|line| (!line.is_grave, line.is_indirect, distance(line.time)));
+            .sort_by_key(|line| (line.rank(), distance(line.time)));
         let mut texts = BTreeSet::new();
         let mut alike = BTreeMap::new();
         let is_news = |line: &&Candidate| {
@@ -236,6 +272,13 @@ mod tests {
             quotes(&[&log]),
             ["broker 1: INFO truncating partition=t-1 to=5"]
         );
+    }
+
+    #[test]
+    fn a_line_that_may_hold_a_secret_is_not_quoted() {
+        let log = "2026-01-02T03:04:10Z WARN t-1 cannot reach s3://user:hunter2@store\n\
+                   2026-01-02T03:04:10Z WARN t-1 has sasl.Password=hunter2\n";
+        assert_eq!(quotes(&[log]), [""; 0]);
     }
 
     #[test]

@@ -39,7 +39,8 @@ pub fn incidents(verdict: &Verdict, in_full: usize) -> String {
             lines.push(format!("Incident {}: {}", at + 1, incident.headline));
         }
         if at < in_full {
-            lines.extend(incident.lines().iter().map(|line| format!("  {line}")));
+            let story = incident.lines_with_logs();
+            lines.extend(story.iter().map(|line| format!("  {line}")));
         }
     }
     match verdict.incidents.len() - shown.len() {

@@ -341,7 +341,11 @@ fn every_incident(verdict: &Verdict, anomaly: &str, meets: impl Fn(&Incident) ->
 
 fn has_signature(verdict: &Verdict, anomaly: &str, signature: &str) -> bool {
     every_incident(verdict, anomaly, |incident| {
-        incident.headline.contains(signature) || incident.lines().join("\n").contains(signature)
+        // These describe the state of the cluster, and would let a signature match too much.
+        let mut told = incident.clone();
+        told.stuck.clear();
+        told.replicas.clear();
+        told.headline.contains(signature) || told.lines().join("\n").contains(signature)
     })
 }
 

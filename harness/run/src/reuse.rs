@@ -72,7 +72,6 @@ pub struct ReusedCluster {
     is_single_use: bool,
     /// The temporary folders of the latest runs, oldest first. They outlast their cluster.
     run_folders: VecDeque<PathBuf>,
-    clusters_started: u64,
 }
 
 struct Running {
@@ -100,7 +99,6 @@ impl ReusedCluster {
             min_isr: None,
             is_single_use: false,
             run_folders: VecDeque::new(),
-            clusters_started: 0,
         }
     }
 
@@ -183,12 +181,6 @@ impl ReusedCluster {
         if let Some(running) = &mut self.running {
             running.is_worn_out = true;
         }
-    }
-
-    /// How many clusters it has started or joined so far.
-    #[must_use]
-    pub fn clusters_started(&self) -> u64 {
-        self.clusters_started
     }
 
     /// Whether the next run may have the cluster of the last one.
@@ -321,7 +313,6 @@ impl ReusedCluster {
             let cluster = started.with_context(|| {
                 format!("no cluster was started in {}", folder.path().display())
             })?;
-            self.clusters_started += 1;
             self.running = Some(Running {
                 source,
                 cluster,

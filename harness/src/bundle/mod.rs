@@ -118,8 +118,7 @@ fn failed_verdict(dir: &Path) -> Result<Verdict, (Exit, String)> {
     // The stored verdict may be older than incidents.
     let options = checker_base::Options::default().with_profile(stored.profile);
     let verdict = checker_verdict::check_path(dir, &options);
-    let mut verdict = verdict.map_err(|error| (Exit::BadInput, error.to_string()))?;
-    checker_report::log_quotes::add(&mut verdict, dir);
+    let verdict = verdict.map_err(|error| (Exit::BadInput, error.to_string()))?;
     if verdict.totals != stored.totals {
         to_stderr!(
             "warning: the history does not have the findings of verdict.json, and may be truncated; \

@@ -222,9 +222,10 @@ pub fn print_verdict(verdict: &Verdict, prefix: &str, folder: &Path) {
     }
     let mut verdict = verdict.clone();
     checker_report::log_quotes::add(&mut verdict, folder);
+    let text = print::incidents(&verdict, print::INCIDENTS_SHOWN);
     to_stdout_raw!(
         "{prefix}{}",
-        print::incidents(&verdict, print::INCIDENTS_SHOWN)
+        checker_base::text::without_runner_commands(&text)
     );
 }
 

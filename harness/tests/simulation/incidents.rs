@@ -92,7 +92,7 @@ fn a_stall_says_what_is_stuck_on_which_broker_since_when_and_with_which_response
     let stuck = printed.lines().find(|line| line.contains("Stuck: "));
     let stuck = stuck.expect(&printed);
     for part in [
-        "The last write to partition 0 (last led by broker 1) was acknowledged at ",
+        "The last successful write to partition 0 (last led by broker 1) ended at ",
         "fault 1 (single-port network partition)",
         "The last offsets came from broker 1 at ",
     ] {

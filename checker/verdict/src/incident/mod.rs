@@ -117,6 +117,16 @@ impl Incident {
     /// The story, its likely cause and its evidence, as lines of plain text.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
+        self.lines_quoting(&[])
+    }
+
+    /// The same with the quotes from the logs, which are not meant for files that get published.
+    #[must_use]
+    pub fn lines_with_logs(&self) -> Vec<String> {
+        self.lines_quoting(&self.log_lines)
+    }
+
+    fn lines_quoting(&self, log_lines: &[Step]) -> Vec<String> {
         let line = |step: &Step| {
             let time = step.time.map(moment).unwrap_or_default();
             format!("{time:>9}  {}", step.says)
@@ -127,9 +137,9 @@ impl Incident {
                 .iter()
                 .map(|(label, text)| format!("{label}: {text}")),
         );
-        if !self.log_lines.is_empty() {
+        if !log_lines.is_empty() {
             lines.push("From the brokers' logs:".to_owned());
-            lines.extend(self.log_lines.iter().map(line));
+            lines.extend(log_lines.iter().map(line));
         }
         if !self.findings.is_empty() {
             lines.push(format!("Evidence: {}", self.findings.join(", ")));

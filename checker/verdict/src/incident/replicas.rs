@@ -1,4 +1,4 @@
-//! What the replicas of an incident's partition held when they were compared, at the end of the run.
+//! What the replicas of an incident's partition held when they were compared after the run.
 
 use std::collections::BTreeMap;
 
@@ -81,15 +81,18 @@ fn held(history: &History, audit: &Audit, offset: i64) -> String {
     let Some(record) = record_at(audit, offset) else {
         let absence = if audit.log_start > Some(offset) {
             "had deleted the record"
-        } else if audit.is_incomplete() {
+        } else if audit.is_incomplete() && audit.log_end <= Some(offset) {
             "could not be read"
+        } else if !history.time_to_read(audit).is_zero() {
+            // A consumer has read it, and may have skipped an aborted record.
+            "served no message"
         } else {
             "had no message"
         };
         return absence.to_owned();
     };
     let what = match record.value.is_null() {
-        true => "a record that is no message".to_owned(),
+        true => "a record without a value".to_owned(),
         false => format!("message {}", history.values().json(record.value)),
     };
     format!("held {what}{}", of_epoch(record))
@@ -123,7 +126,7 @@ fn first_difference(history: &History, audits: &[&Audit]) -> Option<i64> {
             let are_epochs_known = record.epoch >= 0 && theirs.epoch >= 0;
             record.value != theirs.value || are_epochs_known && record.epoch != theirs.epoch
         }
-        None => !has_holes && surrounds(other, record.offset),
+        None => !has_holes && covers(other, record.offset),
     };
     let first_of = |audit: &&Audit| {
         let mut records = audit.records.iter();
@@ -135,11 +138,17 @@ fn first_difference(history: &History, audits: &[&Audit]) -> Option<i64> {
     audits.iter().filter_map(first_of).min()
 }
 
-/// Whether a replica has records both before and after an offset.
-fn surrounds(audit: &Audit, offset: i64) -> bool {
-    let (first, last) = (audit.records.first(), audit.records.last());
-    first.is_some_and(|first| first.offset < offset)
-        && last.is_some_and(|last| offset < last.offset)
+/// Whether an offset lies within a replica's log. Without stated bounds, its records are those.
+fn covers(audit: &Audit, offset: i64) -> bool {
+    let first = audit.records.first().map(|record| record.offset);
+    let after_last = audit
+        .records
+        .last()
+        .map(|last| last.offset.saturating_add(1));
+    let (start, end) = (audit.log_start.or(first), audit.log_end.or(after_last));
+    start
+        .zip(end)
+        .is_some_and(|(start, end)| (start..end).contains(&offset))
 }
 
 /// The replicas cannot have differed before any of their messages at an offset was sent.

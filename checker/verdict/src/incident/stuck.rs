@@ -51,9 +51,13 @@ impl Stuck {
         match (lead.kind, group.key) {
             (Kind::BrokerExit | Kind::BrokerUnavailable, _) => search.broker(lead.field("broker")),
             (Kind::NotWhole, _) => search.recovery(observed.unwrap_or(&Json::Null)),
+            // It has recovered late, and is stuck no more.
+            (Kind::NotRecovered, _) if !lead.details["recovered"].is_null() => None,
             (Kind::WritesBlocked | Kind::NotRecovered, key) => search.writes(key),
             (Kind::HangingTransaction, Some(key)) => search.stable_offset(key),
-            (Kind::Unseen | Kind::IncompleteRead, Some(key)) => search.reads(key),
+            (Kind::Unseen | Kind::IncompleteRead, Some(key)) => {
+                search.reads(key, lead.offsets.map(|(first, _)| first))
+            }
             _ => None,
         };
         search.found
@@ -128,16 +132,20 @@ impl<'a> Search<'a> {
         match last_success {
             Some(last) => {
                 self.say(format!(
-                    "the last write to {place} was acknowledged{}",
+                    "the last successful write to {place} ended{}",
                     at(last.completed)
                 ));
                 self.since(last.completed);
             }
-            None => self.say(format!("no write to {place} was acknowledged")),
+            None => self.say(format!("no write to {place} has succeeded")),
         }
         let last = self.ended().find(is_write);
-        match last.and_then(|op| self.error_of(op)) {
-            Some(error) => self.say(format!("the last write ended{error}")),
+        match last.filter(|op| op.outcome != Outcome::Ok) {
+            Some(last) => {
+                let without_error = || format!("{} without success", at(last.completed));
+                let end = self.error_of(last).unwrap_or_else(without_error);
+                self.say(format!("the last write ended{end}"));
+            }
             None => self.say("no later write has ended".to_owned()),
         }
         self.last_offsets(key)
@@ -160,15 +168,16 @@ impl<'a> Search<'a> {
         self.last_offsets(key)
     }
 
-    fn reads(&mut self, key: KeyId) -> Option<()> {
+    fn reads(&mut self, key: KeyId, first_unread: Option<i64>) -> Option<()> {
         let history = self.history;
         // The finding is dated by its message, but consumers went on trying.
         self.shown = Moment::NEVER;
-        let last_sample = self.samples(key).next();
-        let is_held_back = |sample: &Sample| {
-            sample.last_stable.is_some() && sample.last_stable < sample.high_watermark
+        let stable = self.samples(key).next().and_then(|last| last.last_stable);
+        let holds_it_back = |sample: &&Sample| {
+            sample.last_stable == stable && stable < sample.high_watermark && stable <= first_unread
         };
-        if last_sample.is_some_and(is_held_back) && !history.reads_uncommitted() {
+        let has_stopped = self.samples(key).take(2).filter(holds_it_back).count() == 2;
+        if stable.is_some() && has_stopped && !history.reads_uncommitted() {
             return self.stable_offset(key);
         }
 
@@ -194,9 +203,8 @@ impl<'a> Search<'a> {
         let polls = self.ended().filter(|op| op.function == Function::Poll);
         let since = last.map_or(0, |(polled, _)| polled.seq);
         let mut later_polls = polls.filter(|op| op.completed.seq >= since);
-        match later_polls.find_map(|op| self.error_of(op)) {
-            Some(error) => self.say(format!("the last poll with an error ended{error}")),
-            None => self.say("no poll has had an error since".to_owned()),
+        if let Some(error) = later_polls.find_map(|op| self.error_of(op)) {
+            self.say(format!("a later poll ended{error}"));
         }
         self.last_offsets(key)
     }
@@ -224,14 +232,13 @@ impl<'a> Search<'a> {
 
     fn last_response_of(&mut self, broker: i64) -> Option<()> {
         let last = self.requests_to(broker).next()?;
-        let refused = &self.history.beside_value(last).remove("refused");
-        let refusal = refused
-            .as_ref()
-            .and_then(|codes| codes.as_object()?.keys().next());
-        let outcome = self.error_of(last).or_else(|| {
-            let code = clip(refusal?, QUOTED);
-            Some(format!("{} with {code}", at(last.completed)))
-        })?;
+        let outcome = match self.error_of(last) {
+            Some(error) => error,
+            None if last.outcome == Outcome::Ok => {
+                format!("{} with a response", at(last.completed))
+            }
+            None => return None,
+        };
         self.say(format!(
             "the last ListOffsets request to broker {broker} ended{outcome}"
         ));

@@ -10,15 +10,17 @@ use anyhow::Context as _;
 use harness_run::{Recorded, ReusedCluster, Summary};
 
 use super::Hunt;
-use super::results::ClusterState;
 use crate::draw::draw_trial;
 use crate::subject::Executed;
 
 /// A plan that has run, and whose verdicts have not been taken in.
-struct Unchecked {
-    runs: Executed<Recorded>,
-    /// The state in which it has found the cluster.
-    before: ClusterState,
+type Unchecked = Executed<Recorded>;
+
+/// The state in which a plan has left its cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ClusterState {
+    Sound,
+    BrokenDown,
 }
 
 impl Hunt {
@@ -45,7 +47,7 @@ impl Hunt {
             // The first verdicts on an application say whether it can be tested at all.
             && self.capabilities.application.is_none()
             && cluster.is_reusable()
-            && !last.runs.summaries().any(was_refused)
+            && !last.summaries().any(was_refused)
     }
 
     /// Runs a plan, and meanwhile takes in the `earlier` one.
@@ -57,48 +59,42 @@ impl Hunt {
         let subject = self.setup.subject.clone();
         let seed = self.unused_seeds().next().context("no seed is left")?;
         let trial = draw_trial(seed, &self.capabilities, &subject).map_err(anyhow::Error::msg);
-        let clusters_before = cluster.clusters_started();
         let run = || subject.execute_together(trial?, |runs| cluster.record_together(runs));
 
-        let (runs, after_earlier) = match earlier {
+        let (last, after_earlier) = match earlier {
             // A first run may enter namespaces, which it cannot do beside another thread.
-            None => (run(), ClusterState::Sound),
-            Some(earlier) => {
-                let (runs, taken_in) = beside(run, || self.take_in_plan(earlier));
-                (runs, taken_in?)
-            }
+            None => (run(), Ok(ClusterState::Sound)),
+            Some(earlier) => beside(run, || self.take_in_plan(earlier)),
         };
-        let before = match cluster.clusters_started() == clusters_before {
-            true => after_earlier,
-            false => ClusterState::Sound,
-        };
-        let last = Unchecked {
-            runs: runs?,
-            before,
+        let last = match last {
+            Ok(last) => last,
+            Err(error) => return after_earlier.and(Err(error)),
         };
         self.seeds_used += 1;
-        if before == ClusterState::BrokenDown {
-            cluster.replace();
-        }
 
-        let primary = last.runs.summaries().next().context("there is no run")?;
-        if let Err(error) = self.take_in_faults(primary) {
-            // What the plan has found must not be lost with the ledger.
-            self.take_in_plan(last)?;
-            return Err(error);
+        let primary = last.summaries().next().context("there is no run")?;
+        let ledger_was_written = self.take_in_faults(primary);
+        match ledger_was_written.and(after_earlier) {
+            Ok(ClusterState::Sound) => {}
+            Ok(ClusterState::BrokenDown) => cluster.replace(),
+            Err(error) => {
+                // The hunt ends, but what this plan has found must not be lost.
+                self.take_in_plan(last)?;
+                return Err(error);
+            }
         }
         Ok(last)
     }
 
     /// Waits for the verdicts of a plan. Returns the state in which it has left the cluster.
     fn take_in_plan(&mut self, plan: Unchecked) -> anyhow::Result<ClusterState> {
-        let ran = plan.runs.into_ran(Recorded::checked)?;
+        let ran = plan.into_ran(Recorded::checked)?;
         let after = match ran.has_recovered() {
             true => ClusterState::Sound,
             false => ClusterState::BrokenDown,
         };
         let tally = self.summary.tally();
-        let taken_in = self.take_in_verdicts(ran, plan.before);
+        let taken_in = self.take_in_verdicts(ran);
         self.summary.count_drawn_plan(tally);
         taken_in.map(|()| after)
     }

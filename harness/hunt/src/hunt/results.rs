@@ -24,26 +24,20 @@ const TESTBED_FAILURES_IN_A_ROW: u32 = 5;
 const TESTBED_FAILURES_STORED: u64 = 3;
 
 /// Whose faults a workload ran under.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Role {
     Primary,
-    /// It shares the cluster and the faults of the primary.
-    Secondary,
-}
-
-/// The state of a cluster, as far as another run on it has shown.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ClusterState {
-    Sound,
-    /// That run has reported it, and a stall of this one is no news.
-    BrokenDown,
+    /// It shares the cluster and the faults of the primary, which may have broken down under them.
+    Secondary {
+        has_primary_broken_down: bool,
+    },
 }
 
 impl Hunt {
     /// Takes in a run, and the secondary workloads that shared its faults.
     pub(super) fn take_in_trial(&mut self, primary: Ran) -> anyhow::Result<()> {
         let ledger_was_written = self.take_in_faults(&primary.outcome.summary);
-        self.take_in_verdicts(primary, ClusterState::Sound)?;
+        self.take_in_verdicts(primary)?;
         ledger_was_written
     }
 
@@ -53,12 +47,8 @@ impl Hunt {
         self.update_ledger(primary)
     }
 
-    /// The rest of it. `before` is the state in which the run has found its cluster.
-    pub(super) fn take_in_verdicts(
-        &mut self,
-        mut primary: Ran,
-        before: ClusterState,
-    ) -> anyhow::Result<()> {
+    /// The rest of it.
+    pub(super) fn take_in_verdicts(&mut self, mut primary: Ran) -> anyhow::Result<()> {
         self.summary.count_faults(&primary);
 
         let secondaries = std::mem::take(&mut primary.secondaries);
@@ -67,13 +57,12 @@ impl Hunt {
                 primary.outcome.verdict.verdict,
                 Conclusion::Stalled | Conclusion::Infrastructure
             );
-        let beside_primary = match has_primary_broken_down {
-            true => ClusterState::BrokenDown,
-            false => before,
-        };
-        self.learn_from_workload(primary, Role::Primary, before)?;
+        self.learn_from_workload(primary, Role::Primary)?;
         for secondary in secondaries {
-            self.learn_from_workload(secondary, Role::Secondary, beside_primary)?;
+            let role = Role::Secondary {
+                has_primary_broken_down,
+            };
+            self.learn_from_workload(secondary, role)?;
         }
         Ok(())
     }
@@ -123,12 +112,7 @@ impl Hunt {
         }
     }
 
-    fn learn_from_workload(
-        &mut self,
-        ran: Ran,
-        role: Role,
-        cluster: ClusterState,
-    ) -> anyhow::Result<()> {
+    fn learn_from_workload(&mut self, ran: Ran, role: Role) -> anyhow::Result<()> {
         self.summary.clients.count(&ran);
         self.exclude_suspects(&ran);
 
@@ -140,7 +124,7 @@ impl Hunt {
             }
         }
 
-        if counts_as_run(&ran, role, cluster, was_refused) {
+        if counts_as_run(&ran, role, was_refused) {
             self.record_run(ran)?;
         }
         Ok(())
@@ -289,16 +273,20 @@ fn proves_new_violation(verdict: &Verdict, known: &Known) -> bool {
 }
 
 /// A secondary workload is no independent sample, so it counts only if it has something to report.
-fn counts_as_run(ran: &Ran, role: Role, cluster: ClusterState, was_refused: bool) -> bool {
+fn counts_as_run(ran: &Ran, role: Role, was_refused: bool) -> bool {
     let verdict = &ran.outcome.verdict;
     match (verdict.verdict, role) {
         (Conclusion::Invalid, _) => true,
-        // If the cluster lacks a drawn setting, that is no failure.
-        (Conclusion::Stalled | Conclusion::Infrastructure, _) => {
-            !was_refused && cluster == ClusterState::Sound
-        }
+        // The cluster lacks a drawn setting, and that is no failure.
+        (Conclusion::Stalled | Conclusion::Infrastructure, _) if was_refused => false,
         (_, Role::Primary) => true,
-        (_, Role::Secondary) => {
+        (
+            Conclusion::Stalled | Conclusion::Infrastructure,
+            Role::Secondary {
+                has_primary_broken_down,
+            },
+        ) => !has_primary_broken_down,
+        (_, Role::Secondary { .. }) => {
             let digest = Digest::of("", &serde_json::json!({}), Some(verdict), None);
             let excused_harm = Excused::of([&digest]);
             excused_harm.sentence().is_some() || !ran.outcome.summary.suspicions.is_empty()
