@@ -8,7 +8,7 @@ use std::path::Path;
 
 use checker_base::suggest::nearest;
 use checker_base::text::{in_words, visible};
-use checker_report::glossary;
+use checker_report::{broker_log, glossary};
 use checker_verdict::{Incident, Verdict};
 use harness_base::flag::Settings;
 use harness_base::source::{self, Text};
@@ -288,7 +288,8 @@ fn has_setting(ran: &Ran, given: &Settings, wanted: &str) -> bool {
     ran.args.in_force(flag).is_empty() && default == Some(value)
 }
 
-/// The lines of the brokers' logs that contain a text. A simulation keeps no logs.
+/// The lines of the brokers' logs that contain a text. One without a timestamp, such as that of an
+/// exception, is joined to the line that it continues. A simulation has no logs yet.
 fn lines_with(ran: &Ran, text: &str) -> Vec<String> {
     let folders = ran.outcome.folder.iter();
     let logs = folders.flat_map(|folder| std::fs::read_dir(folder.file("brokers")));
@@ -296,8 +297,15 @@ fn lines_with(ran: &Ran, text: &str) -> Vec<String> {
     for log in logs.flatten().flatten() {
         let bytes = std::fs::read(log.path()).unwrap_or_default();
         let whole = String::from_utf8_lossy(&bytes);
-        let lines = whole.lines().filter(|line| line.contains(text));
-        found.extend(lines.map(str::to_owned));
+        let mut previous = "";
+        for line in whole.lines() {
+            if line.contains(text) {
+                let has_timestamp = broker_log::time_of(line, Some(0)).is_some();
+                let continued = if has_timestamp { "" } else { previous };
+                found.push(format!("{continued} {line}"));
+            }
+            previous = line;
+        }
     }
     found
 }
@@ -350,13 +358,11 @@ fn has_signature(verdict: &Verdict, anomaly: &str, signature: &str) -> bool {
 }
 
 fn are_partitions_named(verdict: &Verdict, anomaly: &str, lines: &[String]) -> bool {
-    let is_named = |partition: &String| {
-        lines
-            .iter()
-            .any(|line| checker_report::broker_log::names(line, partition))
-    };
+    let is_named = |partition: &String| lines.iter().any(|line| broker_log::names(line, partition));
     every_incident(verdict, anomaly, |incident| {
-        incident.key.as_ref().is_some_and(is_named) && incident.other_keys.iter().all(is_named)
+        // A failed recovery has no partition of its own, and the one that is stuck as its subject.
+        let partition = incident.key.as_ref().or(incident.subjects.first());
+        partition.is_some_and(is_named) && incident.other_keys.iter().all(is_named)
     })
 }
 

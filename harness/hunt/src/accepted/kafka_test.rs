@@ -135,6 +135,23 @@ fn an_entry_with_a_line_of_a_log_needs_that_line_about_its_partition() {
 }
 
 #[test]
+fn a_full_index_explains_only_the_stall_of_its_own_partition() {
+    let is_accepted = |log: &str| {
+        let mut failed = Failed::new(&[("not-whole", "Partition 0 is under-replicated")], log);
+        let incident = &mut failed.ran.outcome.verdict.incidents[0];
+        incident.subjects = Vec::from_iter(incident.key.take());
+        failed.is_accepted()
+    };
+    let log = "[2026-01-02 03:04:05,000] ERROR Unexpected error for partition t-0 at offset 9\n\
+               java.lang.IllegalArgumentException: Attempt to append to a full time index";
+    assert!(is_accepted(log));
+    assert!(!is_accepted(&log.replace("t-0", "t-1")));
+    assert!(!is_accepted(
+        &log.replace("a full time index", "a closed log")
+    ));
+}
+
+#[test]
 fn a_reassignment_that_is_stuck_for_another_reason_is_not_accepted() {
     let is_accepted = |cause| {
         let failed = Failed::new(&[("not-whole", cause)], "");
