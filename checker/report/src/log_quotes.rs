@@ -110,7 +110,10 @@ impl<'a> Search<'a> {
     }
 
     fn consider(&mut self, broker: &str, line: &LogLine) {
-        let Some(time) = line.time.filter(|time| self.span.contains(time)) else {
+        // A follower may have failed long before anybody noticed a stall.
+        let counts_at_any_time = line.alarm && !self.incident.stuck.is_empty();
+        let is_in_time = |time: &i64| counts_at_any_time || self.span.contains(time);
+        let Some(time) = line.time.filter(is_in_time) else {
             return;
         };
         let mut subjects = self.incident.subjects.iter();
