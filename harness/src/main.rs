@@ -10,11 +10,6 @@ use std::process::ExitCode;
 use harness_base::exit::Exit;
 use harness_base::{interrupt, supervisor, to_stderr};
 use harness_cluster::artifacts::Role;
-use mimalloc::MiMalloc;
-
-/// With glibc's allocator, a simulation spends an eighth of its time on allocating.
-#[global_allocator]
-static MEMORY: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
     let role = std::env::args_os().nth(1).and_then(|word| Role::of(&word));
