@@ -83,7 +83,7 @@ fn whole_runs_are_valid_and_repeat_themselves_byte_by_byte() {
 /// The Raft leader must send a voter with a new disk the entries that it had already accepted.
 #[test]
 fn the_replicas_are_compared_after_a_restart_behind_proxies() {
-    let args = arguments("--nemesis drop-response --time 4 --messages 1 --rate 50 --partitions 1");
+    let args = arguments("--nemesis drop-response --time 8 --messages 1 --rate 50 --partitions 1");
     let history = run(&args, 1).history.expect("it is in memory").parsed;
     let audits = history.audits.iter();
     let brokers = audits.filter(|audit| !audit.records.is_empty());

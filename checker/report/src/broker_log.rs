@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, Read as _};
+use std::path::{Path, PathBuf};
 
 use serde_json::Value as Json;
 
@@ -13,6 +14,8 @@ const LINE: u64 = 600;
 const ENDS: usize = 8;
 /// The maximum number of warnings, errors and leadership lines kept.
 const NOTABLE: usize = 4_000;
+/// Logs read; a run has three brokers.
+const MOST_LOGS: usize = 32;
 
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +70,22 @@ pub fn started(run: &Json) -> Option<i128> {
 fn timestamp(text: &str) -> Option<i128> {
     let time: jiff::Timestamp = text.parse().ok()?;
     Some(time.as_nanosecond())
+}
+
+/// The brokers' logs, each with its file's name without the extension.
+pub(crate) fn files(dir: &Path) -> Vec<(String, PathBuf)> {
+    let entries = std::fs::read_dir(dir.join("brokers")).into_iter().flatten();
+    let mut paths: Vec<_> = entries
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+        .collect();
+    paths.sort();
+    paths.truncate(MOST_LOGS);
+    let named = |path: PathBuf| {
+        let stem = path.file_stem().unwrap_or_default();
+        (stem.to_string_lossy().into_owned(), path)
+    };
+    paths.into_iter().map(named).collect()
 }
 
 /// Reads a log.

@@ -1,7 +1,7 @@
 //! Reads a run's folder leniently. Missing or broken files become remarks on the page, because an
 //! interrupted run needs its report the most.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
 use checker_base::Options;
@@ -54,9 +54,6 @@ impl Folder {
 
 /// The most bytes read from a JSON file. The harness's own files are far smaller.
 const MOST_JSON: u64 = 64 << 20;
-
-/// Logs read; a run has three brokers.
-const MOST_LOGS: usize = 32;
 
 /// Reads whichever files exist.
 ///
@@ -180,26 +177,10 @@ fn json(remarks: &mut Vec<String>, dir: &Path, name: &str) -> Result<Option<Json
     }
 }
 
-/// The brokers' logs, each with its file's name without the extension.
-pub(crate) fn log_files(dir: &Path) -> Vec<(String, PathBuf)> {
-    let entries = fs::read_dir(dir.join("brokers")).into_iter().flatten();
-    let mut paths: Vec<_> = entries
-        .filter_map(|entry| Some(entry.ok()?.path()))
-        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
-        .collect();
-    paths.sort();
-    paths.truncate(MOST_LOGS);
-    let named = |path: PathBuf| {
-        let stem = path.file_stem().unwrap_or_default();
-        (stem.to_string_lossy().into_owned(), path)
-    };
-    paths.into_iter().map(named).collect()
-}
-
 fn logs(dir: &Path, run: Option<&Json>) -> Result<Vec<BrokerLog>, RenderError> {
     let start = run.and_then(broker_log::started);
     let mut logs = Vec::new();
-    for (name, path) in log_files(dir) {
+    for (name, path) in broker_log::files(dir) {
         if let Some(file) = open(&path)? {
             let log = broker_log::read(io::BufReader::new(file), name, start);
             logs.push(log.map_err(|reason| RenderError::Unreadable { path, reason })?);

@@ -2,6 +2,7 @@
 //! transaction at its time. They illustrate it, and are no evidence for the verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -9,7 +10,6 @@ use checker_base::text::clip;
 use checker_verdict::{Incident, Step, Verdict};
 
 use crate::broker_log::{self, LogLine};
-use crate::folder;
 
 /// The logs are searched for this many of a verdict's incidents.
 const INCIDENTS_MAX: usize = 5;
@@ -31,6 +31,7 @@ const SIGNS_OF_SECRETS: [&str; 7] = [
 ];
 /// How far before and after its story an incident's time reaches.
 const MARGIN_NS: i64 = 2_000_000_000;
+const RUN_FILE_BYTES_MAX: u64 = 64 << 20;
 const UUID_LENGTH: usize = 36;
 
 /// A line that names a subject of an incident.
@@ -71,7 +72,7 @@ pub fn add(verdict: &mut Verdict, dir: &Path) {
         return;
     };
     let mut topic_names = TopicNames::default();
-    for (broker, path) in folder::log_files(dir) {
+    for (broker, path) in broker_log::files(dir) {
         let Ok(file) = std::fs::File::open(path) else {
             continue;
         };
@@ -90,8 +91,9 @@ pub fn add(verdict: &mut Verdict, dir: &Path) {
 }
 
 fn start_of(dir: &Path) -> Option<i128> {
-    let text = folder::text(&dir.join("run.json")).ok()??;
-    broker_log::started(&serde_json::from_str(&text).ok()?)
+    let file = std::fs::File::open(dir.join("run.json")).ok()?;
+    let run = std::io::BufReader::new(file.take(RUN_FILE_BYTES_MAX));
+    broker_log::started(&serde_json::from_reader(run).ok()?)
 }
 
 impl<'a> Search<'a> {

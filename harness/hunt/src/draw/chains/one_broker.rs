@@ -58,8 +58,11 @@ impl Chains<'_> {
             let Some(action) = self.harm(harm, &target) else {
                 continue;
             };
-            let which = Replica::Same;
-            target = Target::Replica { which };
+            // A blackout, for example, chooses its own brokers.
+            if action.target().is_some() {
+                let which = Replica::Same;
+                target = Target::Replica { which };
+            }
             start = self.add_harm(&mut steps, action, start);
             if self.rng.percent(35) {
                 start = self.add_change_of_leader(&mut steps, &leader, start);
