@@ -79,9 +79,8 @@ impl Policy {
             OF_COMPACTION.iter().any(|&name| {
                 let before = setting(history, name, name);
                 let before = before.map(|it| it.as_str().map_or(it.to_string(), str::to_owned));
-                settings
-                    .get(name)
-                    .is_some_and(|it| Some(it) != before.as_ref())
+                let after = settings.get(name);
+                after.is_some_and(|after| may_remove_more(name, before.as_deref(), after))
             })
         });
         Self {
@@ -92,6 +91,24 @@ impl Policy {
             requests_without_offset: history.deletions_without_offset(Some(key)).collect(),
             compaction_changed: of_compaction.map(|(op, _)| op.invoked.seq).min(),
         }
+    }
+}
+
+/// Whether a new value of one of [`OF_COMPACTION`] may remove a record that the run's first value
+/// keeps. If not, the first value still bounds what may be gone.
+fn may_remove_more(name: &str, first: Option<&str>, new: &str) -> bool {
+    let number = |text: &str| text.trim().parse::<i64>().ok();
+    match (name, first) {
+        ("cleanup.policy", Some(first)) => {
+            let is_old = |policy: &str| first.split(',').any(|old| old.trim() == policy.trim());
+            !new.split(',').all(is_old)
+        }
+        // Without a recorded minimum lag, the checker assumes none.
+        ("min.compaction.lag.ms", None) => number(new).is_none(),
+        (_, Some(first)) => number(first)
+            .zip(number(new))
+            .is_none_or(|(first, new)| new < first),
+        (_, None) => true,
     }
 }
 
@@ -375,5 +392,32 @@ impl Removal<'_> {
     /// Whether requests are all that can have deleted records.
     pub fn is_only_by_request(&self) -> bool {
         self.due.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::may_remove_more;
+
+    #[test]
+    fn the_first_settings_still_bound_a_compaction_that_was_made_milder() {
+        for (name, first, new, removes_more) in [
+            ("delete.retention.ms", Some("3000"), "3000", false),
+            ("delete.retention.ms", Some("3000"), "3001", false),
+            ("delete.retention.ms", Some("3000"), "2999", true),
+            ("delete.retention.ms", Some("unknown"), "3000", true),
+            ("delete.retention.ms", None, "3000", true),
+            ("min.compaction.lag.ms", None, "100", false),
+            ("min.compaction.lag.ms", Some("100"), "0", true),
+            ("cleanup.policy", Some("compact,delete"), "delete", false),
+            ("cleanup.policy", Some("compact"), "compact,delete", true),
+            ("cleanup.policy", Some("delete"), "compact", true),
+        ] {
+            assert_eq!(
+                may_remove_more(name, first, new),
+                removes_more,
+                "{name}={new}"
+            );
+        }
     }
 }
