@@ -100,6 +100,7 @@ macro_rules! every_anomaly {
             stale_committed_offset: StaleCommittedOffset;
             wrong_out_of_range: WrongOutOfRange;
             read_below_log_start: ReadBelowLogStart;
+            wrong_offset_metadata: WrongOffsetMetadata;
         }
     };
 }

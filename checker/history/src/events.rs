@@ -200,6 +200,12 @@ pub struct Detail {
 }
 
 impl Detail {
+    /// The `group.instance.id` of a static member.
+    #[must_use]
+    pub fn instance(&self) -> Option<&str> {
+        self.other.get("instance")?.as_str()
+    }
+
     /// The offsets that the operation's transaction would commit: the last one sent for each group
     /// and key.
     #[must_use]

@@ -25,6 +25,10 @@ pub const WRITES_BLOCKED: &str = "writes-blocked";
 pub const ANSWERS_MIXED_UP: &str = "answers-mixed-up";
 /// A response could not be decoded in a version that its broker advertises.
 pub const MALFORMED_RESPONSE: &str = "malformed-response";
+/// A committed offset came back with other metadata than it was committed with.
+pub const WRONG_OFFSET_METADATA: &str = "wrong-offset-metadata";
+/// The `positions` from which a `follower` has fetched a partition from a `leader`.
+pub const REPLICA_FETCHES: &str = "replica-fetches";
 /// A broker rejected a valid producer sequence number.
 pub const SEQUENCE_REFUSED: &str = "sequence-refused";
 /// A waiting fetch did not return an acknowledged record in time.

@@ -3,6 +3,9 @@
 //! An assignment gives each partition to one member (KIP-62, KIP-848). A member owned a key in a
 //! generation if it received records or committed offsets of the key in that generation, or if it
 //! lists the key in an `assign` that carries group, member and generation.
+//!
+//! A static member that restarts gets a new member id, and keeps its generation and its assignment
+//! (KIP-345). So the members with one `instance` are one owner.
 
 use checker_history::{Function, KeyId, Op, OpId, Outcome, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -44,7 +47,13 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// By group, generation and key: each owner, with the first operation that shows its ownership.
-type Owners<'h> = FxHashMap<(&'h str, i64, KeyId), Vec<(&'h str, OpId)>>;
+type Owners<'h> = FxHashMap<(&'h str, i64, KeyId), Vec<Owner<'h>>>;
+
+struct Owner<'h> {
+    member: &'h str,
+    instance: Option<&'h str>,
+    op: OpId,
+}
 
 /// Finds keys with two owners.
 fn find(context: &Context, findings: &mut Findings) {
@@ -80,8 +89,16 @@ fn find(context: &Context, findings: &mut Findings) {
         }
         let mut own = |key: KeyId| {
             let of_key = owners.entry((group, generation, key)).or_default();
-            if of_key.iter().all(|&(known, _)| known != member) {
-                of_key.push((member, id));
+            let instance = detail.instance();
+            let is_same = |known: &Owner| {
+                known.member == member || instance.is_some() && known.instance == instance
+            };
+            if !of_key.iter().any(is_same) {
+                of_key.push(Owner {
+                    member,
+                    instance,
+                    op: id,
+                });
             }
         };
         for run in history
@@ -103,11 +120,11 @@ fn find(context: &Context, findings: &mut Findings) {
         .into_iter()
         .filter(|(_, owners)| owners.len() > 1)
         .collect();
-    doubly.sort_by_key(|(_, owners)| owners[1].1);
+    doubly.sort_by_key(|(_, owners)| owners[1].op);
     for ((group, generation, key), owners) in doubly {
         findings.add(Kind::DoubleOwnership, key, || {
-            let members: Vec<_> = owners.iter().map(|&(member, _)| member).collect();
-            let ops: Vec<_> = owners.iter().map(|&(_, op)| op).collect();
+            let members: Vec<_> = owners.iter().map(|owner| owner.member).collect();
+            let ops: Vec<_> = owners.iter().map(|owner| owner.op).collect();
             Details::new(history)
                 .key(key)
                 .json("group", group)
@@ -197,6 +214,22 @@ mod tests {
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].details["members"], json!(["a", "b"]));
         assert_eq!(found[0].details["generation"], json!(1));
+    }
+
+    #[test]
+    fn a_static_member_is_one_owner_under_all_its_member_ids() {
+        let owners_of = |instances: [&str; 2]| {
+            let polls = [poll("a", 1, 0), poll("b", 1, 1)]
+                .into_iter()
+                .zip(instances);
+            let polls = polls.map(|(poll, instance)| {
+                poll.replace(r#""group""#, &format!(r#""instance":"{instance}","group""#))
+            });
+            let polls = Vec::from_iter(polls).join("\n");
+            own(&format!("{SENDS}\n{polls}")).total(Kind::DoubleOwnership)
+        };
+        assert_eq!(owners_of(["i", "i"]), 0);
+        assert_eq!(owners_of(["i", "j"]), 1);
     }
 
     #[test]

@@ -6,8 +6,12 @@
 //! invoked. (A higher generation alone proves nothing: with KIP-848 each member has its own epoch.)
 //! A deleted group restarts its generations, so the zombie must have been seen in its generation
 //! before that commit.
+//!
+//! A static member is replaced within its generation, by a member with the same `instance`, and is
+//! fenced from then on (KIP-345). That member's accepted commit proves it, if it was invoked after
+//! the zombie had been seen.
 
-use checker_history::{Function, History, KeyId, Op, OpId, Outcome};
+use checker_history::{Detail, Function, History, KeyId, Op, OpId, Outcome};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
@@ -61,6 +65,8 @@ fn find(context: &Context, findings: &mut Findings) {
     }
     // By group and key, the first commit of each generation that is higher than all before it.
     let mut owners: FxHashMap<(&str, KeyId), Vec<Owner>> = FxHashMap::default();
+    // By group, instance id and key, the first commit of each static member.
+    let mut holders: FxHashMap<(&str, &str, KeyId), Vec<Owner>> = FxHashMap::default();
     for commit in &history.group_offsets {
         let op = history.op(commit.op);
         let accepted = op.function == Function::CommitOffsets && op.outcome == Outcome::Ok;
@@ -76,7 +82,20 @@ fn find(context: &Context, findings: &mut Findings) {
                 .take_while(|owner| owner.generation > generation && seen < owner.op);
             let successor =
                 later.find(|owner| owner.member != member && history.op(owner.op).precedes(op));
-            if let Some(successor) = successor {
+            let instance = history.detail(op).and_then(Detail::instance);
+            let mut holders =
+                instance.map(|id| holders.entry((&commit.group, id, key)).or_default());
+            let has_replaced_it = |holder: &&Owner| {
+                let commit_of_holder = history.op(holder.op);
+                holder.member != member
+                    && holder.generation >= generation
+                    && history.op(seen).precedes(commit_of_holder)
+                    && commit_of_holder.precedes(op)
+            };
+            let replacement = holders
+                .as_ref()
+                .and_then(|all| all.iter().find(has_replaced_it));
+            if let Some(successor) = successor.or(replacement) {
                 findings.add(Kind::ZombieCommit, key, || {
                     Details::new(history)
                         .key(key)
@@ -89,20 +108,27 @@ fn find(context: &Context, findings: &mut Findings) {
                         .finish()
                 });
             }
+            let owner = Owner {
+                member,
+                generation,
+                op: commit.op,
+            };
             if owners
                 .last()
                 .is_none_or(|last| last.generation < generation)
             {
-                owners.push(Owner {
-                    member,
-                    generation,
-                    op: commit.op,
-                });
+                owners.push(owner);
+            }
+            if let Some(holders) = &mut holders
+                && holders.iter().all(|holder| holder.member != member)
+            {
+                holders.push(owner);
             }
         }
     }
 }
 
+#[derive(Clone, Copy)]
 struct Owner<'h> {
     member: &'h str,
     generation: i64,
@@ -133,9 +159,12 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
             .all(|op| member(op) == named && generation(op) == old),
         "it acted as that member",
     )?;
+    let instance = |op| raw.history.detail(op)?.instance();
+    let has_same_instance = instance(zombie).is_some() && instance(zombie) == instance(successor);
+    let is_later = old < new || old == new && has_same_instance && seen.precedes(successor);
     claim(
-        member(successor) != named && generation(successor) == new && old < new,
-        "another member had a higher generation",
+        member(successor) != named && generation(successor) == new && is_later,
+        "another member had a higher generation, or had taken its instance id",
     )?;
     let accepted = |op: &Op| op.outcome == Outcome::Ok && !offsets_of(raw, op, finding).is_empty();
     claim(
@@ -147,14 +176,17 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
+    let takeover = match witness["granted"] == witness["generation"] {
+        true => "its instance id".to_owned(),
+        false => format!("the partition over in generation {}", is("granted")),
+    };
     format!(
         "member {} of group {} committed offset {} of {key} in generation {}, after another \
-         member had taken the partition over in generation {} ({}).",
+         member had taken {takeover} ({}).",
         is("member"),
         is("group"),
         is("offset"),
         is("generation"),
-        is("granted"),
         operations_of(witness)
     )
 }
@@ -179,6 +211,21 @@ mod tests {
         assert_eq!(found(&[("a", 1, "x"), ("b", 2, "x"), ("a", 1, "x")]), 1);
         assert_eq!(found(&[("a", 1, "x"), ("b", 2, "y"), ("a", 1, "x")]), 0);
         assert_eq!(found(&[("a", 1, "x"), ("b", 2, "x"), ("a", 3, "x")]), 0);
+    }
+
+    #[test]
+    fn a_static_member_is_fenced_by_its_successor_within_their_generation() {
+        let found = |commits: &[(&str, &str)]| {
+            let lines = commits.iter().flat_map(|(member, instance)| {
+                ["invoke", "ok"].map(|kind| format!(
+                    r#"{{"process":1,"type":"{kind}","f":"commit-offsets","member":"{member}","instance":"{instance}","generation":1,"value":{{"group":"g","offsets":{{"x":0}}}}}}"#
+                ))
+            });
+            own(&Vec::from_iter(lines).join("\n")).total(Kind::ZombieCommit)
+        };
+        assert_eq!(found(&[("a", "i"), ("b", "i"), ("a", "i")]), 1);
+        assert_eq!(found(&[("a", "i"), ("b", "i"), ("b", "i")]), 0);
+        assert_eq!(found(&[("a", "i"), ("b", "j"), ("a", "i")]), 0);
     }
 
     #[test]

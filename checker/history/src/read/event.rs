@@ -168,6 +168,7 @@ fn extra_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u
             | b"group"
             | b"member"
             | b"generation"
+            | b"instance"
             | b"transactional-id"
             | b"producer"
             | b"epoch-bumped"

@@ -33,11 +33,19 @@ pub(super) fn incidents(facts: &Facts<'_>, attention: &Attention) -> Vec<Inciden
         let steps = incident.story.iter().take(STEPS_MAX).map(timed);
         let scene = chart::incident::picture(incident, facts.history, &facts.faults);
         let picture = scene.map(|scene| svg::draw(&scene, &format!("c-incident-{at}")));
-        let cards = attention.cards.iter().filter(|it| incident.has(&it.name));
+        let cards = attention
+            .cards
+            .iter()
+            .filter(|card| incident.has(&card.name));
         IncidentView {
             headline: capitalised(&clip(&incident.headline, 300)),
             steps: steps.collect(),
-            cause: Vec::from_iter(incident.cause().iter().map(|it| (it.0, clip(&it.1, 900)))),
+            cause: Vec::from_iter(
+                incident
+                    .cause()
+                    .iter()
+                    .map(|(label, text)| (*label, clip(text, 900))),
+            ),
             log_lines: incident
                 .log_lines
                 .iter()
@@ -45,7 +53,7 @@ pub(super) fn incidents(facts: &Facts<'_>, attention: &Attention) -> Vec<Inciden
                 .map(timed)
                 .collect(),
             picture: picture.unwrap_or_default(),
-            evidence: Vec::from_iter(cards.map(|it| (it.id.clone(), it.title.clone()))),
+            evidence: Vec::from_iter(cards.map(|card| (card.id.clone(), card.title.clone()))),
         }
     };
     let all = facts.verdict.iter().flat_map(|verdict| &verdict.incidents);

@@ -11,7 +11,7 @@ use super::faults::{self, Suspect};
 use super::groups::{Family, Group};
 use super::records::{Fate, Sightings};
 use super::stuck::Stuck;
-use super::{Incident, Sources, Step, actors, effects, other, replicas};
+use super::{Incident, Sources, Step, actors, effects, fetches, other, replicas};
 use crate::blame::{Blame, Grounds};
 
 /// The most further partitions that a story names.
@@ -172,14 +172,16 @@ impl Joined<'_> {
         let stuck = Stuck::of(sources, first.group);
         let key = first.group.key.or(stuck.key);
         let first_offset = offsets.map(|(first, _)| first);
-        let replicas = key.filter(|_| first.is_of_log());
-        let replicas = replicas.map(|key| replicas::tell(sources.facts, key, first_offset));
+        let log = key.filter(|_| first.is_of_log());
+        let replicas = log.map(|key| replicas::tell(sources.facts, key, first_offset));
+        let fetches = log.map(|key| fetches::tell(history, key, first_offset));
         let mut subjects = Vec::from_iter(key.map(name));
         subjects.extend(actors::names(history, first.group, first.draft.writer));
         Incident {
             headline: self.headline(place.as_deref(), !sources.faults.is_empty()),
             story: steps.into_iter().map(step).collect(),
             likely_cause: first.diagnosis.likely.clone(),
+            fetches: fetches.unwrap_or_default(),
             ticket: first.diagnosis.ticket.clone(),
             preconditions: first.diagnosis.preconditions.clone(),
             undecided: first.diagnosis.undecided.clone(),

@@ -4,7 +4,7 @@
 //! merely follow from others. [`rewrite`] tells of records that were lost or replaced,
 //! [`application`] of a user's application, and [`other`] of everything else. [`cause`] names a
 //! cause whose preconditions the history shows, and [`join`] joins the partitions that one event
-//! hit. [`stuck`] and [`replicas`] add evidence that needs no rule about causes. An
+//! hit. [`stuck`], [`replicas`] and [`fetches`] add evidence that needs no rule about causes. An
 //! incident adds no finding and changes no verdict.
 
 mod actors;
@@ -13,6 +13,7 @@ mod cause;
 mod draft;
 mod effects;
 mod faults;
+mod fetches;
 mod groups;
 mod join;
 mod leaders;
@@ -83,6 +84,9 @@ pub struct Incident {
     /// What the replicas of its partition held when they were compared.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub replicas: String,
+    /// How far its followers' logs reached, according to those of their fetches that were seen.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub fetches: String,
     /// The names that a broker's log may have for it: its partition, group and transactional id.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subjects: Vec<String>,
@@ -152,6 +156,7 @@ impl Incident {
     pub fn cause(&self) -> Vec<(&'static str, String)> {
         let mut parts = vec![
             ("Stuck", self.stuck.clone()),
+            ("Followers' fetches that were seen", self.fetches.clone()),
             ("Replicas at the end", self.replicas.clone()),
             ("Likely cause", self.likely_cause.clone()),
             ("Because", self.preconditions.join("; ") + "."),

@@ -1,0 +1,42 @@
+//! `wrong-offset-metadata`: a committed offset came back without what was committed with it.
+//!
+//! Applications keep state in an offset's metadata, as Kafka Streams does its time. With
+//! `--random-arguments` the metadata follows from the offset, and the harness's own client records
+//! any other as an observation.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::promise::{Allowed, rule};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "wrong-offset-metadata",
+    title: "Wrong metadata of committed offsets",
+    meaning: "A committed offset came back with other metadata, or another leader epoch, than it \
+              was committed with.",
+    cause: "A coordinator does not store that field, or does not restore it from its log.",
+    sketch: "commit 7 with \"a\"  ·  failover  ·  fetch 7 with \"\"",
+    rank: 209,
+    describe: Some(observed::describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a committed offset keeps its metadata",
+        "Kafka protocol, OffsetCommit and OffsetFetch",
+    ),
+    tags: &[Tag::Keyless],
+    picture: Picture::Recovery,
+    counted: Counted::Each(
+        "committed offset came back with wrong metadata",
+        "committed offsets came back with wrong metadata",
+    ),
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::WrongOffsetMetadata, findings);
+}

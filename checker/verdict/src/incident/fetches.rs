@@ -1,0 +1,124 @@
+//! What the followers of an incident's partition said about their logs while the run went on. A
+//! follower fetches from the end of its log, so a lower fetch offset shows a truncation.
+
+use std::collections::BTreeMap;
+
+use checker_base::text::moment;
+use checker_history::observation::REPLICA_FETCHES;
+use checker_history::{History, KeyId};
+
+/// The most changes that are told of one follower.
+const CHANGES_MAX: usize = 4;
+
+#[derive(Clone, Copy)]
+struct Fetch {
+    time: i64,
+    leader: i64,
+    offset: i64,
+    /// The leader epoch of the follower's last batch, or -1.
+    epoch: i64,
+}
+
+/// For each follower, when its log began and ceased to reach beyond `offset`. Without an offset, it
+/// tells how far each has come. There is nothing to tell if the harness saw no such request.
+pub(super) fn tell(history: &History, key: KeyId, offset: Option<i64>) -> String {
+    let sentence = |(follower, fetches): (i64, Vec<Fetch>)| {
+        let changes = offset.map(|offset| changes(&fetches, offset));
+        let clauses = match changes.filter(|changes| !changes.is_empty()) {
+            Some(changes) => changes.join("; it "),
+            None => format!("was last seen to move {}", describe(fetches.last()?)),
+        };
+        Some(format!("Broker {follower} {clauses}."))
+    };
+    let sentences = by_follower(history, key).into_iter().filter_map(sentence);
+    Vec::from_iter(sentences).join(" ")
+}
+
+/// Each follower's fetches from all leaders, in the order of time.
+fn by_follower(history: &History, key: KeyId) -> BTreeMap<i64, Vec<Fetch>> {
+    let mut all: BTreeMap<i64, Vec<Fetch>> = BTreeMap::new();
+    let values = history.observed(REPLICA_FETCHES).map(|seen| seen.value);
+    for value in values.filter(|value| value["key"] == history.keys().name(key)) {
+        let Some((follower, leader)) = value["follower"].as_i64().zip(value["leader"].as_i64())
+        else {
+            continue;
+        };
+        let positions = value["positions"].as_array().into_iter().flatten();
+        let fetches = positions.filter_map(|position| {
+            Some(Fetch {
+                time: position[0].as_i64()?,
+                leader,
+                offset: position[1].as_i64()?,
+                epoch: position[2].as_i64()?,
+            })
+        });
+        all.entry(follower).or_default().extend(fetches);
+    }
+    for fetches in all.values_mut() {
+        fetches.sort_by_key(|fetch| fetch.time);
+    }
+    all
+}
+
+fn changes(fetches: &[Fetch], offset: i64) -> Vec<String> {
+    let mut was_beyond = false;
+    let mut clauses = Vec::new();
+    for fetch in fetches {
+        let is_beyond = fetch.offset > offset;
+        if is_beyond != was_beyond {
+            let state = if is_beyond { "was" } else { "was no longer" };
+            clauses.push(format!("{state} past offset {offset} {}", describe(fetch)));
+        }
+        was_beyond = is_beyond;
+    }
+    clauses.truncate(CHANGES_MAX);
+    clauses
+}
+
+/// `at 3.10 s (it asked broker 1 for offset 120, after leader epoch 3)`
+fn describe(fetch: &Fetch) -> String {
+    let epoch = match fetch.epoch {
+        ..0 => String::new(),
+        epoch => format!(", after leader epoch {epoch}"),
+    };
+    format!(
+        "at {} (it asked broker {} for offset {}{epoch})",
+        moment(fetch.time),
+        fetch.leader,
+        fetch.offset
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use checker_base::Options;
+    use checker_history::script::script;
+    use serde_json::json;
+
+    #[test]
+    fn a_follower_that_had_the_lost_record_is_seen_to_truncate_it() {
+        let mut history =
+            "0 ok send t-0=1@0 t-0=2@1\n0 ok send t-0=3@2\n1 ok poll t-0:1@0,3@2\n".to_owned();
+        let second = 1_000_000_000_i64;
+        for (key, follower, leader, positions) in [
+            ("t-0", 2, 3, json!([[3 * second, 1, 0]])),
+            ("t-0", 2, 1, json!([[second, 1, 0], [2 * second, 2, 0]])),
+            ("t-0", 3, 1, json!([[second, 1, -1]])),
+            ("t-1", 1, 3, json!([[second, 9, 0]])),
+        ] {
+            let value = json!({"kind": "replica-fetches", "key": key, "follower": follower,
+                "leader": leader, "positions": positions});
+            let event =
+                json!({"process": "sampler", "type": "ok", "f": "observation", "value": value});
+            history += &format!("{event}\n");
+        }
+        let verdict = crate::check(&script(&history), &Options::default()).expect("a verdict");
+        assert_eq!(
+            verdict.incidents[0].fetches,
+            "Broker 2 was past offset 1 at 2.00 s (it asked broker 1 for offset 2, after leader \
+             epoch 0); it was no longer past offset 1 at 3.00 s (it asked broker 3 for offset 1, \
+             after leader epoch 0). Broker 3 was last seen to move at 1.00 s (it asked broker 1 \
+             for offset 1)."
+        );
+    }
+}
