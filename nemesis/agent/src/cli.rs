@@ -139,6 +139,11 @@ impl AgentRequest {
     pub fn arguments(&self) -> Vec<String> {
         match self {
             Self::Command(command) => command.arguments(),
+            Self::Fetches(fetches) => {
+                let mut words = Words::of(self.name());
+                words.option("--topic", fetches.topics.join(","));
+                words.0
+            }
             Self::HttpPoints(points) => {
                 let mut words = Words::of(self.name());
                 words.option("--sender", points.sender);
@@ -153,6 +158,7 @@ impl AgentRequest {
         match self {
             Self::Command(command) => command.name(),
             Self::HttpPoints(_) => "http-points",
+            Self::Fetches(_) => "fetches",
         }
     }
 }

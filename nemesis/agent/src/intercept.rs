@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::disk::PointReport;
 use super::disk::objects::HttpPoints;
+use super::fetches::{Fetches, FollowerFetches};
 use super::nft::{Hook, Rule, Rules, Test, Verdict};
 use super::{AgentReply, RuleStatus, connections};
 
@@ -32,7 +33,7 @@ pub const HIT: &str = "requests affected";
 pub const NOT_HTTP: &str = "(NOT_HTTP)";
 
 const SOCKET: &[u8] = b"nemesis-agent.proxy";
-const LINE_BYTES_MAX: u64 = 1 << 20;
+const LINE_BYTES_MAX: u64 = 8 << 20;
 /// Longer than the proxy takes to check a port.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -82,6 +83,11 @@ pub trait Proxy: Send {
         Vec::new()
     }
 
+    /// The followers' fetches in the topics with these names or ids. An HTTP proxy sees none.
+    fn fetches(&self, _topics: &[String]) -> Vec<FollowerFetches> {
+        Vec::new()
+    }
+
     /// Executes a request about the points of HTTP requests. A Kafka proxy has none.
     fn points(&self, _: HttpPoints) -> PointReport {
         PointReport::default()
@@ -104,6 +110,7 @@ enum Request {
     End(Option<String>),
     Count,
     Points(HttpPoints),
+    Fetches(Fetches),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -116,6 +123,8 @@ struct Response {
     senders: Vec<SocketAddrV4>,
     #[serde(default)]
     points: PointReport,
+    #[serde(default)]
+    fetches: Vec<FollowerFetches>,
 }
 
 /// Serves requests on a thread of the holder. The proxy starts with the first fault.
@@ -153,11 +162,13 @@ fn execute(
         return Ok(Response::default());
     };
     let mut points = PointReport::default();
+    let mut fetches = Vec::new();
     match request {
         Request::Begin(command) => proxy.begin(&command).map_err(io::Error::other)?,
         Request::End(tag) => proxy.end(tag.as_deref()),
         Request::Count => {}
         Request::Points(command) => points = proxy.points(command),
+        Request::Fetches(request) => fetches = proxy.fetches(&request.topics),
     }
     Ok(Response {
         error: None,
@@ -165,6 +176,7 @@ fn execute(
         counters: proxy.counters(),
         senders: proxy.senders(),
         points,
+        fetches,
     })
 }
 
@@ -271,6 +283,12 @@ pub(crate) fn end(tag: Option<&str>) -> io::Result<()> {
 pub(crate) fn points(command: &HttpPoints) -> io::Result<AgentReply> {
     let response = ask(&Request::Points(command.clone()))?.unwrap_or_default();
     Ok(response.points.into_reply()?)
+}
+
+/// Asks the proxy for the followers' fetches. Without one, none has been seen.
+pub(crate) fn fetches(request: &Fetches) -> io::Result<AgentReply> {
+    let response = ask(&Request::Fetches(request.clone()))?.unwrap_or_default();
+    Ok(FollowerFetches::into_reply(&response.fetches))
 }
 
 /// The counters of the faults that are active in the proxy.

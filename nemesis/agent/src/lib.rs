@@ -11,6 +11,7 @@ mod delayer;
 pub mod disk;
 pub mod echo;
 pub mod enter;
+pub mod fetches;
 pub mod hold;
 mod host;
 pub mod intercept;
@@ -46,6 +47,8 @@ pub enum AgentRequest {
     Command(AgentCommand),
     /// Lists the points of one node's HTTP requests to this service, or makes requests wait there.
     HttpPoints(disk::objects::HttpPoints),
+    /// Lists the positions from which followers have fetched through this node's proxy.
+    Fetches(fetches::Fetches),
 }
 
 impl AgentRequest {
@@ -53,7 +56,7 @@ impl AgentRequest {
     pub fn command(&self) -> Option<&AgentCommand> {
         match self {
             Self::Command(command) => Some(command),
-            Self::HttpPoints(_) => None,
+            Self::HttpPoints(_) | Self::Fetches(_) => None,
         }
     }
 }
@@ -371,3 +374,20 @@ impl ProbeResult {
 
 /// The [`ProbeResult::error`] of a probe that timed out.
 pub(crate) const TIMEOUT: &str = "timeout";
+
+impl AgentReply {
+    /// A successful reply with a report in JSON. This released type has no field for one.
+    pub(crate) fn carrying(report: String) -> Self {
+        let rule = RuleStatus {
+            tag: String::new(),
+            what: report,
+            packets: 0,
+            bytes: 0,
+        };
+        Self {
+            ok: true,
+            rules: vec![rule],
+            ..Self::default()
+        }
+    }
+}

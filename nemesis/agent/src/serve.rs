@@ -184,7 +184,7 @@ fn parse(arguments: Vec<String>, spare: &[u16]) -> Result<AgentRequest, String> 
         AgentRequest::Command(AgentCommand::Silence(_)) => {
             return Err("it would cut the agent off".to_owned());
         }
-        AgentRequest::Command(_) | AgentRequest::HttpPoints(_) => {}
+        AgentRequest::Command(_) | AgentRequest::HttpPoints(_) | AgentRequest::Fetches(_) => {}
     }
     Ok(request)
 }

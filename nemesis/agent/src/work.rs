@@ -21,6 +21,7 @@ pub(crate) fn respond(request: &AgentRequest) -> AgentReply {
     match request {
         AgentRequest::Command(command) => execute(command),
         AgentRequest::HttpPoints(points) => intercept::points(points).unwrap_or_else(failure),
+        AgentRequest::Fetches(fetches) => intercept::fetches(fetches).unwrap_or_else(failure),
     }
 }
 

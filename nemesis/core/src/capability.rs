@@ -35,7 +35,7 @@ pub enum Capability {
     SyncedWrites,
     /// Requests pass through the Kafka proxy.
     KafkaProxy,
-    /// The workload's clients run as processes.
+    /// The workload's clients can be killed and frozen one by one.
     ClientProcesses,
     /// Each workload client has a distinct id.
     ClientIds,

@@ -161,6 +161,12 @@ pub trait ClientControl: Send + Sync {
         Duration::ZERO
     }
 
+    /// Whether a replacement must succeed once before a fault counts as healed. A process can fail
+    /// to start, but a task fails only if the cluster does, which is for the checker to judge.
+    fn can_fail_to_start(&self) -> bool {
+        true
+    }
+
     /// The user's application, if the run has one.
     fn application(&self) -> Option<&dyn ApplicationControl> {
         None

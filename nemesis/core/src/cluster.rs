@@ -14,6 +14,7 @@ use crate::admin::ClusterChange;
 use crate::agent::disk::objects::HttpPoints;
 pub use crate::agent::disk::{DiskOrder, DiskReport};
 use crate::agent::disk::{PointReport, PointRequest};
+use crate::agent::fetches::{Fetches, FollowerFetches};
 use crate::agent::{AgentCommand, AgentReply, AgentRequest};
 use crate::clock::{ClockReading, Skew};
 use crate::node::{Listener, NodeId, Ports};
@@ -227,6 +228,18 @@ pub trait Cluster: Send + Sync {
             sum.add(report);
         }
         Ok(sum)
+    }
+
+    /// Returns the followers' fetches that the proxy of a node has seen. It sees only the
+    /// connections that a fault has diverted to it.
+    async fn fetches(
+        &self,
+        node: NodeId,
+        request: &Fetches,
+    ) -> Result<Vec<FollowerFetches>, ClusterError> {
+        let request = AgentRequest::Fetches(request.clone());
+        let reply = self.agent_request(node, &request).await?;
+        Ok(FollowerFetches::of_reply(&reply).unwrap_or_default())
     }
 
     /// Sends a command to the Kafka proxy in front of a node, and returns its active faults.

@@ -102,8 +102,8 @@ impl FaultKind {
     pub fn is_hunted(self, cluster: HuntedCluster, is_in_all: bool) -> bool {
         let is_own = cluster != HuntedCluster::External;
         match self.definition().in_hunts {
-            // These happen in the harness's own proxy.
-            InHunts::Yes if self.is_of_the_wire() => true,
+            // These happen in the harness's own proxy, or to its own clients.
+            InHunts::Yes if self.is_of_the_wire() || self.is_of_clients() => true,
             // The data of a user's cluster is touched only on request.
             InHunts::Yes if self.definition().in_all == InAll::No => is_own || !self.needs_data(),
             InHunts::Yes => is_in_all,

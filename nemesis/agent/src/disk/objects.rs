@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::breakpoints::Breakpoints;
 use super::point::{Access, Operation, PointReport, PointRequest};
 use super::threads::Wait;
-use crate::{AgentReply, RuleStatus};
+use crate::AgentReply;
 
 /// See [`crate::AgentRequest::HttpPoints`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
@@ -35,17 +35,7 @@ impl HttpPoints {
 impl PointReport {
     /// [`AgentReply`] can get no further field, so its one rule carries the report in JSON.
     pub(crate) fn into_reply(self) -> serde_json::Result<AgentReply> {
-        let rule = RuleStatus {
-            tag: String::new(),
-            what: serde_json::to_string(&self)?,
-            packets: 0,
-            bytes: 0,
-        };
-        Ok(AgentReply {
-            ok: true,
-            rules: vec![rule],
-            ..AgentReply::default()
-        })
+        Ok(AgentReply::carrying(serde_json::to_string(&self)?))
     }
 
     /// The report in an agent's reply to [`HttpPoints`], if it has one.

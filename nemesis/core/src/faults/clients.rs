@@ -25,14 +25,16 @@ use crate::effect::{Context, Effect, Failure, Measured};
 use crate::shape::Target;
 
 const HOW: &str = "exact: SIGKILL or SIGSTOP to a librdkafka client that runs in its own process";
+const OF_TASKS: &str = "the client's task is stopped or paused";
 
 pub(super) const CLIENT_CRASH: Definition = Definition {
     name: "client-crash",
     about: "kill -9 of a client in the middle of an operation; a new client replaces it",
     needs: &[Capability::ClientProcesses, Capability::ClientIds],
     nesting: Nesting::Inner,
-    in_all: InAll::Yes,
-    runtimes: Runtimes::managed(HOW).external(HOW),
+    can_be_chained: true,
+    in_all: InAll::NotSimulated,
+    runtimes: Runtimes::managed(HOW).external(HOW).sim(OF_TASKS),
     draw: |draw| Action::ClientCrash {
         client: draw_client(draw, Client::draw),
         after_ms: draw.rng.random_range(AFTER_MS),
@@ -183,6 +185,11 @@ impl Effect for ClientEffect {
             return Ok(json!({"client": "none"}));
         };
         let client = struck.client;
+        let measured =
+            json!({"successors-operations": struck.successes, "its-own-ended": struck.answered});
+        if !self.clients(context)?.can_fail_to_start() {
+            return Ok(measured);
+        }
         if struck.successes == 0 {
             let why = format!("the replacement of {client} has not completed an operation yet");
             return Err(Failure::Measured(why));
@@ -191,6 +198,6 @@ impl Effect for ClientEffect {
             let why = format!("{client} was resumed, but its operation has not finished");
             return Err(Failure::Measured(why));
         }
-        Ok(json!({"successors-operations": struck.successes, "its-own-ended": struck.answered}))
+        Ok(measured)
     }
 }
