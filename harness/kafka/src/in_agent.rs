@@ -8,6 +8,7 @@ use broker::net::TcpListener;
 use nemesis_core::agent::RuleStatus;
 use nemesis_core::agent::disk::PointReport;
 use nemesis_core::agent::disk::objects::HttpPoints;
+use nemesis_core::agent::fetches::FollowerFetches;
 use nemesis_core::agent::intercept::{Intercept, Proxy};
 use nemesis_core::http::HttpFault;
 use tokio::runtime::{Builder, Runtime};
@@ -74,6 +75,11 @@ impl Proxy for InAgent {
 
     fn senders(&self) -> Vec<SocketAddrV4> {
         self.kafka.iter().flat_map(PeerProxy::senders).collect()
+    }
+
+    fn fetches(&self, topics: &[String]) -> Vec<FollowerFetches> {
+        let fetches = self.kafka.as_ref().map(|proxy| proxy.fetches(topics));
+        fetches.unwrap_or_default()
     }
 
     fn points(&self, command: HttpPoints) -> PointReport {

@@ -188,16 +188,19 @@ pub async fn create_topic(
     topic: &CreateTopic<'_>,
     within: Duration,
 ) -> Result<(), RequestError> {
+    create(conn, creatable(topic), &["NONE"], within).await
+}
+
+pub(super) fn creatable(topic: &CreateTopic<'_>) -> CreatableTopic {
     let min_isr = topic.min_insync_replicas;
     let min_isr = min_isr.map(|n| topic_config("min.insync.replicas", &n.to_string()));
     let settings = topic.settings.iter();
     let settings = settings.map(|(name, value)| topic_config(name, value));
-    let creatable = CreatableTopic::default()
+    CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_string(topic.name.to_owned())))
         .with_num_partitions(topic.partitions)
         .with_replication_factor(topic.replication_factor)
-        .with_configs(min_isr.into_iter().chain(settings).collect());
-    create(conn, creatable, &["NONE"], within).await
+        .with_configs(min_isr.into_iter().chain(settings).collect())
 }
 
 pub(super) fn topic_config(name: &str, value: &str) -> CreatableTopicConfig {
@@ -213,10 +216,18 @@ pub(super) async fn create(
     good: &[&str],
     within: Duration,
 ) -> Result<(), RequestError> {
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]);
+    send_creation(conn, request, good, within).await
+}
+
+pub(super) async fn send_creation(
+    conn: &mut Conn,
+    request: CreateTopicsRequest,
+    good: &[&str],
+    within: Duration,
+) -> Result<(), RequestError> {
     let version = conn.version_up_to::<CreateTopicsRequest>(CREATE_TOPICS_VERSION_MAX)?;
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(millis(within));
+    let request = request.with_timeout_ms(millis(within));
     let what = "CreateTopics";
     let response = conn.request(what, &request, version, within).await?;
     conn.throttle_time = duration(response.throttle_time_ms);
@@ -262,9 +273,17 @@ async fn delete(
 ) -> Result<(), RequestError> {
     let version = conn.version_up_to::<DeleteTopicsRequest>(DELETE_TOPICS_VERSION_MAX)?;
     let names = topics.iter().cloned().map(StrBytes::from_string);
-    let request = DeleteTopicsRequest::default()
-        .with_topic_names(names.map(TopicName).collect())
-        .with_timeout_ms(millis(within));
+    let request = DeleteTopicsRequest::default().with_topic_names(names.map(TopicName).collect());
+    send_deletion(conn, (request, version), good, within).await
+}
+
+pub(super) async fn send_deletion(
+    conn: &mut Conn,
+    (request, version): (DeleteTopicsRequest, i16),
+    good: &[&str],
+    within: Duration,
+) -> Result<(), RequestError> {
+    let request = request.with_timeout_ms(millis(within));
     let what = "DeleteTopics";
     let response = conn.request(what, &request, version, within).await?;
     conn.throttle_time = duration(response.throttle_time_ms);

@@ -425,10 +425,16 @@ impl Conn {
             .with_request_api_version(version)
             .with_correlation_id(self.correlation)
             .with_client_id(Some(self.client_id.clone()));
+        let unencodable = |error| self.protocol(format!("the request cannot be encoded: {error}"));
+        let header_version = R::header_version(version);
         header
-            .encode(&mut frame, R::header_version(version))
-            .and_then(|()| request.encode(&mut frame, version))
-            .map_err(|e| self.protocol(format!("the request cannot be encoded: {e}")))?;
+            .encode(&mut frame, header_version)
+            .map_err(unencodable)?;
+        let body_at = frame.len();
+        request.encode(&mut frame, version).map_err(unencodable)?;
+        if let Some([schema, _]) = Message::of(R::KEY) {
+            schema.note_values(version, &frame[body_at..]);
+        }
         let length = u32::try_from(frame.len() - 4).expect("our requests are small");
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Ok(frame)

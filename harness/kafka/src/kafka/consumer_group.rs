@@ -16,6 +16,10 @@ const WITH_MEMBER_ID: i16 = 1;
 /// The member epochs with which a member joins and leaves.
 const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
+/// That with which a static member leaves, but keeps its partitions until its session expires.
+const RESTARTING: i32 = -2;
+/// The rack of the members that name an assignor. No broker is in it.
+const RACK: &str = "harness-rack";
 /// The name of a group and of a member that do not exist.
 const NOBODY: &str = "harness-nobody";
 
@@ -80,6 +84,8 @@ impl Coordinator {
             .heartbeat_of(membership, epoch)
             .with_rebalance_timeout_ms(millis(rebalance_timeout))
             .with_subscribed_topic_names(Some(vec![self.topic.clone()]))
+            .with_server_assignor(self.assignor.map(StrBytes::from_static_str))
+            .with_rack_id(self.assignor.map(|_| StrBytes::from_static_str(RACK)))
             .with_topic_partitions(Some(Vec::from_iter(owned)));
         let response = self
             .request(
@@ -96,6 +102,13 @@ impl Coordinator {
         if fenced.iter().any(|it| it.code() == response.error_code) {
             membership.generation = Membership::none().generation;
             assignment.0.partitions.clear();
+        }
+        if response.error_code == ResponseError::FencedInstanceId.code() {
+            *membership = Membership::none();
+            assignment.0.partitions.clear();
+        }
+        if response.error_code == ResponseError::UnsupportedAssignor.code() {
+            self.assignor = None;
         }
         self.accepted(response.error_code)?;
         membership.generation = response.member_epoch;
@@ -115,7 +128,16 @@ impl Coordinator {
 
     /// Leaves the group. If that fails, the member's session will expire.
     pub async fn consumer_leave(&mut self, membership: &Membership) -> Result<(), GroupError> {
-        let request = self.heartbeat_of(membership, LEAVING);
+        self.last_heartbeat(membership, LEAVING).await
+    }
+
+    /// Says that a static member stops, so that its successor can take its partitions at once.
+    pub async fn consumer_restart(&mut self, membership: &Membership) -> Result<(), GroupError> {
+        self.last_heartbeat(membership, RESTARTING).await
+    }
+
+    async fn last_heartbeat(&mut self, member: &Membership, epoch: i32) -> Result<(), GroupError> {
+        let request = self.heartbeat_of(member, epoch);
         let response = self
             .request("ConsumerGroupHeartbeat", &request, 0..=0, self.within)
             .await?;
@@ -126,6 +148,7 @@ impl Coordinator {
         ConsumerGroupHeartbeatRequest::default()
             .with_group_id(self.group.clone())
             .with_member_id(membership.member.clone())
+            .with_instance_id(self.instance.clone())
             .with_member_epoch(epoch)
     }
 }

@@ -1,31 +1,21 @@
-//! A client of a group's coordinator, which commits and fetches offsets. It never retries, so an
+//! A client of a group's coordinator: finding it, and sending it requests. It never retries, so an
 //! error describes the only attempt.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-};
-use kafka_protocol::messages::{
-    DeleteGroupsRequest, EndTxnRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName,
-};
+use kafka_protocol::messages::{EndTxnRequest, GroupId, OffsetFetchRequest, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 
+use super::arguments::Arguments;
 use super::conn::{Conn, RequestError};
 use super::coordinator::{CoordinatorKey, locate};
 use super::errors::name_of;
 use super::versions::RandomVersions;
 
-const COMMIT_VERSION_MAX: i16 = 9;
-/// Later versions are batched.
-const FETCH_VERSION_MAX: i16 = 7;
-/// The first version of OffsetFetch with `require_stable`.
-const STABLE_FETCH_VERSION: i16 = 7;
+/// Later versions of OffsetFetch are batched.
+pub(super) const FETCH_VERSION_MAX: i16 = 7;
 
 /// Why a request to a coordinator failed.
 #[derive(Debug, thiserror::Error)]
@@ -83,12 +73,17 @@ pub struct Coordinator {
     pub(super) within: Duration,
     /// `group` is a transactional id, and this is its transaction coordinator.
     pub(super) is_of_transactions: bool,
-    requires_stable: bool,
+    pub(super) requires_stable: bool,
     /// Members of the consumer protocol must commit in the newest version (KIP-848).
     pub(super) is_of_consumer_protocol: bool,
     versions: Option<RandomVersions>,
-    /// The metadata of each committed offset.
-    metadata: StrBytes,
+    /// The metadata of each committed offset, unless `arguments` decides it.
+    pub(super) metadata: Option<StrBytes>,
+    pub(super) arguments: Arguments,
+    /// The `group.instance.id` of a static member (KIP-345).
+    pub(super) instance: Option<StrBytes>,
+    /// The assignor that a member of the consumer protocol asks for.
+    pub(super) assignor: Option<&'static str>,
 }
 
 impl Coordinator {
@@ -109,7 +104,10 @@ impl Coordinator {
             requires_stable: false,
             is_of_consumer_protocol: false,
             versions: None,
-            metadata: StrBytes::default(),
+            metadata: None,
+            arguments: Arguments::default(),
+            instance: None,
+            assignor: None,
         }
     }
 
@@ -131,9 +129,45 @@ impl Coordinator {
     #[must_use]
     pub fn with_metadata(self, metadata: String) -> Self {
         Self {
-            metadata: metadata.into(),
+            metadata: Some(metadata.into()),
             ..self
         }
+    }
+
+    /// Lets `arguments` choose the fields of its requests that are free.
+    #[must_use]
+    pub fn with_arguments(self, arguments: Arguments) -> Self {
+        Self {
+            assignor: arguments.choose(None, 50, &[Some("range"), Some("uniform")]),
+            arguments,
+            ..self
+        }
+    }
+
+    /// Makes its member a static one, if there is an id.
+    #[must_use]
+    pub fn with_instance(self, instance: Option<String>) -> Self {
+        let instance = instance.map(StrBytes::from_string);
+        Self { instance, ..self }
+    }
+
+    /// Like [`Coordinator::version`], with the instance id. A static member prefers the versions
+    /// from `with_instance` on, which can name it.
+    pub(super) async fn version_and_instance<R: Request>(
+        &mut self,
+        possible: RangeInclusive<i16>,
+        usual: i16,
+        with_instance: i16,
+    ) -> Result<(i16, Option<StrBytes>), GroupError> {
+        let least = if self.instance.is_some() {
+            with_instance
+        } else {
+            0
+        };
+        let preferred = least.max(*possible.start())..=*possible.end();
+        let version = self.version::<R>(preferred, usual.max(least)).await?;
+        let instance = self.instance.clone().filter(|_| version >= with_instance);
+        Ok((version, instance))
     }
 
     /// Finds the coordinator and connects to it, unless it is connected. After this, a request
@@ -218,132 +252,17 @@ impl Coordinator {
         Err(GroupError::Refused(error))
     }
 
-    /// Commits the next offset to read for each partition. Fails unless all are committed.
-    pub async fn commit(
+    /// Like [`Coordinator::accepted`], for the error codes of `count` partitions.
+    pub(super) fn all_accepted(
         &mut self,
-        membership: &Membership,
-        next: &[(i32, i64)],
+        mut codes: Vec<i16>,
+        count: usize,
     ) -> Result<(), GroupError> {
-        let partitions = next.iter().map(|&(partition, offset)| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(partition)
-                .with_committed_offset(offset)
-                .with_committed_metadata(Some(self.metadata.clone()))
-        });
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(self.topic.clone())
-            .with_partitions(partitions.collect());
-        let request = OffsetCommitRequest::default()
-            .with_group_id(self.group.clone())
-            .with_member_id(membership.member.clone())
-            .with_generation_id_or_member_epoch(membership.generation)
-            .with_topics(vec![topic]);
-        let oldest = if self.is_of_consumer_protocol {
-            COMMIT_VERSION_MAX
-        } else {
-            0
-        };
-        let response = self
-            .request(
-                "OffsetCommit",
-                &request,
-                oldest..=COMMIT_VERSION_MAX,
-                self.within,
-            )
-            .await?;
-        let result = response.topics.iter().flat_map(|topic| &topic.partitions);
-        if result.clone().count() != next.len() {
+        if codes.len() != count {
             return Err(GroupError::Lacks("a partition"));
         }
-        result
-            .into_iter()
-            .try_for_each(|partition| self.accepted(partition.error_code))
-    }
-
-    /// Fetches the committed offset, if any, of each partition. Fails unless all are reported.
-    pub async fn committed(
-        &mut self,
-        partitions: &[i32],
-    ) -> Result<Vec<(i32, Option<i64>)>, GroupError> {
-        let (code, results) = self.fetch_offsets(partitions.to_vec()).await?;
-        // For an unknown group Apache Kafka reports no offsets; other brokers return this error.
-        let unknown = ResponseError::GroupIdNotFound.code();
-        if code == unknown {
-            return Ok(partitions.iter().map(|&one| (one, None)).collect());
-        }
-        self.accepted(code)?;
-        let each = partitions.iter().map(|&partition| {
-            let result = results.iter().find(|result| result.0 == partition);
-            let &(_, code, offset) = result.ok_or(GroupError::Lacks("a partition"))?;
-            if code == unknown {
-                return Ok((partition, None));
-            }
-            self.accepted(code)?;
-            Ok((partition, (offset >= 0).then_some(offset)))
-        });
-        each.collect()
-    }
-
-    /// The group's error code, and each partition with its error code and offset.
-    async fn fetch_offsets(
-        &mut self,
-        partitions: Vec<i32>,
-    ) -> Result<(i16, Vec<(i32, i16, i64)>), GroupError> {
-        let oldest = if self.requires_stable {
-            STABLE_FETCH_VERSION
-        } else {
-            0
-        };
-        let version = self
-            .version::<OffsetFetchRequest>(oldest..=9, FETCH_VERSION_MAX)
-            .await?;
-        let (group, name) = (self.group.clone(), self.topic.clone());
-        let request = OffsetFetchRequest::default()
-            .with_require_stable(self.requires_stable && version >= STABLE_FETCH_VERSION);
-        let request = if version > FETCH_VERSION_MAX {
-            let topic = OffsetFetchRequestTopics::default()
-                .with_name(name)
-                .with_partition_indexes(partitions);
-            request.with_groups(vec![
-                OffsetFetchRequestGroup::default()
-                    .with_group_id(group)
-                    .with_topics(Some(vec![topic])),
-            ])
-        } else {
-            let topic = OffsetFetchRequestTopic::default()
-                .with_name(name)
-                .with_partition_indexes(partitions);
-            request.with_group_id(group).with_topics(Some(vec![topic]))
-        };
-        let response = self
-            .request("OffsetFetch", &request, version..=version, self.within)
-            .await?;
-        let group = response.groups.first();
-        let batched = group
-            .iter()
-            .flat_map(|it| &it.topics)
-            .flat_map(|it| &it.partitions);
-        let batched = batched.map(|it| (it.partition_index, it.error_code, it.committed_offset));
-        let single = response.topics.iter().flat_map(|it| &it.partitions);
-        let single = single.map(|it| (it.partition_index, it.error_code, it.committed_offset));
-        Ok((
-            group.map_or(response.error_code, |it| it.error_code),
-            single.chain(batched).collect(),
-        ))
-    }
-
-    /// Deletes the group, which must have no members, with its offsets.
-    pub async fn delete(&mut self) -> Result<(), GroupError> {
-        let request = DeleteGroupsRequest::default().with_groups_names(vec![self.group.clone()]);
-        let response = self
-            .request("DeleteGroups", &request, 0..=2, self.within)
-            .await?;
-        self.accepted(
-            response
-                .results
-                .first()
-                .ok_or(GroupError::Lacks("the group"))?
-                .error_code,
-        )
+        // This code only says that another partition has an error.
+        codes.sort_by_key(|code| *code == ResponseError::OperationNotAttempted.code());
+        codes.into_iter().try_for_each(|code| self.accepted(code))
     }
 }

@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Encodable;
 
+use super::admin::millis;
 use super::group::{Coordinator, GroupError, Membership};
 
 const JOIN_VERSION_MAX: i16 = 7;
@@ -21,6 +22,12 @@ const SYNC_VERSION_MAX: i16 = 4;
 const HEARTBEAT_VERSION_MAX: i16 = 4;
 /// Later versions are batched.
 const LEAVE_VERSION_MAX: i16 = 2;
+/// The first versions that name a static member: of JoinGroup, and of the other three APIs.
+const JOIN_WITH_INSTANCE: i16 = 5;
+const WITH_INSTANCE: i16 = 3;
+/// The first versions in which a member gives a reason (KIP-800).
+const JOIN_WITH_REASON: i16 = 8;
+const LEAVE_WITH_REASON: i16 = 5;
 /// The version of the consumer protocol's subscriptions and assignments.
 const EMBEDDED_VERSION: i16 = 0;
 
@@ -34,7 +41,8 @@ pub struct Assignment {
 
 impl Coordinator {
     /// Triggers or joins a rebalance, and waits for the assignment. Updates `membership` from the
-    /// response. `session` is also the rebalance timeout. After an error the caller has to rejoin.
+    /// response. `session` is the least session and rebalance timeout. After an error the caller
+    /// has to rejoin.
     pub async fn join(
         &mut self,
         membership: &mut Membership,
@@ -48,18 +56,29 @@ impl Coordinator {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name("rotating".into())
             .with_metadata(embedded(&subscription));
-        let session_ms = super::admin::millis(session);
+        let mut protocols = vec![protocol.clone()];
+        if self.arguments.sometimes(30) {
+            // It stands for the same assignor, so the coordinator may choose either.
+            protocols.insert(0, protocol.with_name("rotating-too".into()));
+        }
+        let longest = self.arguments.choose(session, 100, &[session * 3 / 2]);
+        let timeout = || self.arguments.choose(session, 30, &[longest]);
+        let (session_timeout, rebalance_timeout) = (timeout(), timeout());
+        let (version, instance) = self
+            .version_and_instance::<JoinGroupRequest>(0..=9, JOIN_VERSION_MAX, JOIN_WITH_INSTANCE)
+            .await?;
+        let reason = self.arguments.label("a test");
         let mut request = JoinGroupRequest::default()
             .with_group_id(self.group.clone())
             .with_member_id(membership.member.clone())
-            .with_session_timeout_ms(session_ms)
-            .with_rebalance_timeout_ms(session_ms)
+            .with_group_instance_id(instance)
+            .with_session_timeout_ms(millis(session_timeout))
+            .with_rebalance_timeout_ms(millis(rebalance_timeout))
             .with_protocol_type("consumer".into())
-            .with_protocols(vec![protocol]);
-        let within = session + self.within;
-        let version = self
-            .version::<JoinGroupRequest>(0..=9, JOIN_VERSION_MAX)
-            .await?;
+            .with_protocols(protocols)
+            .with_reason(reason.filter(|_| version >= JOIN_WITH_REASON));
+        // The group waits for the longest rebalance timeout of any member.
+        let within = longest + self.within;
         let mut joined = self
             .request("JoinGroup", &request, version..=version, within)
             .await?;
@@ -70,22 +89,31 @@ impl Coordinator {
                 .request("JoinGroup", &request, version..=version, within)
                 .await?;
         }
-        if joined.error_code == ResponseError::UnknownMemberId.code() {
+        // A late JoinGroup request with the same instance id has replaced a member that is fenced.
+        let unknown = [
+            ResponseError::UnknownMemberId,
+            ResponseError::FencedInstanceId,
+        ];
+        if unknown
+            .iter()
+            .any(|error| error.code() == joined.error_code)
+        {
             *membership = Membership::none();
         }
         self.accepted(joined.error_code)?;
         (membership.member, membership.generation) =
             (joined.member_id.clone(), joined.generation_id);
+        let (version, instance) = self
+            .version_and_instance::<SyncGroupRequest>(0..=5, SYNC_VERSION_MAX, WITH_INSTANCE)
+            .await?;
         let request = SyncGroupRequest::default()
+            .with_group_instance_id(instance)
             .with_group_id(self.group.clone())
             .with_member_id(membership.member.clone())
             .with_generation_id(membership.generation)
             .with_protocol_type(Some("consumer".into()))
             .with_protocol_name(joined.protocol_name.clone())
             .with_assignments(self.assign(&joined, partitions));
-        let version = self
-            .version::<SyncGroupRequest>(0..=5, SYNC_VERSION_MAX)
-            .await?;
         let synced = self
             .request("SyncGroup", &request, version..=version, within)
             .await?;
@@ -124,31 +152,35 @@ impl Coordinator {
 
     /// Sends a heartbeat. Fails if the member has to rejoin, or there is no response.
     pub async fn heartbeat(&mut self, membership: &Membership) -> Result<(), GroupError> {
+        let newest = HEARTBEAT_VERSION_MAX;
+        let (version, instance) = self
+            .version_and_instance::<HeartbeatRequest>(0..=newest, newest, WITH_INSTANCE)
+            .await?;
         let request = HeartbeatRequest::default()
             .with_group_id(self.group.clone())
             .with_member_id(membership.member.clone())
+            .with_group_instance_id(instance)
             .with_generation_id(membership.generation);
         let response = self
-            .request(
-                "Heartbeat",
-                &request,
-                0..=HEARTBEAT_VERSION_MAX,
-                self.within,
-            )
+            .request("Heartbeat", &request, version..=version, self.within)
             .await?;
         self.accepted(response.error_code)
     }
 
-    /// Leaves the group. If that fails, the member's session will expire.
+    /// Leaves the group, even as a static member. If that fails, the member's session will expire.
     pub async fn leave(&mut self, membership: &Membership) -> Result<(), GroupError> {
-        let version = self
-            .version::<LeaveGroupRequest>(0..=5, LEAVE_VERSION_MAX)
+        let (version, instance) = self
+            .version_and_instance::<LeaveGroupRequest>(0..=5, LEAVE_VERSION_MAX, WITH_INSTANCE)
             .await?;
-        let member = membership.member.clone();
+        let reason = self.arguments.label("a test");
+        let member = MemberIdentity::default()
+            .with_member_id(membership.member.clone())
+            .with_group_instance_id(instance)
+            .with_reason(reason.filter(|_| version >= LEAVE_WITH_REASON));
         let request = LeaveGroupRequest::default().with_group_id(self.group.clone());
         let request = match version {
-            ..=LEAVE_VERSION_MAX => request.with_member_id(member),
-            _ => request.with_members(vec![MemberIdentity::default().with_member_id(member)]),
+            ..=LEAVE_VERSION_MAX => request.with_member_id(member.member_id),
+            _ => request.with_members(vec![member]),
         };
         let response = self
             .request("LeaveGroup", &request, version..=version, self.within)

@@ -5,6 +5,7 @@
 //! out is discarded, because its next response would belong to an earlier request.
 
 mod admin;
+mod arguments;
 mod batch;
 mod clock;
 mod conn;
@@ -12,6 +13,7 @@ mod consumer_group;
 mod coordinator;
 mod errors;
 mod group;
+mod group_offsets;
 mod membership;
 mod node_ids;
 mod offsets;
@@ -23,6 +25,7 @@ mod quota;
 mod reassignments;
 mod records;
 mod settings;
+mod topic_shapes;
 mod transactions;
 mod versions;
 
@@ -30,6 +33,7 @@ pub use admin::{
     BrokerView, ClusterView, CreateTopic, PartitionView, create_topic, delete_topic, delete_topics,
     describe_cluster, touch_topic,
 };
+pub use arguments::Arguments;
 pub use batch::{Batch, Sequence};
 pub use clock::{create_clocks, time_of_day};
 pub use conn::{Conn, RequestError};
@@ -44,7 +48,8 @@ pub use produce::produce;
 pub use quorum::{DescribeQuorumUnsupported, QuorumLeader, quorum_leader};
 pub use reassignments::{OngoingReassignment, is_permanent};
 pub use records::{Codec, Stored, batch_of};
-pub use settings::{alter_setting, setting_of};
+pub use settings::{Alteration, ReportedSetting, alter_setting, setting_of};
+pub use topic_shapes::Placement;
 pub use transactions::{TransactionCoordinator, TransactionVersion};
 pub use versions::{RandomVersions, VersionLimits, api_name, unused_versions};
 

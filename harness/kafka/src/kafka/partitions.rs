@@ -7,20 +7,18 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, DeleteRecordsRequest,
-    ElectLeadersRequest, TopicName,
+    AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, ElectLeadersRequest,
+    TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Conn, RequestError};
+use super::{Conn, Placement, RequestError};
 
-const CREATE_VERSION_MAX: i16 = 3;
 const DELETE_VERSION_MAX: i16 = 2;
 const REASSIGN_VERSION_MAX: i16 = 0;
 const ELECT_VERSION_MAX: i16 = 2;
@@ -42,25 +40,8 @@ impl Conn {
         count: i32,
         within: Duration,
     ) -> Result<(), RequestError> {
-        let what = "CreatePartitions";
-        let version = self.version_up_to::<CreatePartitionsRequest>(CREATE_VERSION_MAX)?;
-        let one = CreatePartitionsTopic::default()
-            .with_name(name(topic))
-            .with_count(count)
-            .with_assignments(None);
-        let request = CreatePartitionsRequest::default()
-            .with_topics(vec![one])
-            .with_timeout_ms(timeout_ms(within));
-        match self
-            .request(what, &request, version, within)
-            .await?
-            .results
-            .pop()
-        {
-            Some(one) if one.error_code == 0 => Ok(()),
-            Some(one) => Err(self.refused(what, one.error_code, one.error_message)),
-            None => Err(self.malformed(format!("the response lacks topic {topic}"))),
-        }
+        self.add_partitions(topic, count, &Placement::default(), within)
+            .await
     }
 
     /// Deletes the records below the offset `before`, and returns the low watermark.

@@ -17,6 +17,23 @@ const DESCRIBE_VERSION_MAX: i16 = 4;
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 
+/// The source of a topic's own config. Those of brokers are higher, and an unknown one is lower.
+const FROM_TOPIC: i8 = 1;
+/// The operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// What to do with one config of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Alteration<'a> {
+    Set(&'a str),
+    /// Returns to the brokers' default.
+    Delete,
+    /// Only asks whether the value would be accepted.
+    Validate(&'a str),
+}
+
 /// Sets one config of a topic. Fails unless the broker confirms it.
 pub async fn alter_setting(
     conn: &mut Conn,
@@ -24,21 +41,42 @@ pub async fn alter_setting(
     (name, value): (&str, &str),
     within: Duration,
 ) -> Result<(), RequestError> {
-    let what = "IncrementalAlterConfigs";
-    let version = conn.version_up_to::<IncrementalAlterConfigsRequest>(ALTER_VERSION_MAX)?;
-    let setting = AlterableConfig::default()
-        .with_name(name.to_owned().into())
-        .with_value(Some(value.to_owned().into()));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(topic.to_owned().into())
-        .with_configs(vec![setting]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = conn.request(what, &request, version, within).await?;
-    match response.responses.into_iter().next() {
-        Some(result) if result.error_code == 0 => Ok(()),
-        Some(result) => Err(conn.refused(what, result.error_code, result.error_message)),
-        None => Err(conn.malformed(format!("the response lacks topic {topic}"))),
+    conn.alter(topic, name, Alteration::Set(value), within)
+        .await
+}
+
+impl Conn {
+    /// Alters one config of a topic. Fails unless the broker confirms it.
+    pub async fn alter(
+        &mut self,
+        topic: &str,
+        name: &str,
+        alteration: Alteration<'_>,
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let what = "IncrementalAlterConfigs";
+        let version = self.version_up_to::<IncrementalAlterConfigsRequest>(ALTER_VERSION_MAX)?;
+        let (operation, value) = match alteration {
+            Alteration::Set(value) | Alteration::Validate(value) => (SET, Some(value.to_owned())),
+            Alteration::Delete => (DELETE, None),
+        };
+        let setting = AlterableConfig::default()
+            .with_name(name.to_owned().into())
+            .with_config_operation(operation)
+            .with_value(value.map(Into::into));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(topic.to_owned().into())
+            .with_configs(vec![setting]);
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![resource])
+            .with_validate_only(matches!(alteration, Alteration::Validate(_)));
+        let response = self.request(what, &request, version, within).await?;
+        match response.responses.into_iter().next() {
+            Some(result) if result.error_code == 0 => Ok(()),
+            Some(result) => Err(self.refused(what, result.error_code, result.error_message)),
+            None => Err(self.malformed(format!("the response lacks topic {topic}"))),
+        }
     }
 }
 
@@ -61,6 +99,41 @@ pub(super) async fn settings_of(
     names: &[&str],
     within: Duration,
 ) -> Result<BTreeMap<String, String>, RequestError> {
+    let reported = describe(conn, (kind, name), names, within).await?;
+    let values = reported
+        .into_iter()
+        .map(|(name, setting)| (name, setting.value));
+    Ok(values.collect())
+}
+
+/// One config, as a broker reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReportedSetting {
+    pub value: String,
+    /// Whether it is known to come from the broker, and not from the topic.
+    pub is_default: bool,
+}
+
+impl Conn {
+    /// One config of a topic, if this broker reports it.
+    pub async fn describe_setting(
+        &mut self,
+        topic: &str,
+        name: &str,
+        within: Duration,
+    ) -> Result<Option<ReportedSetting>, RequestError> {
+        let mut reported = describe(self, (TOPIC, topic), &[name], within).await?;
+        Ok(reported.remove(name))
+    }
+}
+
+async fn describe(
+    conn: &mut Conn,
+    (kind, name): (i8, &str),
+    names: &[&str],
+    within: Duration,
+) -> Result<BTreeMap<String, ReportedSetting>, RequestError> {
     let keys = names.iter().map(|&name| name.to_owned().into());
     let version = conn.version_up_to::<DescribeConfigsRequest>(DESCRIBE_VERSION_MAX)?;
     let resource = DescribeConfigsResource::default()
@@ -74,7 +147,13 @@ pub(super) async fn settings_of(
     let results = response.results.iter().filter(|one| one.error_code == 0);
     let reported = results
         .flat_map(|result| &result.configs)
-        .filter(|one| names.is_empty() || names.contains(&&*one.name))
-        .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
+        .filter(|config| names.is_empty() || names.contains(&&*config.name))
+        .filter_map(|config| {
+            let setting = ReportedSetting {
+                value: config.value.as_ref()?.to_string(),
+                is_default: config.config_source > FROM_TOPIC,
+            };
+            Some((config.name.to_string(), setting))
+        });
     Ok(reported.collect())
 }

@@ -4,7 +4,6 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -193,9 +192,12 @@ impl TransactionCoordinator {
         next: &[(i32, i64)],
     ) -> Result<(), GroupError> {
         let partitions = next.iter().map(|&(partition, offset)| {
+            let metadata = group.arguments.metadata_of(offset);
             TxnOffsetCommitRequestPartition::default()
                 .with_partition_index(partition)
                 .with_committed_offset(offset)
+                .with_committed_leader_epoch(metadata.leader_epoch)
+                .with_committed_metadata(Some(metadata.text))
         });
         let topic = TxnOffsetCommitRequestTopic::default()
             .with_name(group.topic.clone())
@@ -206,6 +208,7 @@ impl TransactionCoordinator {
             .with_producer_epoch(epoch)
             .with_group_id(group.group.clone())
             .with_member_id(membership.member.clone())
+            .with_group_instance_id(group.instance.clone())
             .with_generation_id(membership.generation)
             .with_topics(vec![topic]);
         let (version, within) = (
@@ -238,17 +241,5 @@ impl TransactionCoordinator {
             _ if response.producer_id.0 < 0 => Err(GroupError::Lacks("the next producer epoch")),
             _ => Ok((response.producer_id.0, response.producer_epoch)),
         }
-    }
-}
-
-impl Coordinator {
-    /// Like [`Coordinator::accepted`], for the error codes of `count` partitions.
-    fn all_accepted(&mut self, mut codes: Vec<i16>, count: usize) -> Result<(), GroupError> {
-        if codes.len() != count {
-            return Err(GroupError::Lacks("a partition"));
-        }
-        // This code only says that another partition has an error.
-        codes.sort_by_key(|code| *code == ResponseError::OperationNotAttempted.code());
-        codes.into_iter().try_for_each(|code| self.accepted(code))
     }
 }

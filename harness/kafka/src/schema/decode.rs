@@ -50,6 +50,14 @@ impl Message {
             .map(drop)
     }
 
+    /// Shows each field its value, as far as the body is well-formed.
+    pub(super) fn visit_values(&self, version: i16, body: &[u8]) {
+        let mut decoder = self.decoder(version, body, true);
+        decoder.notes_values = true;
+        // The broker will say what is wrong with a request.
+        let _ = decoder.fields(&self.fields);
+    }
+
     fn decoder<'a>(&self, version: i16, body: &'a [u8], lengths_only: bool) -> Decoder<'a> {
         Decoder {
             body,
@@ -59,6 +67,7 @@ impl Message {
             version,
             is_flexible: self.is_flexible(version),
             lengths_only,
+            notes_values: false,
         }
     }
 }
@@ -72,6 +81,7 @@ struct Decoder<'a> {
     version: i16,
     is_flexible: bool,
     lengths_only: bool,
+    notes_values: bool,
 }
 
 impl<'a> Decoder<'a> {
@@ -133,7 +143,12 @@ impl<'a> Decoder<'a> {
 
     fn array(&mut self, field: &Field) -> Result<Json, Malformed> {
         self.began = self.position;
-        let Some(length) = self.length(4, field.is_nullable(self.version))? else {
+        let length = self.length(4, field.is_nullable(self.version))?;
+        // The elements of a list of plain values stand for the list.
+        if field.kind == Kind::Struct || length != Some(1) {
+            self.note(field, length);
+        }
+        let Some(length) = length else {
             return Ok(Json::Null);
         };
         // A typed decoder needs no more memory for integers than their bytes take.
@@ -162,8 +177,8 @@ impl<'a> Decoder<'a> {
     fn value(&mut self, field: &Field, is_nullable: bool) -> Result<Json, Malformed> {
         self.began = self.position;
         let length = match field.kind {
-            Kind::Bool => return Ok((self.integer(1)? != 0).into()),
-            Kind::Integer(size) => return Ok(self.integer(size)?.into()),
+            Kind::Bool => return Ok((self.integer_of(field, 1)? != 0).into()),
+            Kind::Integer(size) => return Ok(self.integer_of(field, size)?.into()),
             Kind::Struct => {
                 return match if is_nullable { self.integer(1)? } else { 1 } {
                     1 => self.fields(&field.fields),
@@ -176,17 +191,25 @@ impl<'a> Decoder<'a> {
             Kind::String => self.length(2, is_nullable)?,
             Kind::Bytes => self.length(4, is_nullable)?,
         };
-        Ok(
-            match length
-                .map(|it| self.take(it))
-                .transpose()?
-                .filter(|_| !self.lengths_only)
-            {
-                None => Json::Null,
-                Some(bytes) if field.kind == Kind::String => String::from_utf8_lossy(bytes).into(),
-                Some(bytes) => hex::encode(bytes).into(),
-            },
-        )
+        let bytes = length.map(|length| self.take(length)).transpose()?;
+        self.note(field, bytes);
+        Ok(match bytes.filter(|_| !self.lengths_only) {
+            None => Json::Null,
+            Some(bytes) if field.kind == Kind::String => String::from_utf8_lossy(bytes).into(),
+            Some(bytes) => hex::encode(bytes).into(),
+        })
+    }
+
+    fn integer_of(&mut self, field: &Field, size: usize) -> Result<i64, Malformed> {
+        let number = self.integer(size)?;
+        self.note(field, number);
+        Ok(number)
+    }
+
+    fn note(&self, field: &Field, value: impl std::hash::Hash) {
+        if self.notes_values {
+            field.values.note(value);
+        }
     }
 
     /// `None` stands for null. `size` is that of a length before flexible versions.

@@ -8,12 +8,15 @@
 
 mod decode;
 mod encode;
+mod variation;
 
 use std::iter::Peekable;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
+use std::sync::atomic::AtomicU64;
 
 pub use decode::Malformed;
+pub use variation::unvaried_fields;
 
 /// The definition of a request or a response, in all its versions.
 pub struct Message {
@@ -22,6 +25,8 @@ pub struct Message {
     pub last_version: i16,
     flexible_since: i16,
     fields: Vec<Field>,
+    /// How often this process has sent it.
+    sent: AtomicU64,
 }
 
 struct Field {
@@ -34,6 +39,8 @@ struct Field {
     default: Option<&'static str>,
     /// Those of a struct.
     fields: Vec<Field>,
+    /// The values with which this process has sent it.
+    values: variation::Values,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,6 +70,7 @@ static MESSAGES: LazyLock<Vec<Message>> = LazyLock::new(|| {
             last_version,
             flexible_since,
             fields: parse_fields(&mut lines, " "),
+            sent: AtomicU64::new(0),
         })
     })
     .collect()
@@ -96,6 +104,7 @@ fn parse_fields(
             tag: option("tag=").and_then(|it| it.parse().ok()),
             default: option("default="),
             fields: parse_fields(lines, &format!("{indent} ")),
+            values: variation::Values::default(),
         });
     }
     fields

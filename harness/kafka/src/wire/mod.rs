@@ -4,6 +4,7 @@
 //!
 //! * [`proxy`], [`pump`]: the listeners, and forwarding on one connection
 //! * [`peers`]: the same for requests between brokers; [`holds`]: which one is held
+//! * [`fetch_positions`]: what those requests say about the followers' logs
 //! * [`frame`], [`shapes`]: parsing untrusted input
 //! * [`response`], [`errors`]: synthetic responses; [`metadata_cache`]: stale metadata
 //! * [`upstream`]: TLS and SASL on behalf of clients; [`owner`]: which clients may use that
@@ -14,6 +15,7 @@
 
 mod address;
 mod errors;
+mod fetch_positions;
 mod frame;
 pub mod gross;
 mod holds;
@@ -43,6 +45,7 @@ use tokio::sync::watch;
 pub use address::Addresses;
 pub use proxy::{KafkaProxies, KafkaProxy};
 
+use fetch_positions::FetchPositions;
 use frame::RequestHead;
 use holds::Holds;
 use metadata_cache::MetadataCache;
@@ -62,6 +65,7 @@ struct Active {
 struct State {
     active: Vec<Active>,
     holds: Holds,
+    fetch_positions: FetchPositions,
     /// The senders of the open connections.
     senders: BTreeSet<SocketAddr>,
     /// Workload clients that have sent a request through this proxy.
@@ -114,6 +118,7 @@ impl Default for Wire {
         let state = State {
             active: Vec::new(),
             holds: Holds::default(),
+            fetch_positions: FetchPositions::default(),
             senders: BTreeSet::new(),
             callers: BTreeSet::new(),
             // Which requests are hit depends on timing, which no seed reproduces.
@@ -220,6 +225,15 @@ impl Wire {
     /// Whether a request that arrived here is of this type.
     fn carries(&self, request: Request, head: RequestHead) -> bool {
         request.api_key() == head.key && request.is_between_brokers() == self.between_brokers
+    }
+
+    /// Notes the positions in a follower's Fetch request.
+    fn note_fetch(&self, head: RequestHead, frame: &Bytes) -> Option<()> {
+        let is_of_follower = self.carries(Request::ReplicaFetch, head);
+        let body = frame.slice(is_of_follower.then(|| head.body_at(frame))??..);
+        let request = shapes::decode(head.version, &body)?;
+        self.state().fetch_positions.note(&request);
+        Some(())
     }
 
     /// Decides what to do with a new request.

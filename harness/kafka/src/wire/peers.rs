@@ -10,6 +10,7 @@ use broker::meta::image::Endpoint;
 use broker::net::{self, TcpListener, TcpStream};
 use broker::sim::process::{machine, on_machine};
 use nemesis_core::agent::RuleStatus;
+use nemesis_core::agent::fetches::FollowerFetches;
 use nemesis_core::agent::intercept::{HIT, Intercept, SEEN};
 use nemesis_core::hold::Hold;
 use nemesis_core::{WireCommand, WireStatus};
@@ -108,6 +109,12 @@ impl PeerProxy {
         };
         let state = self.wire.state();
         state.senders.iter().filter_map(of_version_4).collect()
+    }
+
+    /// The followers' fetches that it has seen in the topics with one of these names or ids.
+    #[must_use]
+    pub fn fetches(&self, topics: &[String]) -> Vec<FollowerFetches> {
+        self.wire.state().fetch_positions.of_topics(topics)
     }
 
     /// The counters of the active faults, as an agent reports them.

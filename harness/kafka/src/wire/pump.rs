@@ -202,6 +202,7 @@ impl<'a> Pump<'a> {
             if let Some(client) = head.client(&frame) {
                 self.wire.register(*self.caller.get_or_init(|| client));
             }
+            self.wire.note_fetch(head, &frame);
             self.while_cut_off().await;
             self.while_held(head, &frame, false).await;
             if let Some(session) = session.as_mut().filter(|session| session.is_due())

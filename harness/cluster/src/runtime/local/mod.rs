@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use nemesis_core::agent::fetches::FollowerFetches;
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::{ClusterError, Listener, NodeId, Platform, Ports};
 use tokio::net::TcpListener;
@@ -255,6 +256,10 @@ impl Network for Loopback {
     }
 
     async fn agent(&self, id: NodeId, request: &AgentRequest) -> Result<AgentReply, ClusterError> {
+        if let AgentRequest::Fetches(request) = request {
+            let seen = self.peers.fetches(id, &request.topics);
+            return Ok(FollowerFetches::into_reply(&seen));
+        }
         let what = || format!("the agent's `{}`", request.name());
         let command = request.command();
         let command = command.ok_or_else(|| super::refused(what(), id, "it needs a real agent"))?;

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use harness_kafka::wire::peers::{PeerProxy, check_protocol};
 use nemesis_core::NodeId;
 use nemesis_core::agent::RuleStatus;
+use nemesis_core::agent::fetches::FollowerFetches;
 use nemesis_core::agent::intercept::Intercept;
 
 use crate::runtime::lock;
@@ -44,6 +45,12 @@ impl PeerProxies {
         let proxies = lock(&self.0);
         let own = proxies.range((node, 0)..=(node, u16::MAX));
         own.flat_map(|(_, proxy)| proxy.counters()).collect()
+    }
+
+    pub fn fetches(&self, node: NodeId, topics: &[String]) -> Vec<FollowerFetches> {
+        let proxies = lock(&self.0);
+        let own = proxies.range((node, 0)..=(node, u16::MAX));
+        own.flat_map(|(_, proxy)| proxy.fetches(topics)).collect()
     }
 
     /// The address at which other brokers now reach a listener.

@@ -23,6 +23,7 @@ use broker::storage::Storage as _;
 use futures_util::future::BoxFuture;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::peers::PeerProxy;
+use nemesis_core::agent::fetches::{Fetches, FollowerFetches};
 use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::{
     ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
@@ -223,6 +224,18 @@ impl Cluster for SimCluster {
         let mut reply = agent::execute(&self.world, here, command).await;
         self.tell_proxy(node, command, &mut reply);
         Ok(reply)
+    }
+
+    async fn fetches(
+        &self,
+        node: NodeId,
+        request: &Fetches,
+    ) -> Result<Vec<FollowerFetches>, ClusterError> {
+        let proxies = lock(&self.peer_proxies);
+        let seen = proxies
+            .get(&node)
+            .map(|proxy| proxy.fetches(&request.topics));
+        Ok(seen.unwrap_or_default())
     }
 
     async fn reach(
