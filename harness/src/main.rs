@@ -4,6 +4,8 @@
 //! `harness supervise ..` is the parent of a user's program. These have their own command lines, so
 //! they are dispatched before anything else starts.
 
+mod allocator;
+
 use std::panic::catch_unwind;
 use std::process::ExitCode;
 
