@@ -13,7 +13,10 @@ pub struct Facts {
     pub brokers: u32,
     pub partitions: u32,
     pub replicas: u32,
+    /// The lowest `min.insync.replicas` that the topic has at any time.
     pub min_isr: u32,
+    /// Whether a client changes it during the faults.
+    pub changes_min_isr: bool,
     /// That of the internal topics, if the run writes to them and they have their own.
     pub internal_min_isr: Option<u32>,
     /// Whether a broker syncs a record before it counts as written.
@@ -53,6 +56,20 @@ impl Facts {
         self.syncs || !loses_writes || actions.map(unclean_restarts).sum::<u32>() < min_isr
     }
 
+    /// Whether the changes of `min.insync.replicas`, if there are any, go with faults of this kind.
+    ///
+    /// Apache Kafka forgets a partition's eligible leader replicas at every such change (its
+    /// documentation of KIP-966), so one whose ISR is empty then stays without a leader. That takes
+    /// a leader that is down or cut off. The reference broker keeps them. But it asks an operator
+    /// after the loss of a disk only while the minimum is 1.
+    pub(crate) fn goes_with_changes(&self, kind: FaultKind) -> bool {
+        let leaves_leaders_alone =
+            kind.is_of_the_wire() || kind.is_of_clients() || kind == FaultKind::ElectLeaders;
+        !self.changes_min_isr
+            || leaves_leaders_alone
+            || self.recovers_uncleanly && kind != FaultKind::NewDisk
+    }
+
     /// Whether the cluster promises to lose no acknowledged write under this plan.
     #[must_use]
     pub fn promises(&self, plan: &Plan) -> bool {
@@ -60,7 +77,9 @@ impl Facts {
         let is_survived = |episode: &Vec<u32>| self.survives(episode.iter().map(action));
         let kinds = plan.kinds();
         let loses_a_replica = kinds.iter().any(|kind| kind.needs(Capability::Replicas));
-        plan.episodes().iter().all(is_survived) && (!loses_a_replica || self.can_lose_a_replica())
+        kinds.iter().all(|kind| self.goes_with_changes(*kind))
+            && plan.episodes().iter().all(is_survived)
+            && (!loses_a_replica || self.can_lose_a_replica())
     }
 
     /// The reference broker needs only another in-sync replica, which the fault waits for. Kafka
@@ -100,6 +119,19 @@ mod tests {
         assert!(!facts.survives([&power_loss, &power_loss].into_iter()));
         facts.syncs = true;
         assert!(facts.survives([&power_loss, &power_loss].into_iter()));
+    }
+
+    #[test]
+    fn only_the_reference_broker_loses_a_leader_while_the_minimum_changes() {
+        let mut plan = Plan::default();
+        plan.push(0, 100, kill());
+        let mut facts = Facts::default();
+        assert!(facts.promises(&plan));
+        facts.changes_min_isr = true;
+        assert!(!facts.promises(&plan));
+        assert!(facts.goes_with_changes(FaultKind::ElectLeaders));
+        facts.recovers_uncleanly = true;
+        assert!(facts.promises(&plan));
     }
 
     #[test]

@@ -8,10 +8,12 @@ use harness_base::exit::Exit;
 use harness_base::flag::Settings;
 use harness_base::folder::Folder;
 use harness_cluster::target::DurabilityName;
+use harness_options::flags::SettingKind;
 use harness_options::schedules::{self, ScheduleFile};
 use harness_options::store::{self, Start, Stored};
 use harness_options::{Choice, RunOptions, RuntimeName, driven, flags, schedule_of};
 use harness_run::{Branch, Config, OpenDriver, Outcome, Recorded, Summary};
+use nemesis_core::wire::Request;
 use nemesis_core::{FaultKind, Schedule};
 
 use crate::draw::Validator;
@@ -121,11 +123,20 @@ impl Subject {
         if args.get(&flags::BROKERS) > 1 && can_intercept_brokers {
             requests.extend(args.requests_of_brokers());
         }
+        let changes_min_isr = (args.protocols()).changes_settings(SettingKind::MinInsyncReplicas);
+        if changes_min_isr && !args.is_our_broker() {
+            // A leader without heartbeats is fenced; see `Facts::goes_with_changes`.
+            requests.retain(|request| *request != Request::BrokerHeartbeat);
+        }
         Facts {
             brokers: args.get(&flags::BROKERS),
             partitions: args.partitions().unsigned_abs(),
             replicas: args.replication_factor().unsigned_abs().into(),
-            min_isr: args.min_insync_replicas().unsigned_abs(),
+            changes_min_isr,
+            min_isr: match changes_min_isr {
+                true => 1,
+                false => args.min_insync_replicas().unsigned_abs(),
+            },
             // The reference broker's internal topics require a majority of three replicas.
             internal_min_isr: (args.is_our_broker() && uses_coordinators).then_some(2),
             syncs: is_started_here && args.durability() == DurabilityName::Fsync,

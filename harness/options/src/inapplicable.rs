@@ -12,7 +12,15 @@ use super::flags;
 use super::resolve::is_recorded_by_name;
 use super::settings::Origin;
 
-const OF_MAIN_PHASE: [&str; 4] = ["random-reads", "idle-clients", "administer", "group-churn"];
+const OF_MAIN_PHASE: [&str; 7] = [
+    "random-reads",
+    "random-arguments",
+    "idle-clients",
+    "administer",
+    "change-settings",
+    "group-churn",
+    "static-members",
+];
 
 impl RunOptions {
     pub fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
@@ -92,7 +100,9 @@ impl RunOptions {
             {
                 "it needs --transactions"
             }
-            "group-protocol" if !self.has_group() && self.protocols().processors() == 0 => {
+            "group-protocol" | "static-members"
+                if !self.has_group() && self.protocols().processors() == 0 =>
+            {
                 "it needs a consumer group (--members, --sub-via subscribe or --processors)"
             }
             "application" if !has_command && !self.protocols().stays_up() => {

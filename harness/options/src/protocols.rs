@@ -35,7 +35,7 @@ impl RunOptions {
         let is_librdkafka = spec.flags.text(&CLIENT_LIBRARY) == Some("librdkafka");
         let (is_own, processes) = (self.has_own_client_on_real_cluster(), spec.processors() > 0);
         let own = "the harness's own client (--client-library own, --transaction-version 2, \
-                   --random-versions)";
+                   --random-versions, --random-arguments)";
         let options = self.own_client_only();
         let why = match () {
             () if is_librdkafka && self.runtime() == RuntimeName::Sim => {
@@ -46,6 +46,9 @@ impl RunOptions {
             }
             () if is_librdkafka && self.get(&flags::RANDOM_VERSIONS) => {
                 "--random-versions needs --client-library own".to_owned()
+            }
+            () if is_librdkafka && self.get(&flags::RANDOM_ARGUMENTS) => {
+                "--random-arguments needs --client-library own".to_owned()
             }
             () if is_librdkafka && is_own => {
                 "--transaction-version 2 needs --client-library own: librdkafka has only version 1"

@@ -81,6 +81,7 @@ impl RunOptions {
     pub(super) fn own_client_only(&self) -> String {
         let flags: [&dyn AnyFlag; _] = [
             &ZOMBIES,
+            &crate::flags::STATIC_MEMBERS,
             &REQUEST_TIMEOUT,
             &SEEK_BY_TIME,
             &OFFSET_RESET,

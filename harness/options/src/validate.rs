@@ -102,11 +102,16 @@ impl RunOptions {
             return Err("--workload large-batch does not support consumer groups".to_owned());
         }
         let wanted = self.nemesis().0;
-        let of_places = wanted.iter().find(|kind| kind.needs_client_ids());
+        // The harness's own clients can be killed and frozen, but a proxy cannot tell them apart.
+        let has_tasks =
+            self.has_own_client_on_real_cluster() && self.protocols().command().is_none();
+        let needs_process =
+            |kind: &&FaultKind| kind.needs_client_ids() && !(kind.is_of_clients() && has_tasks);
+        let of_places = wanted.iter().find(needs_process);
         if let (Some(kind), false) = (of_places, self.has_places()) {
             let needs = match self.get(&flags::WORKLOAD) {
                 Workload::LargeBatch => "a workload with several clients, not large-batch",
-                _ => "librdkafka's clients, not --client-library own or --transaction-version 2",
+                _ => "librdkafka's clients, not --client-library own or a flag that implies it",
             };
             return Err(format!("--nemesis {kind} needs {needs}"));
         }

@@ -32,7 +32,7 @@ static ACTIVITIES: [(&Flag<bool>, &str); 5] = [
         &flags::ADMINISTER,
         "change compression.type, max.message.bytes and segment.ms of its topic, and elect its \
          preferred leaders; create two further topics and a group, add partitions to one topic, \
-         and delete and re-create the other and the group",
+         delete and re-create the other, and delete the group or one of its offsets",
     ),
 ];
 
@@ -199,6 +199,15 @@ impl<'a> Footprint<'a> {
         is_in_force.then(|| step.to_owned())
     }
 
+    fn setting_changes(&self) -> Option<String> {
+        let is_drawn = self.is_drawn(&flags::CHANGE_SETTINGS);
+        let kinds = flags::SettingKind::ALL.iter();
+        let kinds = kinds.filter(|kind| is_drawn || self.config.workload.changes_settings(**kind));
+        let names = Vec::from_iter(kinds.flat_map(|kind| kind.settings()));
+        let step = format!("change {} of its own topic", names.join(", "));
+        self.step_of(&flags::CHANGE_SETTINGS, !names.is_empty(), &step)
+    }
+
     /// How the names of its topics, groups and transactional ids begin.
     fn stem(&self) -> String {
         match self.is_external() {
@@ -238,6 +247,7 @@ impl<'a> Footprint<'a> {
         ];
         let drawn = format!("draw their {}", flags::DRAWN_TOPIC_SETTINGS.join(", "));
         steps.extend(self.step_of(&flags::TOPIC_CONFIG, false, &drawn));
+        steps.extend(self.setting_changes());
         steps
     }
 

@@ -126,6 +126,18 @@ fn write_clients(f: &mut Formatter<'_>, clients: &Clients) -> fmt::Result {
             )?;
         }
     }
+    let fields = clients.unvaried_fields.iter();
+    let fields = fields.map(|(api, fields)| format!("{api} ({})", fields.join(", ")));
+    let fields = Vec::from_iter(fields).join(", ");
+    let settings = clients.unvaried_topic_settings.join(", ");
+    for (what, list) in [
+        ("Fields that its requests", fields),
+        ("Topic settings that the workloads", settings),
+    ] {
+        if !list.is_empty() {
+            writeln!(f, "{what} never varied (docs/hunt-arguments.md): {list}.")?;
+        }
+    }
     for (setting, why) in &clients.refused {
         writeln!(f, "Not drawn again: {setting}: {why}")?;
     }

@@ -17,20 +17,89 @@ fn simulate(flags: &str) -> Outcome {
     run(&args.for_simulation(), 1)
 }
 
-/// The values of the ok operations of a valid run, with their `f`.
-fn operations(flags: &str) -> Vec<(Json, Json)> {
+/// The events of a valid run.
+fn events(flags: &str) -> Vec<Json> {
     let Outcome {
         verdict, history, ..
     } = simulate(flags);
     assert_eq!(verdict.verdict, Conclusion::Valid, "{}", verdict.sentence);
     let lines = history.expect("it is in memory").lines;
     let events = serde_json::Deserializer::from_slice(&lines).into_iter::<Json>();
-    let events = events
-        .map(|it| it.expect("JSON"))
-        .filter(|it| it["type"] == "ok");
-    events
-        .map(|mut it| (it["f"].take(), it["value"].take()))
+    events.map(|event| event.expect("JSON")).collect()
+}
+
+/// The values of the ok operations of a valid run, with their `f`.
+fn operations(flags: &str) -> Vec<(Json, Json)> {
+    let successes = events(flags)
+        .into_iter()
+        .filter(|event| event["type"] == "ok");
+    successes
+        .map(|mut event| (event["f"].take(), event["value"].take()))
         .collect()
+}
+
+#[test]
+fn transactions_are_processed_once_although_clients_crash_and_return_as_zombies() {
+    let all = events(
+        "--transactions --processors 2 --static-members --random-arguments --members 0 \
+         --transaction-timeout 2s --nemesis client-crash,zombie-client --time 16",
+    );
+    for fault in ["client-crash", "zombie-client"] {
+        let took_effect =
+            |event: &Json| event["f"] == fault && event["value"]["step"] == "effective";
+        assert!(all.iter().any(took_effect), "{fault}");
+    }
+    let was_cut_off = |event: &Json| event["error"].to_string().contains("CRASHED");
+    assert!(all.iter().any(was_cut_off));
+}
+
+#[test]
+fn a_static_member_keeps_its_instance_id_under_new_member_ids() {
+    for protocol in ["classic", "consumer"] {
+        let all = events(&format!(
+            "--members 1 --static-members --random-arguments --group-churn --group-protocol \
+             {protocol} --nemesis none --time 20"
+        ));
+        let is_commit = |event: &&Json| event["f"] == "commit-offsets" && event["type"] == "ok";
+        let commits = all.iter().filter(is_commit);
+        let commits = commits.filter(|commit| commit["instance"] == "consumer-1");
+        let members = BTreeSet::from_iter(commits.map(|commit| commit["member"].as_str()));
+        assert!(members.len() > 1, "{protocol}: {members:?}");
+    }
+}
+
+#[test]
+fn settings_change_during_faults_and_get_their_first_values_back() {
+    let all = operations(
+        "--change-settings min-insync-replicas,retention --topic-config retention.ms=3000 \
+         --topic-config segment.ms=200 --members 0 --nemesis kill --time 14",
+    );
+    for (name, first) in [("min.insync.replicas", "2"), ("retention.ms", "3000")] {
+        let values_of = |wanted: &str| {
+            let states = all.iter().filter(|(f, _)| f == wanted);
+            Vec::from_iter(states.filter_map(|(_, state)| state["settings"][name].as_str()))
+        };
+        let changes = values_of("change-topic");
+        assert!(changes.iter().any(|value| *value != first), "{changes:?}");
+        assert_eq!(changes.last(), Some(&first));
+        assert!(
+            values_of("inspect-topic")
+                .iter()
+                .all(|value| *value == first)
+        );
+    }
+}
+
+#[test]
+fn an_incident_tells_of_the_fetches_that_passed_through_the_proxies() {
+    let outcome = simulate(
+        "--seeded-bug hw-at-local-fsync --members 0 --nemesis hold-response,kill,partition \
+         --overlap --time 20",
+    );
+    let incidents = outcome.verdict.incidents;
+    let has_fetches =
+        |incident: &checker::api::Incident| incident.fetches.contains("it asked broker");
+    assert!(incidents.iter().any(has_fetches), "{incidents:?}");
 }
 
 #[test]
@@ -52,8 +121,8 @@ fn changed_topics_and_idle_groups_are_read_before_and_after_the_restart() {
         "--administer --idle-clients --fast-aging --group-churn --members 2 --nemesis none --time 9",
     );
     for (f, name) in [
-        ("drain", ".grown-4"),
-        ("drain", ".recreated-2"),
+        ("drain", ".grown-2"),
+        ("drain", ".recreated-0"),
         ("fetch-offsets", "-idle"),
         ("fetch-offsets", "-deleted"),
     ] {

@@ -219,3 +219,59 @@ fn a_simulated_hunt_reports_a_bug_that_only_a_conformance_case_meets() {
         "{found}"
     );
 }
+
+#[test]
+fn a_minimum_that_may_drop_to_one_rules_out_power_losses_without_fsync() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let flags = "--runs 3 --no-conform --durability replicated --nemesis lose-unsynced,pause \
+                 --change-settings min-insync-replicas --transactions=false --members 0";
+    let summary = ok(dir.path(), &format!("{HUNT} {flags}"), 0);
+    assert_eq!(summary["faults"]["lose-unsynced"], Json::Null);
+    let clients = &summary["clients"];
+    assert_ne!(clients["actions"]["changed min.insync.replicas"], 0);
+    let is_listed =
+        |list: &Json, name: &str| list.as_array().expect("a list").contains(&json!(name));
+    assert!(is_listed(
+        &clients["unvaried-topic-settings"],
+        "preallocate"
+    ));
+    assert!(!is_listed(
+        &clients["unvaried-topic-settings"],
+        "min.insync.replicas"
+    ));
+    assert!(is_listed(
+        &clients["unvaried-fields"]["Produce"],
+        "transactional_id"
+    ));
+    assert!(!is_listed(
+        &clients["unvaried-fields"]["Fetch"],
+        "topics.partitions.fetch_offset"
+    ));
+}
+
+#[test]
+#[ignore = "nightly: a thousand simulations, which need a release build"]
+fn the_manual_gives_a_reason_for_whatever_a_long_hunt_never_varies() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let summary = ok(dir.path(), &format!("{HUNT} --runs 1000 --no-conform"), 0);
+    let page = include_str!("../../../docs/hunt-arguments.md");
+    let (_, reasons) = page
+        .split_once("## What is not drawn")
+        .expect("that heading");
+    let has_row = |words: &[&str]| {
+        let names = |row: &str, word: &&str| row.contains(&format!("`{word}`"));
+        (reasons.lines()).any(|row| words.iter().all(|word| names(row, word)))
+    };
+    let names = |list: &Json| serde_json::from_value::<Vec<String>>(list.clone()).expect("names");
+    let clients = &summary["clients"];
+    for list in ["unused-apis", "unvaried-topic-settings"] {
+        for name in names(&clients[list]) {
+            assert!(has_row(&[&name]), "{name}");
+        }
+    }
+    for (api, fields) in clients["unvaried-fields"].as_object().expect("fields") {
+        for field in names(fields) {
+            assert!(has_row(&[api, &field]), "{api}: {field}");
+        }
+    }
+}

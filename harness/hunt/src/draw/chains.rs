@@ -3,6 +3,7 @@
 //! This file has the faults that chains are made of, and the chains that are aimed at no transition
 //! of the partition. Every draw uses up random numbers, so their order decides what a seed means.
 
+mod clients;
 mod elections;
 mod holds;
 mod lost_disk;
@@ -60,6 +61,7 @@ impl<'a> Chains<'a> {
         let mut offered = capabilities.kinds.clone();
         offered.retain(|kind| facts.brokers > 1 || !kind.needs_two_brokers());
         offered.retain(|kind| facts.syncs || !kind.needs(Capability::SyncedWrites));
+        offered.retain(|kind| facts.goes_with_changes(*kind));
         let aimed_kinds = Vec::from_iter(offered.extract_if(.., |kind| is_aimed(*kind)));
         let mut stopping = offered.clone();
         stopping.retain(|kind| kind.stops_brokers() && *kind != FaultKind::KillFollowers);

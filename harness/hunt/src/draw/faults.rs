@@ -25,6 +25,10 @@ const REAL_CHAINS_WITH_REQUESTS: usize = 4;
 const ELECTIONS_PERCENT: u32 = 85;
 /// In a simulation, elections cost more than the faults beside them.
 const SIMULATED_ELECTIONS_PERCENT: u32 = 15;
+/// The share of plans in which clients fail beside the brokers.
+const SIMULATED_CLIENT_FAULTS_PERCENT: u32 = 80;
+/// On a real cluster, each client then needs a process of its own.
+const CLIENT_FAULTS_PERCENT: u32 = 25;
 
 /// A plan while its faults are being drawn.
 struct Draft<'a> {
@@ -34,6 +38,8 @@ struct Draft<'a> {
     speed: Speed,
     /// Whether leaders are changed beside each chain that allows it.
     has_elections: bool,
+    /// Whether a client fails in each chain that allows it.
+    has_client_faults: bool,
 }
 
 /// Adds the faults of a theme to a plan that has only its settings.
@@ -61,8 +67,14 @@ pub(super) fn draw(
         }
         _ => false,
     };
+    let has_client_faults = theme != Theme::Outage
+        && chains.rng.percent(match capabilities.is_simulated {
+            true => SIMULATED_CLIENT_FAULTS_PERCENT,
+            false => CLIENT_FAULTS_PERCENT,
+        });
     let mut draft = Draft {
         has_elections,
+        has_client_faults,
         plan,
         chains,
         capabilities,
@@ -92,6 +104,9 @@ impl<'a> Draft<'a> {
         if self.chains.facts.brokers == 1 && !self.capabilities.is_simulated {
             steps.iter_mut().for_each(without_replication);
         }
+        if self.has_client_faults {
+            steps = self.chains.with_client_fault(steps);
+        }
         if self.has_elections {
             steps = self.chains.with_elections(steps);
         }
@@ -103,7 +118,7 @@ impl<'a> Draft<'a> {
     }
 
     fn add_chains(&mut self, draw_chain: fn(&mut Chains<'a>) -> Vec<Step>) {
-        let count = if self.capabilities.is_simulated { 4 } else { 2 };
+        let count = if self.capabilities.is_simulated { 3 } else { 2 };
         for _ in 0..count {
             let steps = draw_chain(&mut self.chains);
             self.add_chain(steps);
@@ -141,8 +156,14 @@ impl<'a> Draft<'a> {
     }
 
     fn add_holds(&mut self) {
-        for number in 1..=CHAINS_WITH_HOLDS {
-            let may_restart = number == CHAINS_WITH_HOLDS || self.capabilities.is_simulated;
+        let is_simulated = self.capabilities.is_simulated;
+        let count = if is_simulated {
+            CHAINS_WITH_HOLDS / 2
+        } else {
+            CHAINS_WITH_HOLDS
+        };
+        for number in 1..=count {
+            let may_restart = number == count || is_simulated;
             let steps = self.chains.around_hold(may_restart);
             self.add_chain(steps);
         }

@@ -451,3 +451,20 @@ fn some_chains_follow_one_broker_and_shrinking_keeps_them_on_it() {
         }
     }
 }
+
+#[test]
+fn some_clients_fail_just_before_a_broker() {
+    let mut count = 0;
+    for plan in plans(&simulated()) {
+        let action = |id: u32| &plan.faults[id as usize - 1].action;
+        let pairs = plan.chains.iter().flat_map(|chain| chain.faults.windows(2));
+        let are_simultaneous = |pair: &&[nemesis_core::Timing]| {
+            action(pair[0].fault).kind().is_of_clients()
+                && action(pair[1].fault).kind().stops_brokers()
+                && pair[1].when == Trigger::PreviousFault
+                && pair[1].wait_ms <= 5
+        };
+        count += usize::from(pairs.filter(are_simultaneous).count() > 0);
+    }
+    assert!(count > 300, "{count}");
+}

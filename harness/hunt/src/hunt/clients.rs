@@ -1,12 +1,15 @@
 //! What the clients of a hunt did. It says nothing about bugs that need what they never did.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use broker::config::topic::TOPIC_SETTINGS;
 use checker_history::random_reads::{FETCH_AT, OFFSET_FOR_EPOCH, OFFSET_FOR_TIME};
 use checker_history::{Function, History, Op, Outcome};
 use harness_base::flag::Definition;
 use harness_options::flags::*;
+use harness_run::MIN_ISR;
 use serde::Serialize;
+use serde_json::{Value as Json, json};
 
 use crate::Ran;
 
@@ -15,10 +18,11 @@ struct Action(&'static str, fn(&History) -> bool);
 
 /// Each is counted only if a workload had a message acknowledged.
 #[rustfmt::skip]
-const ACTIONS: [Action; 19] = [
+const ACTIONS: [Action; 23] = [
     Action("varied keys, values, headers and timestamps", |run| is_set(run, &RANDOM_RECORDS)),
     Action("compressed their batches", |run| is_set(run, &COMPRESSION)),
     Action("drew the versions of their requests", |run| is_set(run, &RANDOM_VERSIONS)),
+    Action("drew the free fields of their requests", |run| is_set(run, &RANDOM_ARGUMENTS)),
     Action("fetched at random offsets", |run| succeeded(run, FETCH_AT)),
     Action("searched by time", |run| succeeded(run, OFFSET_FOR_TIME)),
     Action("asked for the end of a leader epoch", |run| succeeded(run, OFFSET_FOR_EPOCH)),
@@ -30,8 +34,11 @@ const ACTIONS: [Action; 19] = [
     Action("committed transactions", |run| successes(run).any(|op| op.transactional)),
     Action("consumed as a group", subscribed),
     Action("emptied, rewound and resumed a group", |run| is_set(run, &GROUP_CHURN)),
-    Action("deleted a group", deleted_group),
-    Action("changed a topic's settings", changed_settings),
+    Action("were static members", |run| is_set(run, &STATIC_MEMBERS)),
+    Action("deleted a group", |run| deleted_offsets(run).any(|count| count > 1)),
+    Action("deleted one offset of a group", |run| deleted_offsets(run).any(|count| count == 1)),
+    Action("changed a topic's settings", |run| changed_settings(run).next().is_some()),
+    Action("changed min.insync.replicas", |run| changed_settings(run).any(|name| name == MIN_ISR)),
     Action("used added partitions", |run| has_key_ending(run, ".grown-2")),
     Action("used a topic that was deleted and re-created", |run| {
         has_key_ending(run, ".recreated-0")
@@ -72,19 +79,25 @@ fn subscribed(history: &History) -> bool {
     ops.any(|op| op.function == Function::Subscribe)
 }
 
-/// The deletion of a group is recorded as a commit of no offset.
-fn deleted_group(history: &History) -> bool {
-    history.group_offsets.iter().any(|recorded| {
+/// For each deletion of a group or of offsets, their number. It is recorded as a commit of none.
+fn deleted_offsets(history: &History) -> impl Iterator<Item = usize> {
+    let commits = history.group_offsets.iter().filter(|recorded| {
         let op = history.op(recorded.op);
-        let lacks_offset = recorded.offsets.iter().any(|(_, offset)| offset.is_none());
-        lacks_offset && op.function == Function::CommitOffsets && op.outcome == Outcome::Ok
+        op.function == Function::CommitOffsets && op.outcome == Outcome::Ok
+    });
+    commits.map(|commit| {
+        commit
+            .offsets
+            .iter()
+            .filter(|(_, offset)| offset.is_none())
+            .count()
     })
 }
 
-/// A change that neither creates nor deletes its topic alters its settings.
-fn changed_settings(history: &History) -> bool {
-    let mut changes = successes(history).filter_map(|op| history.topic_state(op));
-    changes.any(|change| change.exists.is_none())
+fn changed_settings(history: &History) -> impl Iterator<Item = &str> {
+    let changes = successes(history).filter(|op| op.function == Function::ChangeTopic);
+    let changes = changes.filter_map(|op| history.topic_state(op));
+    changes.flat_map(|change| change.settings.keys().map(String::as_str))
 }
 
 fn has_key_ending(history: &History, end: &str) -> bool {
@@ -103,6 +116,13 @@ pub struct Clients {
     pub unused_apis: Vec<String>,
     /// The same for the versions of the other APIs.
     pub unused_versions: BTreeMap<String, Vec<i16>>,
+    /// By API, the fields that the own client's requests had with at most one value.
+    pub unvaried_fields: BTreeMap<&'static str, Vec<String>>,
+    /// Kafka's topic settings that no workload changed, and in which no two topics differed.
+    pub unvaried_topic_settings: Vec<&'static str>,
+    /// The value of each in the first workload.
+    #[serde(skip)]
+    first_topic_settings: Option<BTreeMap<&'static str, Json>>,
     /// The settings that were not drawn again, each with the reason.
     pub refused: BTreeMap<String, String>,
 }
@@ -121,9 +141,35 @@ impl Clients {
         for Action(name, is_shown) in ACTIONS {
             *self.actions.entry(name).or_default() += u64::from(history.is_some_and(is_shown));
         }
+        if let Some(history) = history {
+            self.note_topic_settings(history);
+        }
+    }
+
+    fn note_topic_settings(&mut self, history: &History) {
+        let value_of = |name: &str| match name {
+            MIN_ISR => json!(history.min_isr()),
+            _ => json!(
+                history
+                    .config
+                    .get("topic-config")
+                    .and_then(|all| all.get(name))
+            ),
+        };
+        let first = self.first_topic_settings.get_or_insert_with(|| {
+            let names = TOPIC_SETTINGS.iter().map(|setting| setting.name);
+            self.unvaried_topic_settings = names.clone().collect();
+            names.map(|name| (name, value_of(name))).collect()
+        });
+        let changed = BTreeSet::from_iter(changed_settings(history));
+        self.unvaried_topic_settings
+            .retain(|name| first[name] == value_of(name) && !changed.contains(name));
     }
 
     pub(super) fn list_unused_versions(&mut self) {
+        self.unvaried_fields = harness_kafka::schema::unvaried_fields()
+            .into_iter()
+            .collect();
         for (api, (versions, is_used)) in harness_kafka::kafka::unused_versions() {
             if is_used {
                 self.unused_versions.insert(api, versions);

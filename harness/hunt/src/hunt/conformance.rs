@@ -38,7 +38,7 @@ const fn area(prefix: &'static str, reach: Reach, flags: &'static [&'static dyn 
 }
 
 #[rustfmt::skip]
-static AREAS: [Area; 15] = [
+static AREAS: [Area; 20] = [
     area("records/", Reach::Narrow, &[&RANDOM_RECORDS]),
     area("compression/", Reach::Narrow, &[&COMPRESSION]),
     area("list-offsets/time", Reach::Narrow, &[&RANDOM_READS, &SEEK_BY_TIME]),
@@ -46,6 +46,11 @@ static AREAS: [Area; 15] = [
     area("fetch-sessions/", Reach::Narrow, &[&RANDOM_VERSIONS]),
     area("delete-records/", Reach::Narrow, &[&DELETE_RECORDS]),
     area("topics/", Reach::Narrow, &[&ADMINISTER, &CHANGE_TOPICS]),
+    area("configs/change", Reach::Narrow, &[&CHANGE_SETTINGS]),
+    area("groups/static-", Reach::Narrow, &[&STATIC_MEMBERS]),
+    area("offsets/metadata", Reach::Narrow, &[&RANDOM_ARGUMENTS]),
+    area("offsets/leader-epoch", Reach::Narrow, &[&RANDOM_ARGUMENTS]),
+    area("offsets/all-of-a-group", Reach::Narrow, &[&RANDOM_ARGUMENTS]),
     area("connection/pipelined", Reach::Narrow, &[&PIPELINE]),
     area("fetch/", Reach::Wide, &[&RANDOM_READS]),
     area("mixed-log/", Reach::Wide, &[&RANDOM_READS]),

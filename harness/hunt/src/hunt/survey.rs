@@ -106,6 +106,10 @@ impl Choices {
         given.derive(&flags::COMPACTION, args.compacts());
         let mut fixed = fixed_flags(subject, features, &kinds);
         fixed.extend(&self.turned_off);
+        if self.turned_off.contains(&flags::ADMINISTER.name) {
+            // That is how a user keeps a hunt from changing the settings of its topic.
+            fixed.push(flags::CHANGE_SETTINGS.name);
+        }
         let given_time = args.is_given(&flags::TIME).then(|| args.get(&flags::TIME));
 
         let mut capabilities = Capabilities {

@@ -6,6 +6,7 @@ use broker::chaos::seeded_bug::SeededBug;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Repeated, Theme};
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::target::{DurabilityName, Setting};
+use harness_workload::workloads::has_retention;
 
 use super::topic_settings;
 use crate::odd_list::{ODDITIES, OddList};
@@ -116,6 +117,12 @@ harness_base::flags! {
             for (name, value) in topic_settings::draw(draw, rng) {
                 draw.set(&TOPIC_CONFIG, (name.to_owned(), value));
             }
+            let topic = topic_settings::Changeable {
+                expires: has_retention(&draw.plan.get(&TOPIC_CONFIG)),
+                is_minimum_free: draw.is_free(&MIN_INSYNC_REPLICAS),
+                are_settings_free: draw.is_free(&TOPIC_CONFIG),
+            };
+            topic_settings::draw_changes(draw, rng, topic);
         })
         .in_stream(3);
 

@@ -1,9 +1,11 @@
-//! The topic settings that a hunt draws: those that age a log within a run, and those by which a
-//! broker rewrites batches.
+//! The topic settings that a hunt draws: those that age a log within a run, those by which a
+//! broker rewrites batches, and those that change during the faults.
 
 use harness_base::flag::{Draw, Theme};
 use harness_base::rng::Rng;
-use harness_workload::workloads::{COMPACTION, PARTITIONS, PROCESSORS, RATE, SIZE};
+use harness_workload::workloads::{
+    CHANGE_SETTINGS, COMPACTION, PARTITIONS, PROCESSORS, RATE, SIZE, SettingKind,
+};
 
 /// The least `segment.bytes` of Apache Kafka 4.
 const SEGMENT_BYTES: u64 = 1 << 20;
@@ -70,4 +72,44 @@ pub(super) fn draw(draw: &Draw<'_>, rng: &mut Rng) -> Vec<(&'static str, String)
     numbers
         .chain(settings.into_iter().map(|(name, it)| (name, it.to_owned())))
         .collect()
+}
+
+/// Draws `--change-settings`. What the user has fixed stays as it is.
+pub(super) fn draw_changes(draw: &mut Draw<'_>, rng: &mut Rng, topic: Changeable) {
+    let suits_minimum = match draw.theme {
+        // These need a fixed minimum: to check a failover, or to know which copies may be lost.
+        Theme::Outage | Theme::LostDisk => false,
+        Theme::Requests | Theme::Elections => true,
+        // On another broker than ours, the plan would have to do without most of its faults.
+        _ => draw.is_simulated,
+    };
+    let of_minimum = u32::from(topic.is_minimum_free && draw.replicas > 1 && suits_minimum);
+    let of_others = u32::from(topic.are_settings_free);
+    let is_compacted = draw.is_on(&COMPACTION);
+    let shares = [
+        (SettingKind::Batches, 4 * of_others),
+        (SettingKind::Segments, 6 * of_others),
+        (
+            SettingKind::Retention,
+            30 * of_others * u32::from(topic.expires),
+        ),
+        (
+            SettingKind::Compaction,
+            30 * of_others * u32::from(is_compacted),
+        ),
+        (SettingKind::MinInsyncReplicas, 18 * of_minimum),
+    ];
+    let kinds = shares.into_iter().filter(|(_, share)| rng.percent(*share));
+    let kinds = Vec::from_iter(kinds.map(|(kind, _)| kind.name()));
+    if !kinds.is_empty() && draw.theme != Theme::Calm {
+        draw.set(&CHANGE_SETTINGS, kinds.join(","));
+    }
+}
+
+/// What decides which of a topic's settings may change.
+#[derive(Clone, Copy)]
+pub(super) struct Changeable {
+    pub expires: bool,
+    pub is_minimum_free: bool,
+    pub are_settings_free: bool,
 }

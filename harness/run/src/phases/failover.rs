@@ -7,6 +7,7 @@ use std::time::Duration;
 use checker_base::duration::Limits;
 use harness_base::flag::{Flag, Theme};
 use harness_workload::clients::Acks;
+use harness_workload::workloads::SettingKind;
 use nemesis_core::{Action, Replica, Shape, Step, StepKind, Target};
 use serde_json::Value as Json;
 use tokio::time::Instant;
@@ -49,7 +50,9 @@ impl FailoverWatch {
         let (spec, number) = (&config.workload, |name: &str| settings[name].as_u64());
         let replicas = number("replication-factor").unwrap_or(0);
         // Of two brokers, one is no majority for the metadata quorum.
-        let can_lose_one = replicas >= 3 && number("min-isr").is_some_and(|min| min < replicas);
+        let can_lose_one = replicas >= 3
+            && number("min-isr").is_some_and(|min| min < replicas)
+            && !spec.changes_settings(SettingKind::MinInsyncReplicas);
         let limit = spec.flags.get(&FAILOVER_LIMIT);
         // A transaction also waits for its coordinator, which has timeouts of its own.
         let applies =

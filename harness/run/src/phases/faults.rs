@@ -7,6 +7,7 @@ use checker_history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOCK
 use harness_base::history::{self, Kind, Process, Recorder, Value};
 use harness_base::threads::lock;
 use harness_cluster::runtime::NoCluster;
+use harness_workload::clients::ClientSlots;
 use harness_workload::traffic::Clients;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{ClientControl, Executor, FaultKind, Journal, NemesisError, Step};
@@ -152,7 +153,7 @@ impl Run<'_> {
         let mut slots = clients.places.clone();
         if let Some(application) = self.activities.iter().find_map(|it| it.application()) {
             slots
-                .get_or_insert_with(Self::new_slots)
+                .get_or_insert_with(|| Arc::new(ClientSlots::new("/proc/self/exe")))
                 .add_application(application);
         }
         let mut executor = Executor::new(
@@ -162,7 +163,8 @@ impl Run<'_> {
             // Faults of clients and simulations end with this process.
             (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),
         );
-        executor.clients = slots.map(|slots| slots as Arc<dyn ClientControl>);
+        let slots = slots.map(|slots| slots as Arc<dyn ClientControl>);
+        executor.clients = slots.or(clients.task_slots().map(|slots| slots as _));
         let shutdown = self.session.shutdown.clone();
         executor.with_interrupt_check(move || shutdown.is_requested())
     }

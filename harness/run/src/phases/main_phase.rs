@@ -1,11 +1,10 @@
 //! The main phase, in which clients and nemesis run, and the recovery after it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use harness_base::threads::on_thread;
-use harness_workload::clients::{ClientSlots, finished};
+use harness_workload::clients::finished;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
 use harness_workload::traffic::{Clients, large_batch};
 use harness_workload::workloads::{Context, Stage, Workers};
@@ -92,16 +91,6 @@ impl Run<'_> {
         });
         self.summary.note("main", note);
         Ok(())
-    }
-
-    /// Clients that the nemesis is to kill or pause run in child processes of this program.
-    pub(super) fn client_slots(&self) -> Option<Arc<ClientSlots>> {
-        let needed = self.session.schedule.needs_clients();
-        needed.then(Self::new_slots)
-    }
-
-    pub(super) fn new_slots() -> Arc<ClientSlots> {
-        Arc::new(ClientSlots::new("/proc/self/exe"))
     }
 
     /// Whether no message was acknowledged, so that faults and final reads could prove nothing.

@@ -9,6 +9,7 @@ mod cleaning;
 mod failover;
 mod failures;
 mod faults;
+mod fetches;
 mod final_reads;
 mod main_phase;
 mod manual;
@@ -240,6 +241,7 @@ impl Run<'_> {
                 self.recover(self.topics.len() - 1).await;
             }
         }
+        self.record_replica_fetches().await;
         self.await_cleaning().await;
         self.final_reads(workload).await?;
         let topics = self.topics_to_audit().await;
@@ -315,7 +317,10 @@ impl Run<'_> {
             clients.trusts_acked_offsets = !spec.flags.get(&IGNORE_ACKED_OFFSETS);
             self.topics.push(clients.sharing(topic.shared));
         }
-        let clients = self.topics[0].clone().in_subprocesses(self.client_slots());
+        let mut clients = self.topics[0].clone();
+        if session.schedule.needs_clients() {
+            clients = clients.exposed_to_faults();
+        }
         let (brokers, shutdown) = (self.testbed.brokers.clone(), session.shutdown.clone());
         let interrupted = move || shutdown.is_requested();
         let output = self.topics.get(OUTPUT).filter(|_| spec.processors() > 0);

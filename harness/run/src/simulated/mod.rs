@@ -27,7 +27,7 @@ use harness_kafka::kafka::Brokers;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::odd::Odd;
 use harness_workload::traffic::Clients;
-use harness_workload::workloads::{ADMINISTER, Activity, SubVia};
+use harness_workload::workloads::{ADMINISTER, Activity, RANDOM_ARGUMENTS, SubVia};
 use nemesis_core::{Cluster, Fault, FaultKind, NodeId, Ports, Schedule};
 use rand::Rng as _;
 use serde_json::json;
@@ -176,12 +176,14 @@ impl<'a> Simulation<'a> {
         cluster.set_proxies(proxies);
         cluster.start_all();
         // Members of a group are late whenever it rebalances, and open transactions hold back
-        // everyone, as do elections. Retention may overtake a consumer.
+        // everyone, as do elections. Retention may overtake a consumer, and a fetch may ask for
+        // more bytes than there are.
         let is_calm = schedule.faults.is_empty()
             && config.ambush.is_none()
             && odd.is_empty()
             && !config.workload.transactions
             && !config.workload.flags.get(&ADMINISTER)
+            && !config.workload.flags.get(&RANDOM_ARGUMENTS)
             && !config.topic.expires()
             && config.workload.sub_via == SubVia::Assign;
         let is_new_disk = |fault: &Fault| fault.action.kind() == FaultKind::NewDisk;

@@ -7,9 +7,11 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use rdkafka::types::RDKafkaErrorCode;
 
 use super::own::{OwnMember, OwnProducer, OwnReader};
-use super::subprocess::SubprocessClient;
+use super::subprocess::{SubprocessClient, killed};
+use super::tasks::{KILLED, unless_killed};
 use super::{
     AssignmentChange, BatchOutcome, BatchProducer, ClientSettings, GroupReader, Library, LogReader,
     NotCommitted, Outgoing, Received,
@@ -102,7 +104,10 @@ impl Producer {
     ) -> BatchOutcome {
         match self {
             Self::Librdkafka(producer) => producer.send_batch(topic, run, batch, give_up),
-            Self::Own(producer) => producer.send_batch(topic, run, batch, give_up).await,
+            Self::Own(producer) => {
+                let sent = unless_killed(producer.send_batch(topic, run, batch, give_up));
+                sent.await.unwrap_or_else(|| killed(batch))
+            }
             Self::Apart(producer) => producer.send_batch(topic, run, batch, give_up),
         }
     }
@@ -176,7 +181,10 @@ impl Reader {
     pub async fn poll(&mut self, within: Duration) -> Received {
         match self {
             Self::Librdkafka(reader) => reader.poll(within),
-            Self::Own(reader) => reader.poll(within).await,
+            Self::Own(reader) => {
+                let polled = unless_killed(reader.poll(within)).await;
+                polled.unwrap_or_else(|| Received::crashed(KILLED))
+            }
             Self::Apart(reader) => reader.poll(within).0,
         }
     }
@@ -227,7 +235,10 @@ impl Member {
     /// See [`GroupReader::poll`].
     pub async fn poll(&mut self, within: Duration) -> (Received, Vec<AssignmentChange>) {
         match self {
-            Self::Own(member) => member.poll(within).await,
+            Self::Own(member) => {
+                let polled = unless_killed(member.poll(within)).await;
+                polled.unwrap_or_else(|| (Received::crashed(KILLED), Vec::new()))
+            }
             Self::Here(member) => member.poll(within),
             Self::Apart(member) => member.poll(within),
         }
@@ -238,7 +249,10 @@ impl Member {
         match self {
             Self::Here(member) => member.commit(next),
             Self::Apart(member) => member.commit_offsets(next),
-            Self::Own(member) => member.commit(next).await,
+            Self::Own(member) => {
+                let committed = unless_killed(member.commit(next)).await;
+                committed.unwrap_or(Err(NotCommitted::open(RDKafkaErrorCode::BrokerDestroy)))
+            }
         }
     }
 
@@ -261,10 +275,17 @@ impl Member {
         }
     }
 
+    /// Like [`Member::leave`], but a static member keeps its partitions for its replacement.
+    pub(crate) async fn make_way(self) {
+        if let Self::Own(mut member) = self {
+            unless_killed(member.make_way()).await;
+        }
+    }
+
     /// Leaves the group, as librdkafka's do when they are dropped.
     pub async fn leave(self) {
         if let Self::Own(mut member) = self {
-            member.leave().await;
+            unless_killed(member.leave()).await;
         }
     }
 }

@@ -24,6 +24,7 @@ mod reports;
 mod request_log;
 mod settings;
 pub mod subprocess;
+mod tasks;
 mod throttle;
 mod transaction_log;
 mod transaction_outcome;
@@ -40,6 +41,8 @@ pub use reader::{LogReader, ReadError, ReadProblem, Received};
 pub(crate) use settings::TRANSACTION_SLACK;
 pub use settings::{Acks, ClientIdentity, ClientSettings, Library};
 pub use subprocess::{ClientSlot, ClientSlots};
+pub(crate) use tasks::ClientTask;
+pub use tasks::TaskSlots;
 pub use transaction_outcome::{Ended, TransactionError};
 pub use transactional::TransactionalProducer;
 

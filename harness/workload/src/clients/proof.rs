@@ -62,6 +62,7 @@ const COMMIT: &[Code] = &[
     Code::IllegalGeneration,
     Code::UnknownMemberId,
     Code::RebalanceInProgress,
+    Code::FencedInstanceId,
     Code::FencedMemberEpoch,
     Code::StaleMemberEpoch,
     // There was nothing to commit.

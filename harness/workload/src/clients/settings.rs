@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use checker_history::observation::MALFORMED_RESPONSE;
+use checker_history::observation::{MALFORMED_RESPONSE, WRONG_OFFSET_METADATA};
 use harness_base::keys::Keys;
 use harness_base::record::Format;
-use harness_kafka::kafka::RandomVersions;
+use harness_base::seed::mix;
+use harness_kafka::kafka::{Arguments, RandomVersions};
 use nemesis_core::Client;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
@@ -105,6 +106,9 @@ const RANDOM_RECORDS: &str = "harness.random.records";
 const RANDOM_VERSIONS: &str = "harness.random.versions";
 const CODECS: &str = "harness.codecs";
 const ZSTD: &str = "harness.zstd";
+/// Nor are the seed of `--random-arguments`, and `--static-members`.
+const RANDOM_ARGUMENTS: &str = "harness.random.arguments";
+const STATIC_MEMBERS: &str = "harness.static.members";
 const SESSION_TIMEOUT: &str = "session.timeout.ms";
 /// Kafka's default minimum, so that members are evicted within a fault.
 const SESSION_TIMEOUT_MS: &str = "6000";
@@ -177,6 +181,39 @@ impl ClientSettings {
         let (violations, now) = (self.manners.breaches.clone(), broker::clock::unix_millis());
         let report = move |what| violations.note(MALFORMED_RESPONSE, what);
         Some(RandomVersions::new(seed ^ now.unsigned_abs() << 20, report))
+    }
+
+    pub(crate) fn use_random_arguments(&mut self, seed: u64) {
+        self.tune(RANDOM_ARGUMENTS, seed);
+    }
+
+    /// The arguments of a client that starts now.
+    pub(crate) fn arguments(&self) -> Arguments {
+        let seed = self.tuning_of(RANDOM_ARGUMENTS);
+        let Some(seed) = seed.and_then(|seed| seed.parse::<u64>().ok()) else {
+            return Arguments::default();
+        };
+        let (violations, now) = (self.manners.breaches.clone(), broker::clock::unix_millis());
+        let report = move |what| violations.note(WRONG_OFFSET_METADATA, what);
+        let client = match self.who.client {
+            Some(Client::Producer { number }) => number * 2 + 1,
+            Some(Client::Consumer { number }) => number * 2 + 2,
+            None => 0,
+        };
+        Arguments::random(
+            mix(seed ^ now.unsigned_abs() << 20) ^ u64::from(client),
+            report,
+        )
+    }
+
+    pub(crate) fn use_static_members(&mut self) {
+        self.tune(STATIC_MEMBERS, true);
+    }
+
+    /// The client's `group.instance.id`, if it has one. Its replacements have the same.
+    pub(crate) fn instance(&self) -> Option<String> {
+        self.tuning_of(STATIC_MEMBERS)?;
+        Some(self.who.client?.to_string())
     }
 
     /// The oldest versions of Produce and Fetch that can carry the run's records (KIP-110).
@@ -253,7 +290,9 @@ impl ClientSettings {
 
     fn tuned(&self, mut config: ClientConfig) -> ClientConfig {
         config.extend(self.tuning.iter().cloned());
-        for name in [KEY_WRITERS, RANDOM_RECORDS, RANDOM_VERSIONS, CODECS, ZSTD] {
+        let of_records = [KEY_WRITERS, RANDOM_RECORDS, CODECS, ZSTD];
+        let of_requests = [RANDOM_VERSIONS, RANDOM_ARGUMENTS, STATIC_MEMBERS];
+        for name in of_records.into_iter().chain(of_requests) {
             config.remove(name);
         }
         let backoff = number(&config, "reconnect.backoff.ms");

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use super::own::OwnTransactions;
-use super::subprocess::SubprocessClient;
+use super::subprocess::{SubprocessClient, killed};
+use super::tasks::{self, KILLED, unless_killed};
 use super::transaction_log::APIS;
 use super::transaction_outcome::{Ended, TransactionError};
 use super::{BatchOutcome, BatchProducer, ClientSettings, Library, Member, Outgoing};
+use harness_base::history::Kind;
 use harness_kafka::kafka::TransactionVersion;
 
 enum Inner {
@@ -25,6 +27,10 @@ pub struct TransactionalProducer {
     run: u64,
 }
 
+fn was_killed() -> TransactionError {
+    TransactionError::new("_CLIENT_CRASHED", KILLED.to_owned())
+}
+
 impl TransactionalProducer {
     /// Initialises the transactional id, which fences its previous producer and aborts that one's
     /// open transaction. librdkafka uses version 1, whatever is asked for.
@@ -35,7 +41,9 @@ impl TransactionalProducer {
     ) -> Result<Self, TransactionError> {
         let inner = match (settings.library, &settings.who.place) {
             (Library::Own, _) => {
-                let producer = OwnTransactions::start(settings, (id, version), topic).await?;
+                let start = OwnTransactions::start(settings, (id, version), topic);
+                let started = unless_killed(start).await;
+                let producer = started.unwrap_or_else(|| Err(was_killed()))?;
                 Inner::Own(Box::new(producer))
             }
             (Library::Librdkafka, Some(slot)) => {
@@ -70,7 +78,11 @@ impl TransactionalProducer {
         match &mut self.inner {
             Inner::InProcess(it) => it.send_batch(&self.topic, self.run, batch, give_up),
             Inner::Subprocess(it) => it.send_batch(&self.topic, self.run, batch, give_up),
-            Inner::Own(it) => it.send_batch((&self.topic, self.run), batch, give_up).await,
+            Inner::Own(producer) => {
+                let send = producer.send_batch((&self.topic, self.run), batch, give_up);
+                let sent = unless_killed(send).await;
+                sent.unwrap_or_else(|| killed(batch))
+            }
         }
     }
 
@@ -82,7 +94,11 @@ impl TransactionalProducer {
     ) -> (BatchOutcome, Result<(), TransactionError>) {
         let to = (self.topic.as_str(), self.run);
         let (outcome, aborted) = match &mut self.inner {
-            Inner::Own(it) => return it.send_and_abort(to, batch, after).await,
+            Inner::Own(producer) => {
+                let send = producer.send_and_abort(to, batch, after);
+                let ended = unless_killed(send).await;
+                return ended.unwrap_or_else(|| (killed(batch), Err(was_killed())));
+            }
             Inner::InProcess(it) => {
                 let (outcome, aborted) = it.send_and_abort(to, batch, after);
                 (outcome, aborted.map_err(|error| error.to_string()))
@@ -100,7 +116,8 @@ impl TransactionalProducer {
     ) -> Result<(), TransactionError> {
         match (&mut self.inner, member) {
             (Inner::Own(producer), Member::Own(member)) => {
-                producer.send_offsets(member, next).await
+                let sent = unless_killed(producer.send_offsets(member, next));
+                sent.await.unwrap_or_else(|| Err(was_killed()))
             }
             (Inner::InProcess(producer), Member::Here(member)) => {
                 let metadata = member.metadata().ok_or("the member has no group");
@@ -114,7 +131,10 @@ impl TransactionalProducer {
 
     pub async fn commit(&mut self) -> Ended {
         let (kind, is_usable, why) = match &mut self.inner {
-            Inner::Own(producer) => return producer.commit().await,
+            Inner::Own(producer) => {
+                let ended = unless_killed(producer.commit()).await;
+                return ended.unwrap_or_else(|| Ended::new(Kind::Info, false, Some(was_killed())));
+            }
             Inner::InProcess(producer) => producer.commit(),
             Inner::Subprocess(producer) => producer.commit(),
         };
@@ -124,7 +144,10 @@ impl TransactionalProducer {
     /// After an error the producer is unusable, and its transaction may stay open.
     pub(crate) async fn abort(&mut self) -> Result<(), TransactionError> {
         match &mut self.inner {
-            Inner::Own(producer) => producer.abort().await,
+            Inner::Own(producer) => {
+                let aborted = unless_killed(producer.abort()).await;
+                aborted.unwrap_or_else(|| Err(was_killed()))
+            }
             Inner::InProcess(it) => it.abort().map_err(TransactionError::of_librdkafka),
             Inner::Subprocess(it) => it.abort().map_err(TransactionError::of_librdkafka),
         }
@@ -150,9 +173,10 @@ impl TransactionalProducer {
         known.unwrap_or_else(|| APIS.map(str::to_owned).into())
     }
 
-    /// Whether its process was killed during an operation.
+    /// Whether it was killed during an operation.
     pub(crate) fn is_gone(&self) -> bool {
         matches!(&self.inner, Inner::Subprocess(producer) if producer.is_gone())
+            || tasks::is_killed()
     }
 
     /// The longest time for which a broker throttled it since the last call, where that is known.

@@ -150,6 +150,17 @@ pub(crate) async fn delete(
     change(clients, value(clients, &none), coordinator.delete()).await
 }
 
+/// Sends one OffsetDelete request, which is recorded in the same way.
+pub(crate) async fn delete_offset(
+    clients: &Clients,
+    coordinator: &mut Coordinator,
+    partition: i32,
+) -> Result<(), GroupError> {
+    coordinator.connect().await?;
+    let none = value(clients, &[(partition, Json::Null)]);
+    change(clients, none, coordinator.delete_offsets(&[partition])).await
+}
+
 async fn change(
     clients: &Clients,
     value: Value,
@@ -214,6 +225,7 @@ pub(crate) fn coordinator(clients: &Clients) -> Coordinator {
     )
     .requiring_stable(clients.commits_in_transactions())
     .with_versions(clients.settings.versions())
+    .with_arguments(clients.settings.arguments())
 }
 
 /// Fetches the group's offsets once, without recording that.

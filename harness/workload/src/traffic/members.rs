@@ -132,7 +132,15 @@ async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberCh
             break;
         }
     }
-    reader.leave().await;
+    end(clients, reader).await;
+}
+
+/// Leaves the group for good if no replacement is to follow soon.
+pub(super) async fn end(clients: &Clients, member: Member) {
+    match is_stopped(clients) && !clients.retired() {
+        true => member.leave().await,
+        false => member.make_way().await,
+    }
 }
 
 /// Does nothing until the coordinator has surely removed the member.
@@ -173,6 +181,9 @@ pub(crate) fn in_group(
     if let Some(membership) = membership {
         add("member", json!(membership.member.as_str()));
         add("generation", json!(membership.generation));
+        if let Some(instance) = clients.settings.instance() {
+            add("instance", json!(instance));
+        }
     }
     event
 }

@@ -1,7 +1,7 @@
 //! What the clients send and read, and when. Every workload is made of these parts.
 //!
 //! * [`plan`] and [`pace`]: which messages, and when they are due; pure functions of the seed.
-//! * [`producers`], [`consumers`]: the clients of the main phase, a thread each ([`threads`]).
+//! * [`producers`], [`consumers`]: the clients of the main phase, each a thread or a task.
 //! * [`members`]: consumers in a group; [`committed`]: its offsets, initialized and read back.
 //! * [`transactions`]: transactional producers; `processors`: consume-transform-produce.
 //! * [`topics`]: side topics that are created, altered and deleted.
@@ -28,6 +28,7 @@ pub mod reread;
 pub mod shared;
 mod shared_topic;
 mod state;
+pub(crate) mod tasks;
 pub mod threads;
 pub mod throttling;
 pub mod topics;

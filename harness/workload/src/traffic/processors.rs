@@ -6,8 +6,8 @@
 //! the group's committed offsets.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rand::Rng as _;
@@ -21,6 +21,7 @@ use super::transaction::{Session, Transaction};
 use super::transactions::id_of;
 use crate::clients::Member;
 use harness_base::history::Kind;
+use harness_base::threads::lock;
 use harness_kafka::kafka::TransactionVersion;
 
 /// Before a processor that ended is replaced.
@@ -40,7 +41,8 @@ pub(crate) struct Processor {
     /// Its number among the run's transactional producers.
     pub writer: u32,
     pub version: TransactionVersion,
-    pub plan: Plan,
+    /// Its replacements go on with the same messages.
+    pub plan: Arc<Mutex<Plan>>,
     pub rng: ChaCha8Rng,
     pub churn: MemberChurn,
     /// Set if retention has deleted input that it had yet to read.
@@ -67,7 +69,7 @@ impl Processor {
                     next = self.transact(&mut session, &mut member).await;
                 }
                 if next != Next::Crash {
-                    member.leave().await;
+                    members::end(&self.input, member).await;
                 }
             }
             if self.input.wait(BACKOFF).await {
@@ -78,7 +80,8 @@ impl Processor {
 
     async fn transact(&mut self, session: &mut Session, member: &mut Member) -> Next {
         let process = session.process;
-        let mut transaction = session.invoke(true, self.plan.next_batch()).await;
+        let batch = lock(&self.plan).next_batch();
+        let mut transaction = session.invoke(true, batch).await;
         let (received, moved) = member.poll(POLL).await;
         transaction.polled = Some(polled(&self.input, process, &received).value);
         let ends = received

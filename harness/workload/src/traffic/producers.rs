@@ -1,8 +1,8 @@
 //! The producers of the main phase: one thread, one process of the history, one batch at a time.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::pace::Pace;
 use super::plan::Plan;
 use super::throttling::Api;
-use super::{Clients, threads};
+use super::{Clients, tasks, threads};
 use crate::clients::{BatchOutcome, DeliveryOutcome, Outgoing, Producer, expect_ready};
 use harness_base::history::{Event, Kind, Process, Recorder, Sent, Value};
 
@@ -34,6 +34,21 @@ pub fn spawn(
     let task = Task::new(plan, pace, start);
     threads::spawn(clients, Client::Producer { number }, move |clients| {
         expect_ready(resume(clients, &task));
+    })
+}
+
+/// The same with the harness's own client, as a task.
+pub(crate) fn spawn_task(
+    clients: &Clients,
+    number: u32,
+    plan: Plan,
+    pace: Pace,
+    start: Instant,
+) -> tokio::task::JoinHandle<()> {
+    let task = Arc::new(Task::new(plan, pace, start));
+    tasks::spawn(clients, Client::Producer { number }, move |clients| {
+        let task = task.clone();
+        async move { resume(&clients, &task).await }
     })
 }
 

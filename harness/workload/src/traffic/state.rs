@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::throttling::{Api, Throttling};
 use crate::clients::subprocess::SlotOccupant;
-use crate::clients::{ClientSettings, ClientSlots, Library};
+use crate::clients::{ClientSettings, ClientSlots, ClientTask, Library, TaskSlots};
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 use harness_base::threads::lock;
 
@@ -60,6 +60,8 @@ pub struct Clients {
     pub stats: Arc<Stats>,
     /// Set if each client runs in a subprocess, to be killed and paused.
     pub places: Option<Arc<ClientSlots>>,
+    /// The same for the harness's own clients, which are tasks.
+    task_slots: Option<Arc<TaskSlots>>,
     /// Until when brokers throttle them.
     pub throttling: Arc<Throttling>,
     /// Operations of the main phase's producers that failed or are indeterminate.
@@ -143,6 +145,7 @@ impl Clients {
             run,
             stats: Arc::new(Stats::default()),
             places: None,
+            task_slots: None,
             trusts_acked_offsets: true,
             throttling: Arc::default(),
             failed_sends: Arc::default(),
@@ -230,6 +233,26 @@ impl Clients {
         Self { places, ..self }
     }
 
+    /// Lets faults kill and freeze each client of the main phase.
+    #[must_use]
+    pub fn exposed_to_faults(self) -> Self {
+        match self.settings.library {
+            Library::Own => Self {
+                task_slots: Some(Arc::default()),
+                ..self
+            },
+            Library::Librdkafka => {
+                self.in_subprocesses(Some(Arc::new(ClientSlots::new("/proc/self/exe"))))
+            }
+        }
+    }
+
+    /// The slots of the harness's own clients, if they are exposed to faults.
+    #[must_use]
+    pub fn task_slots(&self) -> Option<Arc<TaskSlots>> {
+        self.task_slots.clone()
+    }
+
     /// A copy whose producers are replaced after `batches` batches, unless that is 0.
     pub(crate) fn with_producer_lifetime(&self, batches: u32) -> Self {
         Self {
@@ -257,6 +280,21 @@ impl Clients {
         let mut one = self.clone();
         one.settings.who.place = Some(occupant.slot());
         one.retired = occupant.retired();
+        one
+    }
+
+    /// The same for an occupant that is a task.
+    pub(crate) fn of_task(&self, task: &ClientTask) -> Self {
+        let mut one = self.clone();
+        one.retired = task.retired.clone();
+        one
+    }
+
+    /// A copy that is the same client as `other`, and is replaced with it.
+    pub(crate) fn as_part_of(&self, other: &Self) -> Self {
+        let mut one = self.clone();
+        one.settings.who = other.settings.who.clone();
+        one.retired = other.retired.clone();
         one
     }
 

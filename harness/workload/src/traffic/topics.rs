@@ -84,7 +84,8 @@ pub(crate) async fn change_and_roll(
             if rolls && step.exists == Some(false) {
                 roll(&mut conn, brokers, &topic).await;
             }
-            let done = apply(clients, &mut conn, &step, replicas).await;
+            let request = apply(&mut conn, &step, replicas);
+            let done = record_change(clients, &step, request).await.is_ok();
             changed.insert(topic.clone(), done.then_some(step));
             if !done {
                 break;
@@ -113,18 +114,9 @@ async fn roll(conn: &mut Conn, brokers: &Brokers, topic: &str) -> Option<()> {
     Some(())
 }
 
-/// Applies one change as one recorded operation, and returns whether it was acknowledged.
-pub(crate) async fn apply(
-    clients: &Clients,
-    conn: &mut Conn,
-    step: &TopicState,
-    replicas: i16,
-) -> bool {
-    let process = clients.new_process();
-    let event = |kind| Event::new(process, kind, "change-topic", Value::Json(json!(step)));
-    clients.recorder.record(event(Kind::Invoke));
+async fn apply(conn: &mut Conn, step: &TopicState, replicas: i16) -> Result<(), RequestError> {
     let name = &step.topic;
-    let done = match step.exists {
+    match step.exists {
         Some(true) => {
             let topic = CreateTopic {
                 name,
@@ -143,12 +135,36 @@ pub(crate) async fn apply(
                 .expect("it changes something");
             kafka::alter_setting(conn, name, (setting, value), WITHIN).await
         }
-    };
-    let kind = if done.is_ok() { Kind::Ok } else { Kind::Info };
-    clients
-        .recorder
-        .record(event(kind).with_error(done.as_ref().err().map(error_json)));
-    done.is_ok()
+    }
+}
+
+/// Awaits the request that makes a change, as one recorded operation.
+pub(crate) async fn record_change(
+    clients: &Clients,
+    change: &TopicState,
+    request: impl Future<Output = Result<(), RequestError>>,
+) -> Result<(), RequestError> {
+    let process = clients.new_process();
+    let event = |kind| Event::new(process, kind, "change-topic", Value::Json(json!(change)));
+    clients.recorder.record(event(Kind::Invoke));
+    let result = request.await;
+    let kind = if result.is_ok() { Kind::Ok } else { Kind::Info };
+    let error = result.as_ref().err().map(error_json);
+    clients.recorder.record(event(kind).with_error(error));
+    result
+}
+
+/// Whether a retry of an administrative request would get the same error.
+pub(crate) fn is_refusal(error: &RequestError) -> bool {
+    const REFUSALS: [&str; 6] = [
+        "UNSUPPORTED_VERSION",
+        "POLICY_VIOLATION",
+        "INVALID_CONFIG",
+        "TOPIC_AUTHORIZATION_FAILED",
+        "CLUSTER_AUTHORIZATION_FAILED",
+        "TOPIC_DELETION_DISABLED",
+    ];
+    REFUSALS.contains(&error.code())
 }
 
 /// Queries every broker for every topic, retrying while it disagrees with the last change. The

@@ -2,8 +2,8 @@
 //! visible entirely or not at all. One in ten, drawn from the seed, is aborted on purpose, and
 //! `--transaction-kinds` adds further variants.
 
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::consumers::{POLL, assign, polled};
 use super::pace::Pace;
 use super::plan::Plan;
 use super::transaction::{Completed, Session, Transaction};
-use super::{Clients, threads};
+use super::{Clients, tasks, threads};
 use crate::clients::{Outgoing, Reader, expect_ready};
 use harness_base::history::{Kind, Process};
 use harness_base::seed::{self, Use};
@@ -33,6 +33,8 @@ const FIRST_STREAM: u32 = 1 << 16;
 const IN_FLIGHT_MICROS: u64 = 10_000;
 /// A coordinator looks for expired transactions only now and then.
 const EXPIRY_CHECK: Duration = Duration::from_secs(2);
+/// The longest that consumers are made to wait for the transaction of an id that nobody uses.
+const ABANDONED_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// What a transaction does besides sending its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +75,8 @@ pub struct Writer {
     choices: ChaCha8Rng,
     /// When it last began a transaction that was to time out.
     idled_at: Option<Instant>,
+    /// How often a replacement has taken a new transactional id.
+    abandoned_ids: u32,
 }
 
 impl Writer {
@@ -90,6 +94,7 @@ impl Writer {
             variants: Vec::new(),
             choices: seed::stream(seed, Use::Aborts, FIRST_STREAM + number),
             idled_at: None,
+            abandoned_ids: 0,
         }
     }
 
@@ -98,6 +103,16 @@ impl Writer {
             version,
             variants,
             ..self
+        }
+    }
+
+    /// Some replacements take a new transactional id, as Kafka Streams does after the loss of its
+    /// state. Only its timeout then ends the predecessor's transaction, so that must be short.
+    fn choose_id(&mut self, clients: &Clients) {
+        let (settings, is_replacement) = (&clients.settings, self.next > 0);
+        let may_wait = settings.transaction_timeout() <= ABANDONED_TIMEOUT_MAX;
+        if is_replacement && may_wait && settings.arguments().sometimes(60) {
+            self.abandoned_ids += 1;
         }
     }
 
@@ -139,10 +154,21 @@ pub fn spawn(clients: &Clients, writer: Writer, start: Instant) -> std::io::Resu
     })
 }
 
-/// One producer, until the clients are stopped.
-pub(crate) async fn run(clients: Clients, writer: Writer, start: Instant) {
-    let writer = Mutex::new(writer);
-    Occupant::new(&clients, &writer).run(start).await;
+/// The same with the harness's own client, as a task.
+pub(crate) fn spawn_task(
+    clients: &Clients,
+    writer: Writer,
+    start: Instant,
+) -> tokio::task::JoinHandle<()> {
+    let number = writer.number;
+    let writer = Arc::new(Mutex::new(writer));
+    tasks::spawn(clients, Client::Producer { number }, move |clients| {
+        let writer = writer.clone();
+        async move {
+            lock(&writer).choose_id(&clients);
+            Occupant::new(&clients, &writer).run(start).await;
+        }
+    })
 }
 
 /// The transactional id of a producer.
@@ -163,7 +189,10 @@ struct Occupant<'a> {
 
 fn new_session(clients: &Clients, writer: &Mutex<Writer>) -> Session {
     let writer = lock(writer);
-    let id = id_of(clients.stem(), writer.number);
+    let mut id = id_of(clients.stem(), writer.number);
+    if writer.abandoned_ids > 0 {
+        id = format!("{id}.{}", writer.abandoned_ids);
+    }
     Session::new(clients, &id, writer.version)
 }
 

@@ -20,15 +20,15 @@ use super::{Activity, Context, RANDOM_READS, Stage, WorkloadSpec};
 use crate::clients::own::OwnProducer;
 use crate::traffic::plan::Plan;
 use crate::traffic::random_reads::RandomReader;
-use crate::traffic::{Clients, committed, multi_topic, producers, topics};
-use changes::{Administrator, GROWN_TO, PARTITIONS, RECREATED_WITH, WITHIN, names};
+use crate::traffic::{Clients, committed, multi_topic, producers};
+use changes::{Administrator, PARTITIONS, PARTITIONS_MAX, WITHIN, names};
 
 harness_base::flags! {
     Workload;
 
     /// During the faults, change the topic's settings and elect its preferred leaders. Add
-    /// partitions to a second topic with data, and delete and re-create a third, and a group. All
-    /// are used and checked afterwards.
+    /// partitions to a second topic with data, delete and re-create a third, and delete a group or
+    /// one of its offsets. All are used and checked afterwards.
     ADMINISTER: Flag<bool> = Flag::switch("administer")
         .needs(&[Need::CreateTopics, Need::OwnTopic, Need::OwnClient, Need::NoOddity])
         .drawn("on or off", |draw, rng| {
@@ -98,7 +98,7 @@ impl Activity for Administration {
 }
 
 fn plan(context: &Context) -> Plan {
-    Plan::new(&context.spec.plan_spec(context.seed, GROWN_TO), 0)
+    Plan::new(&context.spec.plan_spec(context.seed, PARTITIONS_MAX), 0)
 }
 
 impl Administration {
@@ -158,11 +158,11 @@ impl Administration {
                 .values()
                 .any(|it| it.partitions.len() > PARTITIONS as usize)
         {
-            self.topics[0].0 = clients.on_partitions(&grown, GROWN_TO);
+            self.topics[0].0 = clients.on_partitions(&grown, administrator.grown_to);
         }
         let recreated = administrator
             .is_recreated
-            .then(|| clients.on_partitions(&recreated, RECREATED_WITH));
+            .then(|| clients.on_partitions(&recreated, administrator.recreated_with));
         for topic in [&self.topics[0].0].into_iter().chain(&recreated) {
             if let Some(missing) = await_metadata(context, topic).await {
                 return Some(missing);
@@ -186,14 +186,9 @@ impl Administration {
                 .read_healthy_cluster(&|| context.is_interrupted())
                 .await;
         }
-        if let Some(group) = &administrator.group
-            && let Some(missing) = context.read_offsets_back(group).await
-        {
-            return Some(missing);
-        }
-        topics::inspect(&context.clients, &context.brokers, &administrator.changed())
+        context
+            .read_offsets_back(administrator.group.as_ref()?)
             .await
-            .err()
     }
 }
 

@@ -14,6 +14,7 @@ use super::idle::IdleClients;
 use super::processing::Processing;
 use super::random_reads::{RANDOM_READS, RandomReads};
 use super::retention::FollowLogStart;
+use super::setting_changes::{CHANGE_SETTINGS, SettingChanges};
 use super::zombies::Zombies;
 use super::{Activity, Context, Stage, WorkloadSpec};
 use crate::traffic::topics;
@@ -63,6 +64,9 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     }
     if spec.flags.get(&ADMINISTER) {
         all.push(Box::<Administration>::default());
+    }
+    if spec.flags.get(&ADMINISTER) || spec.flags.text(&CHANGE_SETTINGS).is_some() {
+        all.push(Box::<SettingChanges>::default());
     }
     if spec.flags.get(&RANDOM_READS) {
         all.push(Box::<RandomReads>::default());

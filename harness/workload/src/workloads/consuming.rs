@@ -40,6 +40,16 @@ harness_base::flags! {
                 }
             });
 
+    /// Give each member a group.instance.id (KIP-345), so that its replacement takes its partitions
+    /// over without a rebalance. It needs the harness's own client.
+    STATIC_MEMBERS: Flag<bool> = Flag::switch("static-members")
+        .needs(&[Need::Groups, Need::OwnTopic, Need::NoOddity])
+        .drawn("on or off", |draw, rng| {
+            let has_group = draw.plan.get(&MEMBERS) > Some(0) || draw.plan.get(&PROCESSORS) > 0;
+            draw.switch(&STATIC_MEMBERS, has_group && has_own_client(draw) && rng.percent(40));
+        })
+        .in_stream(21);
+
     /// At times all members leave their group, its offsets may be rewound, and they join again.
     /// In between, single members leave and pause, as those of the harness's own client always do.
     GROUP_CHURN: Flag<bool> = Flag::switch("group-churn")

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use harness_base::seed::{self, Use};
 use harness_base::threads::on_thread;
 use harness_kafka::kafka::{Brokers, TransactionVersion};
+use nemesis_core::Client;
 use tokio::time::Instant;
 
 use super::{
-    GROUP_CHURN, NEW_PRODUCER_EVERY, SLOW_CONSUMERS, SubVia, VERIFIABLE_CONSUMER,
+    GROUP_CHURN, NEW_PRODUCER_EVERY, SLOW_CONSUMERS, STATIC_MEMBERS, SubVia, VERIFIABLE_CONSUMER,
     VERIFIABLE_PRODUCER, WorkloadSpec,
 };
 use crate::clients::Library;
 use crate::sampler::Sampler;
 use crate::traffic::shared::SharedTopic;
+use crate::traffic::tasks::spawn as spawn_task;
 use crate::traffic::{Clients, consumers, members, producers, transactions};
 
 /// Returns whether the run is shutting down early.
@@ -152,6 +154,9 @@ impl Context {
         if self.spec.uses_consumer_protocol() {
             clients.settings.use_consumer_protocol();
         }
+        if self.spec.flags.get(&STATIC_MEMBERS) {
+            clients.settings.use_static_members();
+        }
         clients
     }
 
@@ -191,12 +196,11 @@ impl Context {
                 let writer = transactions::Writer::new(self.seed, number, plan, pace)
                     .with(self.transaction_version(), self.spec.variants());
                 match is_own {
-                    true => tasks.push(tokio::spawn(transactions::run(clients, writer, start))),
+                    true => tasks.push(transactions::spawn_task(&clients, writer, start)),
                     false => threads.push(transactions::spawn(&clients, writer, start)?),
                 }
             } else if is_own {
-                let task = async move { producers::run(&clients, plan, pace, start).await };
-                tasks.push(tokio::spawn(task));
+                tasks.push(producers::spawn_task(&clients, number, plan, pace, start));
             } else {
                 threads.push(producers::spawn(&clients, number, plan, pace, start)?);
             }
@@ -220,12 +224,14 @@ impl Context {
             };
             let pause = consumers::pause(number, spec.flags.get(&SLOW_CONSUMERS));
             let share = consumers::share(clients.partitions, spec.consumers, number);
+            let client = Client::Consumer { number };
             match (is_member, clients.settings.library) {
                 (true, Library::Own) => {
-                    let churn =
-                        members::MemberChurn::new(seed::stream(self.seed, Use::Whims, number));
-                    let task = async move { members::run(&clients, pause, Some(churn)).await };
-                    tasks.push(tokio::spawn(task));
+                    let rng = seed::stream(self.seed, Use::Whims, number);
+                    tasks.push(spawn_task(&clients, client, move |clients| {
+                        let churn = members::MemberChurn::new(rng.clone());
+                        async move { members::run(&clients, pause, Some(churn)).await }
+                    }));
                 }
                 (true, _) => {
                     let rng = spec
@@ -236,8 +242,10 @@ impl Context {
                 }
                 (false, _) if share.is_empty() => {}
                 (false, Library::Own) => {
-                    let task = async move { consumers::run(&clients, &share, pause).await };
-                    tasks.push(tokio::spawn(task));
+                    tasks.push(spawn_task(&clients, client, move |clients| {
+                        let share = share.clone();
+                        async move { consumers::run(&clients, &share, pause).await }
+                    }));
                 }
                 (false, _) => threads.push(consumers::spawn(&clients, number, share, pause)?),
             }

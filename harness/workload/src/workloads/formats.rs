@@ -1,6 +1,7 @@
-//! The flags that vary what is on the wire: the fields of records, codecs and request versions.
+//! The flags that vary what is on the wire: the fields of records, codecs, and the versions and
+//! fields of requests.
 
-use harness_base::flag::{Flag, Need, Optional};
+use harness_base::flag::{Flag, Need, Optional, Theme};
 
 use super::WorkloadSpec;
 use super::spec::one_of;
@@ -36,6 +37,19 @@ harness_base::flags! {
         .needs(&[Need::OwnTopic, Need::OwnClient])
         .drawn("on or off", |draw, rng| draw.switch(&RANDOM_VERSIONS, rng.percent(30)))
         .in_stream(12);
+
+    /// Draw the fields of requests that a client may choose freely, such as timeouts and assignors,
+    /// and commit metadata with each offset. This selects the harness's own client.
+    RANDOM_ARGUMENTS: Flag<bool> = Flag::switch("random-arguments")
+        .needs(&[Need::OwnTopic, Need::OwnClient, Need::NoOddity])
+        .drawn("on or off", |draw, rng| {
+            // These themes check how fast a cluster is, which some of the arguments would hide.
+            let is_timed = matches!(draw.theme, Theme::Outage | Theme::Calm);
+            // On a real cluster, most plans are left to librdkafka.
+            let share = if draw.is_simulated || draw.is_on(&RANDOM_VERSIONS) { 50 } else { 10 };
+            draw.switch(&RANDOM_ARGUMENTS, !is_timed && rng.percent(share));
+        })
+        .in_stream(22);
 }
 
 fn parse_codecs(list: &str) -> Result<String, String> {
@@ -50,6 +64,9 @@ impl WorkloadSpec {
         codecs.inspect(|it| clients.use_codecs(it));
         if self.flags.get(&RANDOM_RECORDS) {
             clients.use_random_records();
+        }
+        if self.flags.get(&RANDOM_ARGUMENTS) {
+            clients.use_random_arguments(seed);
         }
         if self.flags.get(&RANDOM_VERSIONS) {
             let mut named = topic.iter().map(|it| it.1.as_str()).chain(codecs);

@@ -21,6 +21,7 @@ mod processing;
 mod producing;
 mod random_reads;
 mod retention;
+mod setting_changes;
 mod spec;
 mod transactional;
 mod verifiable;
@@ -45,6 +46,7 @@ pub use existing_topic::TOPIC;
 pub use idle::{FAST_AGING, IDLE_CLIENTS};
 pub use random_reads::RANDOM_READS;
 pub use retention::has_retention;
+pub use setting_changes::{CHANGE_SETTINGS, SettingKind};
 pub use spec::{SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, WorkloadSpec};
 pub use {consuming::*, formats::*, load::*, producing::*, transactional::*};
 

@@ -1,14 +1,15 @@
 //! `--processors`: starts the clients that consume, transform and produce, and checks that they
 //! catch up with their input after the faults.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use async_trait::async_trait;
 use harness_base::seed::{self, Use};
 use harness_kafka::secure::claim::Names;
+use nemesis_core::Client;
 use tokio::time::{Instant, sleep};
 
 use super::{Activity, Context, PROCESSORS, Stage, Workers, compaction};
@@ -16,7 +17,7 @@ use crate::clients::{Library, expect_ready};
 use crate::traffic::members::MemberChurn;
 use crate::traffic::plan::{Plan, PlanSpec};
 use crate::traffic::processors::{self, Processor};
-use crate::traffic::{Clients, committed};
+use crate::traffic::{Clients, committed, tasks};
 
 /// The messages that one transaction writes, however many it has read.
 const OUTPUT_BATCH: usize = 4;
@@ -85,20 +86,26 @@ impl Processing {
         };
         for number in 0..spec.processors() {
             let writer = spec.producers + spec.trickles + number;
-            let churn = seed::stream(context.seed, Use::Whims, FIRST_STREAM + number);
-            let processor = Processor {
-                input: context.member(&input),
-                output: output.clone(),
+            let plan = Arc::new(Mutex::new(Plan::new(&plans, writer)));
+            let (output, is_overtaken) = (output.clone(), self.is_overtaken.clone());
+            let (seed, version) = (context.seed, context.transaction_version());
+            let new_processor = move |input: Clients| Processor {
+                output: output.as_part_of(&input),
+                input,
                 writer,
-                version: context.transaction_version(),
-                plan: Plan::new(&plans, writer),
-                rng: seed::stream(context.seed, Use::Aborts, writer),
-                churn: MemberChurn::new(churn),
-                is_overtaken: self.is_overtaken.clone(),
+                version,
+                plan: plan.clone(),
+                rng: seed::stream(seed, Use::Aborts, writer),
+                churn: MemberChurn::new(seed::stream(seed, Use::Whims, FIRST_STREAM + number)),
+                is_overtaken: is_overtaken.clone(),
             };
+            let member = context.member(&input);
             if input.settings.library == Library::Own {
-                workers.tasks.push(tokio::spawn(processor.run()));
+                let client = Client::Producer { number: writer };
+                let work = move |input| new_processor(input).run();
+                workers.tasks.push(tasks::spawn(&member, client, work));
             } else {
+                let processor = new_processor(member);
                 let thread = std::thread::Builder::new().name(format!("processor-{number}"));
                 let work = move || expect_ready(processor.run());
                 workers.threads.push(thread.spawn(work)?);

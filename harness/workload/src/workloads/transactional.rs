@@ -7,7 +7,7 @@ use harness_base::flag::{Draw, Flag, Need, Optional, Settings, Theme};
 use harness_kafka::kafka::TransactionVersion::{self, V1, V2};
 
 use super::WorkloadSpec;
-use super::formats::RANDOM_VERSIONS;
+use super::formats::{RANDOM_ARGUMENTS, RANDOM_VERSIONS};
 use super::spec::one_of;
 use crate::clients::TRANSACTION_SLACK;
 use crate::traffic::transactions::Variant;
@@ -98,6 +98,7 @@ pub(super) fn has_own_client(draw: &Draw<'_>) -> bool {
     let selects = |it: &Settings| {
         it.get(&TRANSACTION_VERSION) == Some(V2)
             || it.get(&RANDOM_VERSIONS)
+            || it.get(&RANDOM_ARGUMENTS)
             || it.get(&CLIENT_LIBRARY).is_some_and(|name| name == "own")
     };
     draw.is_simulated || selects(&draw.plan) || selects(draw.given)
@@ -136,6 +137,7 @@ impl WorkloadSpec {
     pub fn asks_for_own_client(&self) -> bool {
         self.flags.text(&CLIENT_LIBRARY) == Some("own")
             || self.flags.get(&RANDOM_VERSIONS)
+            || self.flags.get(&RANDOM_ARGUMENTS)
             || self.transaction_version() == Some(V2)
     }
 

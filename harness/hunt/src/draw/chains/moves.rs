@@ -5,8 +5,9 @@ use nemesis_core::Reassignment::{
     AddReplica, AwayAndBack, Cancel, MoveFollower, MoveLeader, RemoveReplica,
 };
 use nemesis_core::Trigger::{IsrExpanded, IsrShrunk, NextFault, PreviousFault, PreviousHealed};
-use nemesis_core::{Action, FaultKind, Reassignment, Replica, Target};
+use nemesis_core::{Action, FaultKind, NodeId, Reassignment, Replica, Target};
 use rand::Rng as _;
+use rand::seq::SliceRandom as _;
 
 use super::{Chains, Draw};
 use crate::Step;
@@ -35,9 +36,28 @@ impl<'a> Chains<'a> {
         {
             *change = self.rng.pick(changes);
         }
+        if let Action::Reassign {
+            change, replicas, ..
+        } = &mut action
+            && changes.is_empty()
+            && self.rng.percent(40)
+        {
+            *change = Reassignment::default();
+            *replicas = self.any_replicas();
+        }
         let for_ms = self.long_delay_ms();
         let wait_ms = self.short_delay_ms();
         Some(Step::new(action, for_ms).when(PreviousFault, wait_ms))
+    }
+
+    /// Any brokers in any order, so that several replicas may move at once.
+    fn any_replicas(&mut self) -> Vec<NodeId> {
+        let mut brokers = Vec::from_iter((1..=self.facts.brokers).map(NodeId));
+        brokers.shuffle(&mut self.rng.0);
+        let least = self.facts.min_isr.max(self.facts.replicas - 1).max(1);
+        let count = self.rng.0.random_range(least..=self.facts.replicas + 2);
+        brokers.truncate(count as usize);
+        brokers
     }
 
     fn plain_move(&mut self) -> Vec<Step> {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use harness_kafka::kafka::{Conn, RequestError};
+use harness_kafka::kafka::{Arguments, Conn, RequestError};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 use uuid::Uuid;
@@ -13,6 +13,8 @@ const WITH_SESSIONS: i16 = 7;
 pub const WITH_LEADER_EPOCH: i16 = 9;
 pub const WITH_DIVERGING_EPOCH: i16 = 12;
 pub const WITH_TOPIC_IDS: i16 = 13;
+/// Java's default of `fetch.max.wait.ms`.
+const BRIEF_WAIT_MS: i32 = 500;
 
 pub fn topic(name: &str, id: Option<Uuid>, partitions: Vec<FetchPartition>) -> FetchTopic {
     FetchTopic::default()
@@ -29,6 +31,16 @@ pub fn request(topics: Vec<FetchTopic>, wait: Duration) -> FetchRequest {
         .with_max_bytes(8 << 20)
         .with_isolation_level(1)
         .with_topics(topics)
+}
+
+/// Draws the fields that do not change which records a consumer gets.
+pub fn varied(request: FetchRequest, arguments: &Arguments) -> FetchRequest {
+    // A broker holds records back until there are enough, or the wait is over.
+    let waits_briefly = request.max_wait_ms <= BRIEF_WAIT_MS;
+    let percent = if waits_briefly { 15 } else { 0 };
+    request
+        .with_min_bytes(arguments.choose(1, percent, &[0, 500, 100_000]))
+        .with_rack_id(arguments.label("harness-rack").unwrap_or_default())
 }
 
 /// The connection's version for this request, if possible from `oldest` on.

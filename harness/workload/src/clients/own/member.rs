@@ -70,7 +70,9 @@ impl OwnMember {
         Self {
             coordinator: coordinator
                 .requiring_stable(true)
-                .with_versions(settings.versions()),
+                .with_versions(settings.versions())
+                .with_arguments(settings.arguments())
+                .with_instance(settings.instance()),
             target: (settings.uses_consumer_protocol()).then(ConsumerAssignment::default),
             settings,
             topic: topic.to_owned(),
@@ -230,6 +232,17 @@ impl OwnMember {
                 return Err(NotCommitted::after(tries, code));
             }
             sleep(HEARTBEAT / 5).await;
+        }
+    }
+
+    /// Stops before its replacement starts. A static member keeps its partitions for that (KIP-345).
+    pub(in crate::clients) async fn make_way(&mut self) {
+        if self.settings.instance().is_none() {
+            return self.leave().await;
+        }
+        if self.target.is_some() {
+            // If that fails, the member's session will expire.
+            let _ = self.coordinator.consumer_restart(&self.membership).await;
         }
     }
 

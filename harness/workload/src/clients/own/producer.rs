@@ -22,12 +22,20 @@ use super::sending::{Chunk, Completed, Layer, RefusedSequence, Sending};
 use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing};
 use harness_base::payload::Identity;
 use harness_base::seed::mix;
-use harness_kafka::kafka::{Batch, Codec, Conn, RequestError, Sequence, TransactionVersion};
+use harness_kafka::kafka::{
+    Arguments, Batch, Codec, Conn, RequestError, Sequence, TransactionVersion,
+};
 
 /// Largest record batch, in messages and in payload bytes.
 const CHUNK_MESSAGES: usize = 100;
 const CHUNK_BYTES: usize = 128 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
+/// With these a leader gives up before its followers have a batch, and the producer retries it.
+const SHORT_TIMEOUTS: [Duration; 3] = [
+    Duration::from_millis(1),
+    Duration::from_millis(30),
+    Duration::from_millis(300),
+];
 /// The timeout of InitProducerId.
 const INIT_TIMEOUT: Duration = Duration::from_millis(4000);
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -37,6 +45,7 @@ const INIT_VERSION_MAX: i16 = 4;
 /// One producer, used by one process of the history.
 pub struct OwnProducer {
     settings: ClientSettings,
+    arguments: Arguments,
     metadata: Option<ClusterMetadata>,
     /// Producer id and epoch, once granted.
     identity: Option<(i64, i16)>,
@@ -51,6 +60,7 @@ struct Requests {
     topic: String,
     oldest_version: i16,
     acks: Acks,
+    arguments: Arguments,
     options: ClientOptions,
     transactional: Option<(TransactionalId, TransactionVersion)>,
 }
@@ -61,6 +71,11 @@ impl OwnProducer {
     pub fn new(settings: &ClientSettings) -> Self {
         Self {
             settings: settings.clone(),
+            // Without sequence numbers, a retry would be a duplicate that no fault explains.
+            arguments: match settings.idempotence {
+                true => settings.arguments(),
+                false => Arguments::default(),
+            },
             metadata: None,
             identity: None,
             sequences: BTreeMap::new(),
@@ -151,6 +166,7 @@ impl OwnProducer {
                 topic: topic.to_owned(),
                 oldest_version: self.settings.oldest_versions().0,
                 acks: self.settings.acks,
+                arguments: self.arguments.clone(),
                 options: self.settings.manners.clone(),
                 transactional: self.transactional.clone(),
             };
@@ -465,9 +481,10 @@ fn produce_request(
         Acks::One => 1,
         Acks::All => -1,
     };
+    let timeout = how.arguments.choose(REQUEST_TIMEOUT, 10, &SHORT_TIMEOUTS);
     ProduceRequest::default()
         .with_transactional_id(how.transactional.as_ref().map(|(id, _)| id.clone()))
         .with_acks(acks)
-        .with_timeout_ms(i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX))
+        .with_timeout_ms(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX))
         .with_topic_data(vec![topic])
 }

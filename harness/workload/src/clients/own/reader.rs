@@ -24,7 +24,7 @@ use super::{aborted, classify};
 use crate::clients::{ClientOptions, ClientSettings, OffsetReset, ReadProblem, Received};
 use harness_base::history::Polled;
 use harness_base::record::Format;
-use harness_kafka::kafka::{Conn, OffsetSpec, RequestError, offset_at};
+use harness_kafka::kafka::{Arguments, Conn, OffsetSpec, RequestError, offset_at};
 
 /// The timeout of a fetch, on top of its maximum wait.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1800);
@@ -95,6 +95,7 @@ pub struct OwnReader {
     oldest_version: i16,
     /// By broker, if it uses fetch sessions.
     sessions: Option<BTreeMap<i32, Session>>,
+    arguments: Arguments,
 }
 
 impl OwnReader {
@@ -132,6 +133,7 @@ impl OwnReader {
                 _ => fetching::WITH_DIVERGING_EPOCH,
             },
             sessions: settings.versions().map(|_| BTreeMap::new()),
+            arguments: settings.arguments(),
         }
     }
 
@@ -279,7 +281,8 @@ impl OwnReader {
             self.busy.insert(broker);
             let (wait, timeout) = (self.options.fetch_wait, self.fetch_timeout);
             let topic = fetching::topic(&self.topic, self.metadata.topic_id, requested);
-            let (request, oldest) = (fetching::request(vec![topic], wait), self.oldest_version);
+            let request = fetching::varied(fetching::request(vec![topic], wait), &self.arguments);
+            let oldest = self.oldest_version;
             let mut session = self
                 .sessions
                 .as_mut()

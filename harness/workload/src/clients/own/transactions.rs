@@ -262,9 +262,11 @@ impl Session {
             };
             if result.is_ok() {
                 attempts += 1;
+                // It stays on the list if the producer is killed meanwhile.
+                self.unanswered.push(api.to_owned());
                 result = self.send(&mut request).await;
-                if matches!(result, Err(GroupError::Request(_))) {
-                    self.unanswered.push(api.to_owned());
+                if !matches!(result, Err(GroupError::Request(_))) {
+                    self.unanswered.pop();
                 }
             }
             let Err(error) = result else { return Ok(()) };

@@ -15,6 +15,7 @@ mod work;
 
 pub use child::{serve, serve as obey_orders};
 pub use parent::SubprocessClient;
+pub(super) use protocol::killed;
 pub use slot::{ClientSlot, ClientSlots, SlotOccupant};
 pub(crate) use work::Work;
 

@@ -1,13 +1,12 @@
-//! The administrator's requests, in a drawn order.
+//! The administrator's requests, in a drawn order and with drawn arguments.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker_history::TopicState;
 use checker_history::observation::NOTE;
 use harness_base::rng::Rng;
-use harness_kafka::kafka::{self, Brokers, Conn, CreateTopic, RequestError};
+use harness_kafka::kafka::{self, Brokers, Conn, CreateTopic, Placement, RequestError};
 use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::{Instant, sleep};
@@ -19,19 +18,12 @@ use crate::workloads::context::InterruptCheck;
 /// The partitions of both topics at first. The later numbers differ, so that Metadata shows whether
 /// a broker knows of the change.
 pub const PARTITIONS: i32 = 2;
-pub const GROWN_TO: i32 = 5;
-pub const RECREATED_WITH: i32 = 3;
+pub const PARTITIONS_MAX: i32 = 6;
+/// Only a request with `validate_only` asks for so many.
+const TRIAL_PARTITIONS: i32 = PARTITIONS_MAX + 1;
 pub const WITHIN: Duration = Duration::from_secs(3);
 /// The time for the changes that are left after the faults.
 const FINISHED_WITHIN: Duration = Duration::from_secs(10);
-/// Errors that a retry would get too.
-const REFUSALS: [&str; 5] = [
-    "UNSUPPORTED_VERSION",
-    "POLICY_VIOLATION",
-    "TOPIC_AUTHORIZATION_FAILED",
-    "CLUSTER_AUTHORIZATION_FAILED",
-    "TOPIC_DELETION_DISABLED",
-];
 
 /// The topic that grows, the one that is re-created, and the group.
 pub fn names(topic: &str) -> ([String; 2], String) {
@@ -47,9 +39,8 @@ enum Change {
     DeleteTopics,
     CreateTopics,
     DeleteGroups,
+    OffsetDelete,
     ElectLeaders,
-    /// Of a setting on which no check depends.
-    AlterConfigs(&'static str, &'static str),
 }
 
 pub struct Administrator {
@@ -59,8 +50,10 @@ pub struct Administrator {
     rng: Rng,
     is_interrupted: InterruptCheck,
     left: VecDeque<Change>,
-    settings: BTreeMap<String, String>,
     pub group: Option<Clients>,
+    /// The numbers of partitions that the two topics are to get.
+    pub grown_to: i32,
+    pub recreated_with: i32,
     pub has_grown: bool,
     pub is_recreated: bool,
 }
@@ -68,33 +61,22 @@ pub struct Administrator {
 impl Administrator {
     pub fn new(context: &Context, rng: ChaCha8Rng) -> Self {
         let (mut rng, created_with) = (Rng(rng), context.created_with.clone());
-        let settings = [
-            (
-                "compression.type",
-                rng.pick(&["gzip", "snappy", "lz4", "uncompressed"]),
-            ),
-            ("max.message.bytes", "2000000"),
-            ("segment.ms", "4000"),
-        ];
-        let settings = settings
-            .into_iter()
-            .filter(|it| created_with.1.iter().all(|given| given.0 != it.0));
         let mut left = vec![
             Change::CreatePartitions,
             Change::DeleteTopics,
-            Change::DeleteGroups,
+            rng.pick(&[Change::DeleteGroups, Change::OffsetDelete]),
             Change::ElectLeaders,
         ];
-        left.extend(settings.map(|(name, value)| Change::AlterConfigs(name, value)));
         left.shuffle(&mut rng.0);
         Self {
             clients: context.producers.own(),
             brokers: context.brokers.clone(),
             created_with,
+            grown_to: rng.pick(&[3, 4, PARTITIONS_MAX]),
+            recreated_with: rng.pick(&[1, 3, 4]),
             rng,
             is_interrupted: context.interrupted.clone(),
             left: left.into(),
-            settings: BTreeMap::new(),
             group: None,
             has_grown: false,
             is_recreated: false,
@@ -111,21 +93,6 @@ impl Administrator {
             min_insync_replicas: None,
             settings,
         }
-    }
-
-    fn state(&self, settings: BTreeMap<String, String>) -> TopicState {
-        TopicState {
-            topic: self.clients.topic.to_string(),
-            exists: None,
-            settings,
-            asked: None,
-        }
-    }
-
-    /// The settings that every broker must report.
-    pub fn changed(&self) -> topics::Changed {
-        let state = (!self.settings.is_empty()).then(|| self.state(self.settings.clone()));
-        [(self.clients.topic.to_string(), state)].into()
     }
 
     /// Makes changes until the producers stop.
@@ -156,13 +123,31 @@ impl Administrator {
     }
 
     fn note(&self, change: Change, why: &str) {
-        let what = match change {
-            Change::AlterConfigs(name, _) => format!("A change of {name}"),
-            api => format!("{api:?}"),
-        };
-        self.clients
-            .recorder
-            .observe(NOTE, format!("{what} was not tested: {why}."));
+        let note = format!("{change:?} was not tested: {why}.");
+        self.clients.recorder.observe(NOTE, note);
+    }
+
+    /// Leaves new partitions to the controller, or puts them on drawn brokers, running or not.
+    fn placement(&mut self, partitions: i32) -> Placement {
+        let mut brokers = self.brokers.ids();
+        // With -1, the cluster has insisted on its own replication factor.
+        let replicas = usize::try_from(self.created_with.0).unwrap_or(usize::MAX);
+        let mut placement = Placement::default();
+        if brokers.len() >= replicas && self.rng.percent(50) {
+            let of_partition = |_| {
+                brokers.shuffle(&mut self.rng.0);
+                brokers[..replicas].to_vec()
+            };
+            placement.replicas = Some((0..partitions).map(of_partition).collect());
+        }
+        placement
+    }
+
+    /// Sometimes, a request that a broker must not act on.
+    fn trial(&mut self) -> Option<Placement> {
+        let mut placement = Placement::default();
+        placement.is_trial = true;
+        self.rng.percent(30).then_some(placement)
     }
 
     async fn connect(&mut self) -> Result<Conn, RequestError> {
@@ -183,9 +168,7 @@ impl Administrator {
             return;
         };
         match (change, self.apply(change, &mut conn).await) {
-            (_, Err(error)) if REFUSALS.contains(&error.code()) => {
-                self.note(change, &error.to_string())
-            }
+            (_, Err(error)) if topics::is_refusal(&error) => self.note(change, &error.to_string()),
             // It may still take effect at any time, even on a new topic of that name.
             (Change::DeleteTopics, Err(error)) if error.code() != "NOT_CONTROLLER" => {
                 self.note(change, &error.to_string())
@@ -199,54 +182,62 @@ impl Administrator {
         let ([grown, recreated], _) = names(&self.clients.topic);
         match change {
             Change::CreatePartitions => {
-                let result = conn.create_partitions(&grown, GROWN_TO, WITHIN).await;
-                unless_done(result, conn, (&grown, GROWN_TO)).await?;
+                let count = self.grown_to;
+                if let Some(trial) = self.trial() {
+                    // Only its effect would matter.
+                    let _ = conn
+                        .add_partitions(&grown, TRIAL_PARTITIONS, &trial, WITHIN)
+                        .await;
+                }
+                let placement = self.placement(count - PARTITIONS);
+                let result = conn.add_partitions(&grown, count, &placement, WITHIN).await;
+                unless_done(result, conn, (&grown, count)).await?;
                 self.has_grown = true;
             }
             Change::DeleteTopics => {
-                kafka::delete_topic(conn, &recreated, WITHIN).await?;
+                match self.rng.percent(50) {
+                    true => conn.delete_topic_by_id(&recreated, WITHIN).await?,
+                    false => kafka::delete_topic(conn, &recreated, WITHIN).await?,
+                }
                 self.left.push_front(Change::CreateTopics);
             }
             Change::CreateTopics => {
-                let result =
-                    kafka::create_topic(conn, &self.topic(&recreated, RECREATED_WITH), WITHIN)
-                        .await;
-                unless_done(result, conn, (&recreated, RECREATED_WITH)).await?;
+                let count = self.recreated_with;
+                if let Some(trial) = self.trial() {
+                    let larger = self.topic(&recreated, TRIAL_PARTITIONS);
+                    let _ = conn.create_placed_topic(&larger, &trial, WITHIN).await;
+                }
+                let placement = self.placement(count);
+                let topic = self.topic(&recreated, count);
+                let result = conn.create_placed_topic(&topic, &placement, WITHIN).await;
+                unless_done(result, conn, (&recreated, count)).await?;
                 self.is_recreated = true;
             }
-            Change::DeleteGroups => self.delete_group().await,
+            Change::DeleteGroups | Change::OffsetDelete => self.delete_offsets(change).await,
             Change::ElectLeaders => {
                 let partitions = Vec::from_iter(0..self.clients.partitions);
                 conn.elect_preferred(&self.clients.topic, &partitions, WITHIN)
                     .await?;
             }
-            Change::AlterConfigs(name, value) => {
-                let state = self.state([(name.to_owned(), value.to_owned())].into());
-                if kafka::setting_of(conn, &state.topic, name, WITHIN)
-                    .await?
-                    .is_none()
-                {
-                    self.note(change, "the broker does not report that setting");
-                } else if topics::apply(&self.clients, conn, &state, 0).await {
-                    self.settings.extend(state.settings);
-                } else {
-                    self.note(change, "it was not acknowledged");
-                }
-            }
         }
         Ok(())
     }
 
-    /// The new group of that name gets one offset, and must not inherit the other.
-    async fn delete_group(&mut self) {
+    /// The group may then get one offset, and must not regain one that was deleted.
+    async fn delete_offsets(&mut self, change: Change) {
         let Some(group) = &self.group else {
-            return self.note(Change::DeleteGroups, "no offset could be committed");
+            return self.note(change, "no offset could be committed");
         };
         let mut coordinator = committed::coordinator(group);
         if coordinator.connect().await.is_err() {
-            self.left.push_back(Change::DeleteGroups);
-        } else if let Err(error) = committed::delete(group, &mut coordinator).await {
-            self.note(Change::DeleteGroups, &error.to_string());
+            return self.left.push_back(change);
+        }
+        let deleted = match change {
+            Change::OffsetDelete => committed::delete_offset(group, &mut coordinator, 1).await,
+            _ => committed::delete(group, &mut coordinator).await,
+        };
+        if let Err(error) = deleted {
+            self.note(change, &error.to_string());
         } else if self.rng.percent(50) {
             // The history has the outcome.
             let _ = committed::reset(group, &mut coordinator, &[(0, 1)]).await;
@@ -254,20 +245,19 @@ impl Administrator {
     }
 }
 
-/// An error does not count if an earlier attempt has given the topic its partitions.
+/// An error does not count if an earlier attempt has given the topic its partitions. Nor does it if
+/// a trial has, so that the wrong number is reported when the topic is used.
 async fn unless_done(
     result: Result<(), RequestError>,
     conn: &mut Conn,
     (topic, partitions): (&str, i32),
 ) -> Result<(), RequestError> {
-    if let Err(error) = result
-        && kafka::describe_cluster(conn, Some(topic), WITHIN)
-            .await?
-            .partitions
-            .len()
-            != partitions as usize
-    {
-        return Err(error);
+    let Err(error) = result else {
+        return Ok(());
+    };
+    let view = kafka::describe_cluster(conn, Some(topic), WITHIN).await?;
+    match [partitions, TRIAL_PARTITIONS].contains(&(view.partitions.len() as i32)) {
+        true => Ok(()),
+        false => Err(error),
     }
-    Ok(())
 }
