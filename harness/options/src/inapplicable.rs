@@ -8,7 +8,7 @@ use nemesis_core::FaultKind;
 use super::RunOptions;
 use super::RuntimeName;
 use super::Workload;
-use super::flags;
+use super::flags::{self, SettingKind};
 use super::resolve::is_recorded_by_name;
 use super::settings::Origin;
 
@@ -31,6 +31,7 @@ impl RunOptions {
         let comparison = self.text(&harness_run::COMPARE_REPLICAS);
         let has_command = self.protocols().command().is_some();
         let has_pipeline = has_command && self.text(&GUARANTEE).is_some();
+        let changes_minimum = (self.protocols()).changes_settings(SettingKind::MinInsyncReplicas);
         let needs_own_records = OF_MAIN_PHASE.contains(&flag) || flag == "random-records";
         Some(match flag {
             "max-versions" if self.runtime() == RuntimeName::Sim => {
@@ -104,6 +105,9 @@ impl RunOptions {
                 if !self.has_group() && self.protocols().processors() == 0 =>
             {
                 "it needs a consumer group (--members, --sub-via subscribe or --processors)"
+            }
+            "failover-limit" if changes_minimum && !self.get(&flags::FAILOVER_LIMIT).is_zero() => {
+                "--change-settings may raise min.insync.replicas, so that no broker can be spared"
             }
             "application" if !has_command && !self.protocols().stays_up() => {
                 "it needs an application: harness exec ... -- COMMAND"

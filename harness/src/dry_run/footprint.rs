@@ -204,7 +204,10 @@ impl<'a> Footprint<'a> {
         let kinds = flags::SettingKind::ALL.iter();
         let kinds = kinds.filter(|kind| is_drawn || self.config.workload.changes_settings(**kind));
         let names = Vec::from_iter(kinds.flat_map(|kind| kind.settings()));
-        let step = format!("change {} of its own topic", names.join(", "));
+        let step = format!(
+            "change these settings of its own topic, where it uses them: {}",
+            names.join(", ")
+        );
         self.step_of(&flags::CHANGE_SETTINGS, !names.is_empty(), &step)
     }
 

@@ -71,9 +71,11 @@ pub(super) fn of(
         let list = NemesisList(kinds.clone(), Choice::Named).to_string();
         given.insert(flags::NEMESIS.setting(&list).map_err(usage)?);
     }
-    if args.ledger.is_some() && !kinds.iter().any(|kind| kind.is_at_points()) {
+    let learns_points =
+        job.runtime() != RuntimeName::Sim && kinds.iter().any(|kind| kind.is_at_points());
+    if args.ledger.is_some() && !learns_points {
         let why = "--ledger needs a hunt that draws faults at disk points, such as kill-at-point, \
-                   which needs real brokers on disks that the harness mounts; remove --ledger";
+                   for real brokers on disks that the harness mounts; remove --ledger";
         return Err(usage(why.to_owned()));
     }
     let first_seed = job.get(&flags::SEED).unwrap_or_else(seed::fresh);

@@ -272,3 +272,45 @@ fn the_known_bugs_of_kafka_do_not_accept_another_loss_with_their_anomaly() {
     let warning = "known.toml:7: an empty text matches everything";
     assert!(errors.contains(warning), "{errors}");
 }
+
+/// A run with one fault at a point, and further lines of its `[run]` table.
+fn at_point(settings: &str, kind: &str, point: &str) -> String {
+    let torn = match kind {
+        "power-loss-at-point" => "torn = false",
+        _ => "",
+    };
+    format!(
+        "[run]\nsize = 4000\nbatch = 4\n{settings}\n[[fault]]\nat-ms = 1_000\nfor-ms = 300\n\
+         kind = '{kind}'\npoints = ['{point}']\nwithin-ms = 2_000\n{torn}\n"
+    )
+}
+
+#[test]
+fn a_correct_cluster_survives_a_crash_at_a_point_of_one_of_its_disks() {
+    for kind in ["kill-at-point", "power-loss-at-point", "io-error-at-point"] {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (code, errors) = run(dir.path(), &at_point("", kind, "fsync /log"));
+        assert_eq!(code, 0, "{kind}: {errors}");
+        let fault = &executed(dir.path())[0];
+        assert_eq!(fault["measured"]["about"]["path"], "/log", "{fault}");
+        assert_eq!(fault["targets"].as_array().map(Vec::len), Some(1));
+    }
+}
+
+#[test]
+fn a_crash_between_the_creation_of_a_file_and_its_header_shows_a_bug_of_recovery() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let bug = "seeded-bug = 'empty-file-refused'";
+    let (code, errors) = run(dir.path(), &at_point(bug, "kill-at-point", "fsync /log"));
+    assert_ne!(code, 0, "{errors}");
+    assert!(errors.contains("header is not right"), "{errors}");
+}
+
+#[test]
+fn a_simulated_point_that_never_occurs_makes_the_run_vacuous() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let misspelt = at_point("", "kill-at-point", "write /log/N.wall");
+    let (code, errors) = run(dir.path(), &misspelt);
+    assert_eq!(code, 3, "{errors}");
+    assert!(errors.contains("`write /log/N.wal`"), "{errors}");
+}

@@ -26,7 +26,13 @@ pub(super) fn tell(history: &History, key: KeyId, offset: Option<i64>) -> String
         let changes = offset.map(|offset| changes(&fetches, offset));
         let clauses = match changes.filter(|changes| !changes.is_empty()) {
             Some(changes) => changes.join("; it "),
-            None => format!("was last seen to move {}", describe(fetches.last()?)),
+            None => {
+                let last = format!("was last seen to move {}", describe(fetches.last()?));
+                match offset {
+                    Some(offset) => format!("was never seen to have offset {offset}; it {last}"),
+                    None => last,
+                }
+            }
         };
         Some(format!("Broker {follower} {clauses}."))
     };
@@ -66,8 +72,11 @@ fn changes(fetches: &[Fetch], offset: i64) -> Vec<String> {
     for fetch in fetches {
         let is_beyond = fetch.offset > offset;
         if is_beyond != was_beyond {
-            let state = if is_beyond { "was" } else { "was no longer" };
-            clauses.push(format!("{state} past offset {offset} {}", describe(fetch)));
+            let state = match is_beyond {
+                true => "was seen to have a record at",
+                false => "had truncated",
+            };
+            clauses.push(format!("{state} offset {offset} {}", describe(fetch)));
         }
         was_beyond = is_beyond;
     }
@@ -115,10 +124,10 @@ mod tests {
         let verdict = crate::check(&script(&history), &Options::default()).expect("a verdict");
         assert_eq!(
             verdict.incidents[0].fetches,
-            "Broker 2 was past offset 1 at 2.00 s (it asked broker 1 for offset 2, after leader \
-             epoch 0); it was no longer past offset 1 at 3.00 s (it asked broker 3 for offset 1, \
-             after leader epoch 0). Broker 3 was last seen to move at 1.00 s (it asked broker 1 \
-             for offset 1)."
+            "Broker 2 was seen to have a record at offset 1 at 2.00 s (it asked broker 1 for offset \
+             2, after leader epoch 0); it had truncated offset 1 at 3.00 s (it asked broker 3 for \
+             offset 1, after leader epoch 0). Broker 3 was never seen to have offset 1; it was \
+             last seen to move at 1.00 s (it asked broker 1 for offset 1)."
         );
     }
 }

@@ -145,13 +145,21 @@ impl<'a> Draft<'a> {
     }
 
     fn add_faults_at_points(&mut self) {
+        if self.capabilities.is_simulated {
+            // A simulation has no threads to park.
+            return self.add_crashes_at_points();
+        }
         for _ in 0..ROUNDS {
             let steps = self.chains.parked_threads();
             self.add_chain(steps);
-            for _ in 0..CHAINS_WITH_CRASHES {
-                let steps = self.chains.crashes();
-                self.add_chain(steps);
-            }
+            self.add_crashes_at_points();
+        }
+    }
+
+    fn add_crashes_at_points(&mut self) {
+        for _ in 0..CHAINS_WITH_CRASHES {
+            let steps = self.chains.crashes();
+            self.add_chain(steps);
         }
     }
 

@@ -49,7 +49,7 @@ const AIMED_THEMES: [AimedTheme; 3] = [
         theme: Theme::DiskPoints,
         needs: FaultKind::is_at_points,
         real_percent: 40,
-        simulated_percent: 0,
+        simulated_percent: 6,
     },
     AimedTheme {
         theme: Theme::Holds,

@@ -89,6 +89,10 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
         if schedule.needs_peer_proxy() {
             cluster.proxy_replication().await?;
         }
+        let mut kinds = schedule.faults.iter().map(|fault| fault.action.kind());
+        if kinds.any(|kind| kind.is_at_points()) {
+            cluster.watch_disk_points();
+        }
         let simulation = Simulation::start(config, schedule, cluster, links)?;
         let began = Instant::now();
         let work = session.run(&simulation.testbed, &simulation, began);

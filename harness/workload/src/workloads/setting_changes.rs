@@ -28,13 +28,14 @@ pub use values::SettingKind;
 use values::{Circumstances, Setting};
 
 const ALL: &str = "all";
+const NONE: &str = "none";
 
 harness_base::flags! {
     Workload;
 
     /// Change settings of the topic again and again during the faults: batches (codec and size),
-    /// segments, retention, compaction, min-insync-replicas, or all. Retention and compaction never
-    /// remove more than the topic's first settings allow. min.insync.replicas may drop to 1.
+    /// segments, retention, compaction, min-insync-replicas, all, or none. Retention and compaction
+    /// never remove more than the topic's first settings allow. min.insync.replicas may drop to 1.
     CHANGE_SETTINGS: Optional<String> = Flag::text("change-settings", "KIND,..", parse_kinds)
         .shown(String::clone)
         .needs(&[Need::CreateTopics, Need::AlterTopics, Need::OwnTopic, Need::NoOddity])
@@ -48,7 +49,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 
 fn parse_kinds(list: &str) -> Result<String, String> {
     let names = SettingKind::ALL.iter().map(|kind| kind.name());
-    let names = Vec::from_iter(names.chain([ALL]));
+    let names = Vec::from_iter(names.chain([ALL, NONE]));
     (list.split(',')).try_for_each(|kind| one_of(kind.trim(), &names).map(drop))?;
     Ok(list.to_owned())
 }
@@ -187,11 +188,14 @@ impl Changer {
 
     async fn read_first_values(&mut self, context: &Context) {
         let (replicas, created_with) = &context.created_with;
+        let mut idle_kinds = SettingKind::ALL.to_vec();
+        idle_kinds.retain(|kind| context.spec.changes_settings(*kind));
         for setting in context.spec.changeable_settings(created_with) {
             let (first, is_default) = match self.first_value(setting.name).await {
                 Ok(first) => first,
                 Err(why) => {
                     self.note(setting.name, &why);
+                    idle_kinds.retain(|kind| *kind != setting.kind);
                     continue;
                 }
             };
@@ -206,6 +210,7 @@ impl Changer {
             if values.is_empty() {
                 continue;
             }
+            idle_kinds.retain(|kind| *kind != setting.kind);
             let is_relied_on = [SettingKind::MinInsyncReplicas, SettingKind::Compaction];
             self.settings.push(Tracked {
                 name: setting.name,
@@ -218,6 +223,9 @@ impl Changer {
                 is_in_doubt: false,
                 is_refused: false,
             });
+        }
+        for kind in idle_kinds {
+            self.note(kind.name(), kind.why_idle());
         }
     }
 

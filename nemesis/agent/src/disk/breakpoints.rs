@@ -70,6 +70,11 @@ impl Breakpoints {
     pub fn reach(&mut self, access: &Access) -> Option<Arc<Wait>> {
         let has_thread = !access.operation.is_of_http();
         let point = access.point(has_thread.then(|| self.thread_names.of(access.thread)));
+        self.reach_point(access, point)
+    }
+
+    /// The same, for an operation whose point is known.
+    pub fn reach_point(&mut self, access: &Access, point: String) -> Option<Arc<Wait>> {
         let mut active = Vec::from_iter(self.active.values_mut());
         // A parked operation would otherwise pass the point of a crash unseen.
         active.sort_by_key(|breakpoint| matches!(breakpoint.mode, Mode::Parks { .. }));
@@ -85,6 +90,13 @@ impl Breakpoints {
     pub fn resume(&self, operation: Operation) -> Option<Arc<Wait>> {
         let mut active = self.active.values();
         active.find_map(|breakpoint| breakpoint.while_stopped(operation))
+    }
+
+    /// The tags of the faults that have stopped the disk.
+    pub fn stopped_by(&self) -> Vec<String> {
+        let faults = self.active.iter();
+        let stopped = faults.filter(|(_, fault)| matches!(fault.mode, Mode::Stopped { .. }));
+        stopped.map(|(tag, _)| tag.clone()).collect()
     }
 
     /// Executes a request. Repeating it changes nothing.

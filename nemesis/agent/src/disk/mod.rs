@@ -15,6 +15,8 @@ mod mount;
 pub mod objects;
 mod point;
 mod protocol;
+#[doc(hidden)]
+pub mod simulated;
 mod threads;
 mod tree;
 mod volume;

@@ -15,7 +15,7 @@ use rand::Rng as _;
 use serde_json::{Map, json};
 use tokio::time::{Instant, sleep};
 
-use super::definition::{Behavior, Definition, Nesting, Outage};
+use super::definition::{Behavior, Definition, Nesting, Outage, Runtimes};
 use super::points::{
     AT_POINTS, NEVER_OCCURRED, Points, WAITED_IN_VAIN, describe, draw_points, invalid_points,
 };
@@ -26,6 +26,11 @@ use crate::effect::process::{start, state, verify_responsive, verify_stopped};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, Moment, with_timeout};
 use crate::node::NodeId;
+
+const CRASH: Definition = Definition {
+    runtimes: Runtimes::FUSE.sim("the operation fails, and the broker stops at its next `await`"),
+    ..AT_POINTS
+};
 
 pub(super) const KILL: Definition = Definition {
     name: "kill-at-point",
@@ -38,7 +43,7 @@ pub(super) const KILL: Definition = Definition {
         skip: draw.rng.random_range(0..DRAWN_SKIP),
         within_ms: DRAWN_WITHIN_MS,
     },
-    ..AT_POINTS
+    ..CRASH
 };
 
 pub(super) const POWER_LOSS: Definition = Definition {
@@ -53,7 +58,7 @@ pub(super) const POWER_LOSS: Definition = Definition {
         within_ms: DRAWN_WITHIN_MS,
         torn: draw.rng.random(),
     },
-    ..AT_POINTS
+    ..CRASH
 };
 
 pub(super) const IO_ERROR: Definition = Definition {
@@ -66,7 +71,7 @@ pub(super) const IO_ERROR: Definition = Definition {
         skip: draw.rng.random_range(0..DRAWN_SKIP),
         within_ms: DRAWN_WITHIN_MS,
     },
-    ..AT_POINTS
+    ..CRASH
 };
 
 const DRAWN_SKIP: u32 = 4;
@@ -245,10 +250,8 @@ impl Effect for CrashEffect {
         };
         self.points.send_to_all(context, &stop).await?;
         let deadline = Instant::now() + self.within;
-        while Instant::now() < deadline {
-            if context.halt.now() {
-                return Ok(Moment::Missed("the run is ending".to_owned(), Map::new()));
-            }
+        // The disks are asked last: a simulated one cannot take back the error of its operation.
+        loop {
             let reports = self
                 .points
                 .send_to_all(context, &self.points.status())
@@ -259,9 +262,14 @@ impl Effect for CrashEffect {
             if let Some((node, report)) = stopped {
                 return self.choose(context, node, report).await;
             }
+            if context.halt.now() {
+                return Ok(Moment::Missed("the run is ending".to_owned(), Map::new()));
+            }
+            if Instant::now() >= deadline {
+                return self.missed(context).await;
+            }
             sleep(POLL_INTERVAL).await;
         }
-        self.missed(context).await
     }
 
     async fn withdraw(&self, context: &Context) {

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use broker::config::{BrokerConfig, Voter};
@@ -11,6 +11,7 @@ use broker::meta::handle::MetadataHandle;
 use broker::meta::image::Endpoint;
 use broker::node::{Environment, Node};
 use broker::sim::{Fate, Process, World, process};
+use broker::storage::Storage;
 use broker::storage::memory::{self, MemoryStorage};
 use broker::types::BrokerId;
 use broker::types::Durability;
@@ -20,7 +21,8 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{oneshot, watch};
 
-use super::{LOG_DIR, address_of};
+use super::points::{Points, Watch, WatchedDisk};
+use super::{DATA_DIR, LOG_DIR, address_of};
 
 /// The range of an fdatasync's duration.
 const SYNC: (Duration, Duration) = (Duration::from_micros(300), Duration::from_millis(4));
@@ -69,7 +71,9 @@ pub struct Machine {
     /// Extra latency of each sync.
     sync_ms: Arc<AtomicU64>,
     /// A fault is expected to make the broker exit.
-    may_end: bool,
+    may_end: Arc<AtomicBool>,
+    /// Set if a fault of the run acts at the points of disks.
+    points: Option<Arc<Mutex<Points>>>,
 }
 
 impl Machine {
@@ -92,7 +96,8 @@ impl Machine {
             broker: None,
             ended: Vec::new(),
             sync_ms: Arc::default(),
-            may_end: false,
+            may_end: Arc::default(),
+            points: None,
         }
     }
 
@@ -123,13 +128,30 @@ impl Machine {
         self.config.replication_listen = address;
     }
 
+    /// Makes the disk report its points from the broker's next start.
+    pub fn watch_points(&mut self, points: Arc<Mutex<Points>>) {
+        self.points = Some(points);
+    }
+
+    fn watched(&self, disk: MemoryStorage) -> Arc<dyn Storage> {
+        let Some(points) = self.points.clone() else {
+            return Arc::new(disk);
+        };
+        let watch = Watch {
+            node: self.node,
+            points,
+            may_end: self.may_end.clone(),
+        };
+        Arc::new(WatchedDisk { watch, disk })
+    }
+
     /// Starts the broker, unless it runs.
     pub fn start(&mut self) {
         if !matches!(self.state(), NodeState::Stopped { .. }) {
             return;
         }
         self.note_end();
-        self.may_end = false;
+        self.may_end.store(false, Ordering::Relaxed);
         self.world.power(self.address(), true);
         let mount = self.disk.remount();
         let config = BrokerConfig {
@@ -138,10 +160,10 @@ impl Machine {
             ..self.config.clone()
         };
         let mut sync_rng = ChaCha8Rng::seed_from_u64(self.rng.random());
-        let storage = mount.clone();
+        let storage = self.watched(mount.clone());
         let sync_ms = self.sync_ms.clone();
         let ground = Environment {
-            storage: Arc::new(storage),
+            storage,
             incarnation: uuid::Uuid::from_u128(self.rng.random()),
             on_fatal: Box::new(|why| {
                 let me = process::current().expect("the log belongs to a broker");
@@ -202,7 +224,7 @@ impl Machine {
     pub fn interrupt_next_commit(&mut self) -> Option<Duration> {
         let is_running = matches!(self.state(), NodeState::Running);
         (is_running && self.config.durability == Durability::Fsync).then(|| {
-            self.may_end = true;
+            self.may_end.store(true, Ordering::Relaxed);
             self.world.power(self.address(), false);
             self.disk.blow_fuse_after(2);
             Duration::from_millis(self.sync_ms.load(Ordering::Relaxed)) + SYNC.1
@@ -219,12 +241,12 @@ impl Machine {
             }
             DiskOrder::Full(false) => self.disk.set_capacity(None),
             DiskOrder::FailSync(true) => {
-                self.may_end = true;
+                self.may_end.store(true, Ordering::Relaxed);
                 self.disk.fail_next_datasync();
             }
             DiskOrder::FailSync(false) => {
                 if self.disk.cancel_datasync_failure() {
-                    self.may_end = false;
+                    self.may_end.store(false, Ordering::Relaxed);
                 }
             }
             DiskOrder::FailReads(fail) => self.disk.fail_reads(fail),
@@ -325,8 +347,9 @@ impl Machine {
     pub fn ended(&self) -> Vec<Ended> {
         let mut ended = self.ended.clone();
         let fate = self.broker.as_ref().map(|running| running.process.status());
+        let may_end = self.may_end.load(Ordering::Relaxed);
         let (why, panicked) = match fate {
-            Some(Fate::Ended(why)) if !self.has_shut_down() && !self.may_end => (why, false),
+            Some(Fate::Ended(why)) if !self.has_shut_down() && !may_end => (why, false),
             Some(Fate::Panicked(why)) => (why, true),
             _ => return ended,
         };
@@ -380,7 +403,7 @@ fn config_of(node: NodeId, all: &[NodeId], common: &BrokerConfig) -> BrokerConfi
     BrokerConfig {
         id: id(node),
         voters: all.iter().map(voter).collect(),
-        data_dir: PathBuf::from("/data"),
+        data_dir: PathBuf::from(DATA_DIR),
         client_listen: listen(ports.client),
         replication_listen: listen(ports.replication),
         controller_listen: listen(ports.controller),

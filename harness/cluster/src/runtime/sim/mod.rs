@@ -8,6 +8,7 @@ mod agent;
 mod ambush;
 mod machine;
 mod peers;
+mod points;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,6 +24,7 @@ use broker::storage::Storage as _;
 use futures_util::future::BoxFuture;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::peers::PeerProxy;
+use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::fetches::{Fetches, FollowerFetches};
 use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::{
@@ -36,6 +38,7 @@ use super::{Definition, lock, refused};
 pub use ambush::Ambush;
 use machine::Machine;
 pub use machine::{Crash, Ended};
+use points::Points;
 
 pub(super) const RUNTIME: Definition = Definition::new(
     "sim",
@@ -43,6 +46,7 @@ pub(super) const RUNTIME: Definition = Definition::new(
     Platform::Sim,
 );
 
+const DATA_DIR: &str = "/data";
 /// Where a simulated broker keeps its log.
 pub const LOG_DIR: &str = "/data/log";
 
@@ -52,6 +56,7 @@ pub struct SimCluster {
     machines: BTreeMap<NodeId, Mutex<Machine>>,
     proxies: Mutex<KafkaProxies>,
     peer_proxies: Mutex<BTreeMap<NodeId, PeerProxy>>,
+    points: Arc<Mutex<Points>>,
 }
 
 #[must_use]
@@ -76,6 +81,7 @@ impl SimCluster {
             machines: machines.collect(),
             proxies: Mutex::new(KafkaProxies::of(None)),
             peer_proxies: Mutex::default(),
+            points: Arc::default(),
         })
     }
 
@@ -94,6 +100,14 @@ impl SimCluster {
     pub fn advertise(&self, node: NodeId, address: SocketAddr) -> Result<(), ClusterError> {
         self.machine(node)?.advertise(address);
         Ok(())
+    }
+
+    /// Lets faults act at the points of the disks, from each broker's next start. That costs time
+    /// at every operation.
+    pub fn watch_disk_points(&self) {
+        for mut machine in self.each() {
+            machine.watch_points(self.points.clone());
+        }
     }
 
     /// Takes over the proxies that the brokers advertise, for request faults.
@@ -291,6 +305,14 @@ impl Cluster for SimCluster {
         Ok(())
     }
 
+    async fn disk_points(
+        &self,
+        node: NodeId,
+        request: &PointRequest,
+    ) -> Result<PointReport, ClusterError> {
+        Ok(lock(&self.points).execute(node, request.clone()))
+    }
+
     async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
         Ok(self.machine(node)?.replace_disk())
     }
@@ -299,7 +321,7 @@ impl Cluster for SimCluster {
         let disk = self.machine(node)?.disk();
         let failed = |error: std::io::Error| refused("room", node, error);
         Ok(Some(DiskReport {
-            room: disk.free_space("/data".as_ref()).map_err(failed)?,
+            room: disk.free_space(DATA_DIR.as_ref()).map_err(failed)?,
             sync_will_fail: disk.will_fail_datasync(),
             failed_reads: disk.failed_reads(),
             ..DiskReport::default()

@@ -18,6 +18,17 @@ pub const CHAINS_WITH_CRASHES: usize = 2;
 const CRASHES_OF_A_CHAIN: usize = 3;
 /// Most power losses also tear writes, which leaves more states of a file.
 const TORN_PERCENT: u32 = 75;
+/// A simulated plan depends on its seed alone, so it has no ledger. A crash waits for one of these
+/// groups, whose points occur about equally often.
+const SIMULATED_POINTS: [&[&str]; 7] = [
+    &["write /log/*"],
+    &["fsync /log/*"],
+    &["write /meta/*", "fsync /meta/*"],
+    &["create *"],
+    &["fsync /log", "fsync /meta"],
+    &["rename *"],
+    &["unlink *", "truncate *"],
+];
 
 impl Chains<'_> {
     /// The longest wait for a point. A broker whose failover is slow is slow to roll and clean too.
@@ -60,8 +71,11 @@ impl Chains<'_> {
     /// A fault at points that no other fault of the plan has, if the cluster must survive it.
     fn at_points(&mut self, kind: FaultKind, node: Option<NodeId>, wait_ms: u32) -> Option<Action> {
         let mut action = self.aimed(kind, &Target::Controller)?;
-        // Without a ledger, the fault keeps the general patterns that it was drawn with.
-        if !self.capabilities.ledger.is_empty() {
+        // Without a ledger, a real fault keeps the general patterns that it was drawn with.
+        if self.capabilities.is_simulated {
+            let patterns = self.rng.pick(&SIMULATED_POINTS).iter();
+            *action.points_mut()? = patterns.map(|&pattern| pattern.to_owned()).collect();
+        } else if !self.capabilities.ledger.is_empty() {
             let points = Some(self.unused_points(kind)).filter(|points| !points.is_empty())?;
             *action.points_mut()? = points;
         }

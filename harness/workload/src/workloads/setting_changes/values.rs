@@ -33,6 +33,16 @@ impl SettingKind {
         }
     }
 
+    /// What a topic lacks if none of these settings has another value to get.
+    pub(super) fn why_idle(self) -> &'static str {
+        match self {
+            Self::Batches | Self::Segments => "the topic has no such setting",
+            Self::Retention => "it needs a limit, such as --topic-config retention.ms=5000",
+            Self::Compaction => "it needs --compaction",
+            Self::MinInsyncReplicas => "it needs several replicas",
+        }
+    }
+
     /// Kafka's names of its settings.
     pub fn settings(self) -> impl Iterator<Item = &'static str> {
         let own = SETTINGS.iter().filter(move |setting| setting.kind == self);
