@@ -139,7 +139,7 @@ pub async fn wait(
         // A user may have accepted such a reassignment, so it must hide no other shortfall.
         let contradiction = unfinished.take_if(|one| one.is_contradictory_reassignment());
         let lacking = unfinished.or(what_is_missing(clients, testbed, &views));
-        only_writes_fail = lacking.is_none() && !probe(clients, plan).await;
+        only_writes_fail = lacking.is_none() && !Box::pin(probe(clients, plan)).await;
         let unacknowledged = only_writes_fail.then(|| NOT_ACKNOWLEDGED.to_owned().into());
         let Some(first) = lacking.or(unacknowledged).or(contradiction) else {
             whole = true;

@@ -310,7 +310,9 @@ fn a_crash_between_the_creation_of_a_file_and_its_header_shows_a_bug_of_recovery
 fn a_simulated_point_that_never_occurs_makes_the_run_vacuous() {
     let dir = tempfile::tempdir().expect("temp dir");
     let misspelt = at_point("", "kill-at-point", "write /log/N.wall");
-    let (code, errors) = run(dir.path(), &misspelt);
-    assert_eq!(code, 3, "{errors}");
+    let (_, errors) = run(dir.path(), &misspelt);
+    let verdict = read(dir.path(), "out/latest/verdict.json");
+    let verdict: Json = serde_json::from_str(&verdict).expect("JSON");
+    assert_eq!(verdict["verdict"], "vacuous", "{errors}");
     assert!(errors.contains("`write /log/N.wal`"), "{errors}");
 }

@@ -92,10 +92,10 @@ fn settings_change_during_faults_and_get_their_first_values_back() {
 
 #[test]
 fn an_incident_tells_of_the_fetches_that_passed_through_the_proxies() {
-    let outcome = simulate(
-        "--seeded-bug hw-at-local-fsync --members 0 --nemesis hold-response,kill,partition \
-         --overlap --time 20",
-    );
+    let line = "--runtime sim --seeded-bug hw-at-local-fsync --overlap \
+                --nemesis hold-response,kill,partition";
+    let args = RunOptions::parsed(line.split_whitespace().map(str::to_owned)).expect("flags");
+    let outcome = run(&args.for_simulation(), 1);
     let incidents = outcome.verdict.incidents;
     let has_fetches =
         |incident: &checker::api::Incident| incident.fetches.contains("it asked broker");
@@ -169,7 +169,7 @@ fn they_show_bugs_without_any_fault() {
 
 #[test]
 fn a_change_of_settings_that_the_topic_does_not_use_is_noted() {
-    let all = events("--change-settings retention,segments --time 3");
+    let all = events("--change-settings retention,segments --nemesis none --time 3");
     let notes = all.iter().filter(|event| event["value"]["kind"] == "note");
     let notes = Vec::from_iter(notes.map(|event| event["value"].to_string())).join("\n");
     assert!(notes.contains("retention was not tested"), "{notes}");

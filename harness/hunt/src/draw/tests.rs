@@ -303,6 +303,8 @@ fn what_a_cluster_has_refused_is_not_drawn_again() {
 fn workloads_share_the_brokers_and_faults_of_their_run_and_must_survive_them() {
     let mut cluster = simulated();
     (cluster.is_simulated, cluster.secondaries) = (false, 2);
+    // A plan at disk points has no further workloads.
+    cluster.kinds.retain(|kind| !kind.is_at_points());
     let brokers = |it: &Plan| {
         (
             it.settings.get(&BROKER_CONFIG),

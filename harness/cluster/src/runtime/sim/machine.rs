@@ -10,7 +10,7 @@ use broker::config::{BrokerConfig, Voter};
 use broker::meta::handle::MetadataHandle;
 use broker::meta::image::Endpoint;
 use broker::node::{Environment, Node};
-use broker::sim::{Fate, Process, World, process};
+use broker::sim::{Fate, Process, World};
 use broker::storage::Storage;
 use broker::storage::memory::{self, MemoryStorage};
 use broker::types::BrokerId;
@@ -21,7 +21,7 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{oneshot, watch};
 
-use super::points::{Points, Watch, WatchedDisk};
+use super::points::{self, Points, Watch, WatchedDisk};
 use super::{DATA_DIR, LOG_DIR, address_of};
 
 /// The range of an fdatasync's duration.
@@ -162,12 +162,14 @@ impl Machine {
         let mut sync_rng = ChaCha8Rng::seed_from_u64(self.rng.random());
         let storage = self.watched(mount.clone());
         let sync_ms = self.sync_ms.clone();
+        let points = self.points.clone();
+        let node = self.node;
         let ground = Environment {
             storage,
             incarnation: uuid::Uuid::from_u128(self.rng.random()),
-            on_fatal: Box::new(|why| {
-                let me = process::current().expect("the log belongs to a broker");
-                me.die(Fate::Ended(format!("the log cannot be written: {why}")));
+            on_fatal: Box::new(move |why| {
+                let fate = Fate::Ended(format!("the log cannot be written: {why}"));
+                points::exit(points.as_deref(), node, fate);
             }),
             sync_time: Box::new(move || {
                 let least = Duration::from_millis(sync_ms.load(Ordering::Relaxed));
@@ -375,7 +377,11 @@ async fn serve(
 ) -> String {
     let node = match Node::start_here(config, ground).await {
         Ok(node) => node,
-        Err(error) => return format!("it failed to start: {error}"),
+        Err(error) => {
+            // If its disk has stopped at a point, it is paused here.
+            tokio::task::yield_now().await;
+            return format!("it failed to start: {error}");
+        }
     };
     metadata.get_or_init(|| node.metadata());
     tokio::select! {

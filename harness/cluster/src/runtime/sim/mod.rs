@@ -310,7 +310,7 @@ impl Cluster for SimCluster {
         node: NodeId,
         request: &PointRequest,
     ) -> Result<PointReport, ClusterError> {
-        Ok(lock(&self.points).execute(node, request.clone()))
+        Ok(points::execute(&self.points, node, request.clone()))
     }
 
     async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {

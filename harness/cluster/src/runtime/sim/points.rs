@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use broker::sim::{Process, process};
+use broker::sim::{Fate, Process, process};
 use broker::storage::memory::MemoryStorage;
 use broker::storage::{File, Storage};
 use nemesis_core::NodeId;
@@ -25,18 +25,40 @@ pub(super) struct Points {
     disks: SimulatedPoints,
     /// The brokers that are paused because their disks have stopped.
     paused: BTreeMap<NodeId, Arc<Process>>,
+    /// Those of them that are to exit when they go on.
+    exits: BTreeMap<NodeId, Fate>,
 }
 
-impl Points {
-    pub fn execute(&mut self, node: NodeId, request: PointRequest) -> PointReport {
-        let report = self.disks.execute(node.0, request);
-        if !self.disks.is_stopped(node.0)
-            && let Some(broker) = self.paused.remove(&node)
-        {
-            broker.resume();
-        }
-        report
+/// Executes a request, and lets the broker go on if its disk does.
+pub(super) fn execute(points: &Mutex<Points>, node: NodeId, request: PointRequest) -> PointReport {
+    let mut points = lock(points);
+    let report = points.disks.execute(node.0, request);
+    if points.disks.is_stopped(node.0) {
+        return report;
     }
+    let broker = points.paused.remove(&node);
+    let exit = points.exits.remove(&node);
+    // A dying broker still uses its disk.
+    drop(points);
+    match (broker, exit) {
+        (Some(broker), Some(fate)) => broker.die(fate),
+        (Some(broker), None) => broker.resume(),
+        (None, _) => {}
+    }
+    report
+}
+
+/// Ends the current broker. One that waits at a point ends only when it goes on, since a fault
+/// skips a broker that is down.
+pub(super) fn exit(points: Option<&Mutex<Points>>, node: NodeId, fate: Fate) {
+    if let Some(mut points) = points.map(lock)
+        && points.paused.contains_key(&node)
+    {
+        points.exits.entry(node).or_insert(fate);
+        return;
+    }
+    let broker = process::current().expect("the log belongs to a broker");
+    broker.die(fate);
 }
 
 /// One broker's view of the points.

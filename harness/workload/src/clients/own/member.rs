@@ -235,7 +235,7 @@ impl OwnMember {
         }
     }
 
-    /// Stops before its replacement starts. A static member keeps its partitions for that (KIP-345).
+    /// Stops before its replacement starts. A static member keeps its partitions (KIP-345).
     pub(in crate::clients) async fn make_way(&mut self) {
         if self.settings.instance().is_none() {
             return self.leave().await;
