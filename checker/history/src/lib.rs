@@ -12,6 +12,7 @@ pub mod batch;
 pub mod build;
 pub mod compression;
 pub mod conformance;
+pub mod declarations;
 pub mod deletion;
 pub mod edn;
 pub mod events;
