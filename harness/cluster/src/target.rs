@@ -45,6 +45,8 @@ pub enum DurabilityName {
     Fsync,
     /// After the write, without fsync. As in Kafka, durability comes from replication.
     Replicated,
+    /// When a shared store has it. No broker's disk holds anything that must survive.
+    Shared,
 }
 
 impl DurabilityName {
@@ -54,6 +56,7 @@ impl DurabilityName {
         match self {
             Self::Fsync => "fsync",
             Self::Replicated => "replicated",
+            Self::Shared => "shared",
         }
     }
 }

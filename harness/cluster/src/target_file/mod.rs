@@ -12,7 +12,7 @@ mod renderer;
 #[cfg(test)]
 mod tests;
 
-pub use model::TargetFile;
 pub(crate) use model::{CONTAINER_CONFIG, Process, Task};
+pub use model::{Differences, TargetFile};
 pub use render::TargetCluster;
 pub(crate) use render::{Instance, Launch, Site};

@@ -32,6 +32,7 @@ pub struct TargetFile {
     pub(crate) standbys: u32,
     pub(super) durability: Option<DurabilityName>,
     pub(super) keeps_data: bool,
+    pub(super) differences: Differences,
     pub(crate) start_timeout: Duration,
     pub(crate) restart_delay: Duration,
     pub(super) timers: Vec<(String, RangeInclusive<u64>)>,
@@ -40,6 +41,18 @@ pub struct TargetFile {
     /// The broker of the second release, if `[upgrade]` changes anything.
     pub(super) upgraded: Option<Process>,
     pub(super) tasks: BTreeMap<Task, Vec<Template>>,
+}
+
+/// How a cluster differs from Apache Kafka by design.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Differences {
+    /// Any broker serves any partition.
+    pub is_leaderless: bool,
+    /// An acknowledged record is visible after this time.
+    pub visibility_delay: Option<Duration>,
+    /// A search by time may find a record that is this much too old.
+    pub search_tolerance: Option<Duration>,
 }
 
 /// A command that runs beside a process, and ends.
@@ -136,6 +149,11 @@ impl TargetFile {
     #[must_use]
     pub fn durability(&self) -> Option<DurabilityName> {
         self.durability
+    }
+
+    #[must_use]
+    pub fn differences(&self) -> Differences {
+        self.differences
     }
 
     /// Whether the cluster's records survive a restart of its brokers.

@@ -12,7 +12,7 @@ use nemesis_core::Ports;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::model::{Process, TargetFile, Task};
+use super::model::{Differences, Process, TargetFile, Task};
 use crate::target::DurabilityName;
 use harness_base::template::Template;
 
@@ -54,7 +54,7 @@ const PROCESS_KEYS: [&str; 9] = [
     "data",
     "user",
 ];
-const CLUSTER_KEYS: [&str; 15] = [
+const CLUSTER_KEYS: [&str; 17] = [
     "name",
     "ports",
     "brokers",
@@ -62,6 +62,8 @@ const CLUSTER_KEYS: [&str; 15] = [
     "first-id",
     "durability",
     "keeps-data",
+    "leaderless",
+    "differences",
     "start-timeout-seconds",
     "restart-delay-seconds",
     "service",
@@ -73,7 +75,9 @@ const CLUSTER_KEYS: [&str; 15] = [
 ];
 const SERVICE_KEYS: [&str; 5] = ["name", "count", "port", "proxy", "durable"];
 /// Files from before these keys may have a variable or a file of such a name.
-const NEWER_KEYS: [&str; 6] = [
+const NEWER_KEYS: [&str; 8] = [
+    "leaderless",
+    "differences",
     "aging",
     "ready",
     "standbys",
@@ -114,7 +118,7 @@ impl TargetFile {
         let path = std::path::absolute(path).unwrap_or_default();
         let durability = top.get("durability", |value| {
             let name = top.string(value)?;
-            let known = ["fsync", "replicated"];
+            let known = ["fsync", "replicated", "shared"];
             DurabilityName::from_str(name, false)
                 .map_err(|_| file.unknown(value.span(), "durability", name, known))
         })?;
@@ -150,6 +154,7 @@ impl TargetFile {
                 .unwrap_or(0),
             durability,
             keeps_data: top.get("keeps-data", |it| top.switch(it))?.unwrap_or(true),
+            differences: top.differences()?,
             start_timeout: top
                 .seconds("start-timeout-seconds")?
                 .unwrap_or(START_TIMEOUT),
@@ -206,6 +211,23 @@ impl<'a> Table<'a> {
             let why = format!("`{key}` must be a number from 0 to 3600");
             let seconds = seconds.ok_or_else(|| self.file.error_at(value.span(), why))?;
             Ok(Duration::from_secs_f64(seconds))
+        })
+    }
+
+    fn differences(&self) -> Parsed<Differences> {
+        const DELAY: &str = "visibility-delay-ms";
+        const TOLERANCE: &str = "search-tolerance-ms";
+        let table = self.section("differences", &[DELAY, TOLERANCE])?;
+        let bound = |key, most| -> Parsed<Option<Duration>> {
+            let number = table.as_ref().map(|table| table.number(key, 1..=most));
+            let milliseconds = number.transpose()?.flatten();
+            Ok(milliseconds.map(|milliseconds| Duration::from_millis(milliseconds.into())))
+        };
+        let is_leaderless = self.get("leaderless", |value| self.switch(value))?;
+        Ok(Differences {
+            is_leaderless: is_leaderless.unwrap_or(false),
+            visibility_delay: bound(DELAY, 60_000)?,
+            search_tolerance: bound(TOLERANCE, 3_600_000)?,
         })
     }
 
