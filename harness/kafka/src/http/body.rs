@@ -1,5 +1,6 @@
 //! The bodies that the proxy sends.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Error, anyhow};
@@ -7,9 +8,12 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+use hyper::Request;
 use hyper::body::{Frame, Incoming};
+use hyper::header::EXPECT;
 use nemesis_core::http::HttpEffect;
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 use super::Hit;
 
@@ -17,6 +21,7 @@ pub(super) type Body = UnsyncBoxBody<Bytes, Error>;
 
 /// hyper discards what it has not written when a body fails.
 const FLUSHED_WITHIN: Duration = Duration::from_millis(20);
+const WANTED_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) fn whole<B>(body: B) -> Body
 where
@@ -24,6 +29,25 @@ where
     B::Error: Into<Error>,
 {
     body.map_err(Into::into).boxed_unsync()
+}
+
+/// Holds back the body of a request with `Expect: 100-continue` until the service wants it. Reading
+/// that body tells the client to send it, so a service's early refusal would come too late.
+pub(super) fn once_wanted(mut request: Request<Body>) -> Request<Body> {
+    if !request.headers().contains_key(EXPECT) {
+        return request;
+    }
+    let wanted = Arc::new(Notify::new());
+    let notifier = wanted.clone();
+    hyper::ext::on_informational(&mut request, move |_| notifier.notify_one());
+    request.map(|body| {
+        let frames = async move {
+            // A service need not send that response.
+            let _ = timeout(WANTED_WITHIN, wanted.notified()).await;
+            BodyStream::new(body)
+        };
+        StreamBody::new(stream::once(frames).flatten()).boxed_unsync()
+    })
 }
 
 /// The body, which stops in the middle of its first bytes: for a time, or for good.

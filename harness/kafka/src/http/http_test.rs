@@ -168,3 +168,48 @@ async fn a_port_in_another_protocol_is_refused() {
     let stage = Stage::with(HttpEffect::CutBody).await;
     assert_eq!(check_protocol(stage.address).await, Ok(()));
 }
+
+/// A service that gives each connection the response for the first bytes that it has sent.
+async fn responding(response: fn(&[u8]) -> &'static [u8]) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = [0; 500];
+            let length = stream.read(&mut request).await.unwrap();
+            stream
+                .write_all(response(&request[..length]))
+                .await
+                .unwrap();
+            tokio::spawn(async move { stream.read_to_end(&mut Vec::new()).await });
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_tls_port_that_refuses_in_plaintext_is_left_alone() {
+    const REFUSAL: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\n";
+    let tls = responding(|request| match request[0] {
+        0x16 => b"\x15\x03\x01\x00\x02\x02\x32",
+        _ => REFUSAL,
+    });
+    let why = check_protocol(tls.await).await.unwrap_err();
+    assert!(why.contains("speaks TLS"), "{why}");
+    assert_eq!(check_protocol(responding(|_| REFUSAL).await).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_client_that_waits_for_continue_gets_the_early_refusal_of_the_service() {
+    let service = responding(|_| b"HTTP/1.1 412 Precondition Failed\r\nContent-Length: 0\r\n\r\n");
+    let front = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = TcpStream::connect(front.local_addr().unwrap())
+        .await
+        .unwrap();
+    let _proxy = HttpProxy::on(front, Some(service.await)).unwrap();
+    let head =
+        "PUT /0.log HTTP/1.1\r\nHost: s3\r\nExpect: 100-continue\r\nContent-Length: 8\r\n\r\n";
+    client.write_all(head.as_bytes()).await.unwrap();
+    let response = message(&mut client).await;
+    assert!(response.starts_with("HTTP/1.1 412"), "{response}");
+}

@@ -264,7 +264,7 @@ async fn respond(
     };
     let mut forward = async |request| {
         sender.ready().await?;
-        sender.send_request(request).await
+        sender.send_request(body::once_wanted(request)).await
     };
     let Some(hit) = hit else {
         let response = forward(request.map(body::whole)).await;
@@ -340,7 +340,8 @@ fn refusal(status: u32) -> Result<Response<Body>, Error> {
 
 /// Checks that a port speaks HTTP/1 in plaintext, before any traffic is diverted.
 pub async fn check_protocol(service: SocketAddr) -> Result<(), String> {
-    let (port, mut start) = (service.port(), [0; 7]);
+    let port = service.port();
+    let mut start = [0; 12];
     let request = format!("HEAD / HTTP/1.1\r\nHost: {service}\r\nConnection: close\r\n\r\n");
     let Ok(Ok(mut stream)) = timeout(CHECK_WITHIN, connect(service)).await else {
         return Err(format!("port {port} accepts no connection"));
@@ -350,10 +351,27 @@ pub async fn check_protocol(service: SocketAddr) -> Result<(), String> {
         stream.read_exact(&mut start).await
     };
     match timeout(CHECK_WITHIN, exchange).await {
-        Ok(_) if start == *b"HTTP/1." => Ok(()),
+        // Go's and nginx's TLS servers refuse a request in plaintext with a response in plaintext.
+        Ok(_) if start.ends_with(b"400") && speaks_tls(service).await => {
+            Err(format!("port {port} speaks TLS {NOT_HTTP}"))
+        }
+        Ok(_) if start.starts_with(b"HTTP/1.") => Ok(()),
         Ok(_) => Err(format!(
             "port {port} does not speak HTTP/1 in plaintext {NOT_HTTP}"
         )),
         Err(_) => Err(format!("port {port} did not respond to an HTTP request")),
     }
+}
+
+/// A TLS server responds to an empty ClientHello with an alert.
+async fn speaks_tls(service: SocketAddr) -> bool {
+    const EMPTY_HELLO: &[u8] = b"\x16\x03\x01\x00\x04\x01\x00\x00\x00";
+    const ALERT: &[u8] = b"\x15\x03";
+    let mut start = [0; 2];
+    let exchange = async {
+        let mut stream = connect(service).await?;
+        stream.write_all(EMPTY_HELLO).await?;
+        stream.read_exact(&mut start).await
+    };
+    timeout(CHECK_WITHIN / 3, exchange).await.is_ok() && start == ALERT
 }
