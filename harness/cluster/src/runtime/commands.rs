@@ -52,12 +52,33 @@ pub fn prepare(
         }
     }
     let line = [&launch.entrypoint[..], &launch.command].concat();
-    let main = command(&launch, &line, &file.dir);
+    let user = layout
+        .process(id)
+        .and_then(|process| process.user.as_deref());
+    let command = |line: &[String]| command(&launch, &as_user(user, line), &file.dir);
+    let main = command(&line);
     let main = main.ok_or_else(|| refused("starting", id, "its `command` is empty"))?;
     Ok((
         main,
-        [Some(&launch.init), launch.tasks.get(&task)].map(|it| command(&launch, it?, &file.dir)),
+        [Some(&launch.init), launch.tasks.get(&task)].map(|line| command(line?)),
     ))
+}
+
+/// Gives a command line another user than root, for programs such as PostgreSQL that refuse root.
+/// That user exists only in a user namespace of its own, in which it owns the node's files.
+fn as_user(user: Option<&str>, line: &[String]) -> Vec<String> {
+    const ORDINARY_USER: u32 = 1_000;
+    let name = user.and_then(|user| user.split(':').next());
+    let Some(name) = name.filter(|name| !["root", "0"].contains(name) && !line.is_empty()) else {
+        return line.to_vec();
+    };
+    let id = name.parse().unwrap_or(ORDINARY_USER);
+    let unshare = [
+        "unshare".to_owned(),
+        format!("--map-user={id}"),
+        format!("--map-group={id}"),
+    ];
+    [&unshare, line].concat()
 }
 
 /// A command that runs in the target file's directory.
