@@ -1,17 +1,21 @@
 //! The page of a conformance run, which also compares several.
 
-use std::collections::BTreeMap;
+mod script;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use askama::Template;
 use checker_base::text::in_words;
-use checker_history::conformance::{CaseResult, Status};
+use checker_history::conformance::{CaseResult, Exchange, Status, by_symptom};
 use checker_verdict::Verdict;
 
 use crate::digest::Digest;
 use crate::folder::{self, Folder};
 use crate::shell::Shell;
 use crate::{RenderError, write};
+
+pub use script::{script, script_path};
 
 const STYLE: &str = include_str!("../templates/conformance.css");
 /// No API comes near this many versions, and a history may claim any number.
@@ -30,7 +34,7 @@ struct Page<'a> {
     runs: Vec<Run<'a>>,
 }
 
-/// The results of one case, in all its versions.
+/// Some results, such as those of one case in all its versions.
 struct Results<'a>(Vec<&'a CaseResult>);
 
 impl Results<'_> {
@@ -42,6 +46,16 @@ impl Results<'_> {
                 it.status,
             )
         })
+    }
+
+    fn count(&self, status: &Status) -> usize {
+        self.0.iter().filter(|case| case.status == *status).count()
+    }
+
+    /// The results of each of its cases.
+    fn each_case(&self) -> Vec<Self> {
+        let cases = self.0.chunk_by(|a, b| a.case() == b.case());
+        cases.map(|same| Self(same.to_vec())).collect()
     }
 
     /// The versions that have the worst status.
@@ -82,35 +96,31 @@ impl Run<'_> {
         self.select(|it| it.case() == name)
     }
 
-    /// The cases that fail, and then those that differ.
+    fn of_area(&self, area: &str) -> Results<'_> {
+        self.select(|case| case.area() == area)
+    }
+
+    /// The cases that fail, by their harm, and then those that are accepted or differ.
     fn findings(&self) -> Vec<Results<'_>> {
-        let all = self
-            .verdict
-            .cases
-            .chunk_by(|a, b| a.case() == b.case())
-            .map(|it| Results(it.iter().collect()));
-        let mut found = Vec::from_iter(all.filter(|it| it.worst().is_some_and(has_card)));
-        found.sort_by_key(|it| it.worst().map(|it| (it.status, it.accepted.is_some())));
-        found
+        let shown = self.verdict.cases.iter().filter(|case| has_card(case));
+        let (failures, others): (Vec<_>, Vec<_>) = shown.partition(|case| case.is_failure());
+        let groups = by_symptom(failures).into_iter().chain(by_symptom(others));
+        groups.map(Results).collect()
     }
 
     fn versions(&self) -> Vec<i16> {
-        let newest = self.verdict.cases.iter().filter_map(|it| it.version).max();
+        let cells = self.verdict.cases.iter().flat_map(cells);
+        let newest = cells.map(|(_, version)| version).max();
         (0..=newest.unwrap_or(-1).min(VERSIONS_MAX)).collect()
     }
 
     /// By API, the results of each version.
     fn matrix(&self) -> BTreeMap<&str, Vec<Results<'_>>> {
-        let (mut rows, versions) = (BTreeMap::new(), self.versions());
-        for api in self
-            .verdict
-            .cases
-            .iter()
-            .map(|it| &*it.api)
-            .filter(|it| !it.is_empty())
-        {
+        let versions = self.versions();
+        let mut rows = BTreeMap::new();
+        for (api, _) in self.verdict.cases.iter().flat_map(cells) {
             let cell =
-                |version: &i16| self.select(|it| it.api == api && it.version == Some(*version));
+                |version: &i16| self.select(|case| cells(case).any(|cell| cell == (api, *version)));
             rows.entry(api)
                 .or_insert_with(|| versions.iter().map(cell).collect());
         }
@@ -118,7 +128,19 @@ impl Run<'_> {
     }
 }
 
+/// The APIs and versions at which the matrix shows a case: its own, and that at which it failed.
+fn cells(case: &CaseResult) -> impl Iterator<Item = (&str, i16)> {
+    let own = case.version.map(|version| (case.api.as_str(), version));
+    let failed = case.last_request().filter(|_| case.status == Status::Fails);
+    own.into_iter().chain(failed)
+}
+
 impl Page<'_> {
+    fn areas(&self) -> BTreeSet<&str> {
+        let cases = self.runs.iter().flat_map(|run| &run.verdict.cases);
+        cases.map(CaseResult::area).collect()
+    }
+
     /// Every case of any run, by name.
     fn cases(&self) -> BTreeMap<&str, &CaseResult> {
         self.runs
@@ -130,7 +152,7 @@ impl Page<'_> {
 }
 
 fn has_card(case: &CaseResult) -> bool {
-    case.status <= Status::Differs
+    case.status <= Status::Differs || case.is_worse()
 }
 
 fn sign(status: &Status) -> &'static str {
@@ -204,14 +226,40 @@ pub fn compare(dirs: &[PathBuf], into: &Path) -> Result<(), RenderError> {
     page(&folders).map_or(Ok(()), |page| write(into, &page?))
 }
 
+/// Writes the script of each failure that has one into a run's folder.
+pub(crate) fn write_scripts(dir: &Path, cases: &[CaseResult]) -> Result<(), RenderError> {
+    for case in cases {
+        let Some(text) = script(case) else {
+            continue;
+        };
+        let path = dir.join(script_path(case));
+        // If the folder cannot be created, writing into it says why.
+        let _ = std::fs::create_dir_all(path.parent().unwrap_or(dir));
+        write(&path, &text)?;
+    }
+    Ok(())
+}
+
 /// A case's exchanges as text, one line for each message.
 #[must_use]
 pub fn transcript(case: &CaseResult) -> String {
-    let lines = case.exchanges.iter().map(|it| {
-        format!(
-            "{} request: {}\n{0} response: {}\n",
-            it.api, it.request, it.response
-        )
+    let lines = case.exchanges.iter().map(|exchange| {
+        let time = |position| {
+            let ms = exchange.ms.get(position);
+            ms.map_or(String::new(), |ms| format!(" at {ms} ms"))
+        };
+        let broker = match exchange.broker.as_str() {
+            "" => String::new(),
+            address => format!(" to {address}"),
+        };
+        let Exchange {
+            api,
+            request,
+            response,
+            ..
+        } = exchange;
+        let (sent, received) = (time(0), time(1));
+        format!("{api} request{broker}{sent}: {request}\n{api} response{received}: {response}\n")
     });
     format!(
         "{}: {} ({})\n{}.\n{}",

@@ -122,6 +122,7 @@ pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderEr
     {
         let digest = folder.digest();
         write_digest(dir, &digest)?;
+        conformance::write_scripts(dir, &verdict.cases)?;
         write(
             &dir.join(ci::junit::FILE),
             &ci::junit::of_cases(&digest, &verdict.cases),

@@ -2,15 +2,17 @@
 //! the newest versions that do.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use checker_history::conformance::{CaseResult, Status};
+use checker_history::conformance::{CaseResult, Harm, Status};
 use futures_util::{StreamExt as _, stream};
 use kafka_protocol::messages::ApiKey;
 
 use crate::cases::{self, Case};
 use crate::client::{Client, Cluster, Problem, Suite, definition};
+use crate::survey::{self, Creation};
 
 /// If one of these fails in every version, its API is of no use. Each needs only those before it.
 const BASIC: [&str; 8] = [
@@ -39,6 +41,18 @@ pub trait Listener {
     /// Starts the brokers again that have exited. Returns whether there were any.
     async fn restart_exited(&mut self) -> bool;
 
+    /// Records something that a reader of the verdict should know.
+    fn note(&mut self, _sentence: String) {}
+
+    /// Records that a broker no longer responds, and that no single case is to blame.
+    async fn report_outage(&mut self, _what: String) {}
+
+    /// Fails if the user lacks a right without which the cases cannot run or be removed. `topic`
+    /// is the first of their topics.
+    async fn check_rights(&mut self, _topic: &str, _creation: Creation) -> anyhow::Result<()> {
+        Ok(())
+    }
+
     /// From then on no case begins. Those that have begun still leave their groups.
     fn is_interrupted(&self) -> bool {
         false
@@ -48,95 +62,232 @@ pub trait Listener {
 /// A case, and the version of its API if it has one.
 type Instance = (&'static Case, Option<i16>);
 
-/// Runs the cases that match any of the patterns. Fails only if no broker can be connected to.
+/// Runs the cases that match any of the patterns. Fails if no broker can be connected to, or if the
+/// cluster's rights or settings rule the cases out.
 pub async fn run(
     cluster: Cluster,
     patterns: &[&str],
     listener: &mut dyn Listener,
 ) -> anyhow::Result<()> {
     let suite = Suite::connect(cluster).await?;
+    survey::run(&suite, listener).await?;
+    suite.probe().await;
+    restart_exited(&suite, listener).await;
+    if suite.is_down.get() {
+        let what = "a broker stopped responding when the first topic was created and described";
+        listener.report_outage(what.to_owned()).await;
+    }
+    suite.used.take();
+
     let is_selected = |(case, version): &Instance| {
+        let name = case.name_in(*version);
         patterns
             .iter()
-            .any(|it| cases::matches(it, &case.name_in(*version)))
+            .any(|pattern| cases::matches(pattern, &name))
     };
-    let stage = |(case, _): &Instance| {
-        BASIC
-            .iter()
-            .position(|it| *it == case.name())
-            .unwrap_or(BASIC.len() + usize::from(case.each.is_none()))
-    };
-    let mut all = Vec::from_iter(
-        cases::all()
-            .flat_map(|it| instances(&suite, it))
-            .filter(is_selected),
-    );
-    all.sort_by_cached_key(stage);
-    let mut confirmed = BTreeSet::new();
-    for instances in all.chunk_by(|a, b| stage(a) == stage(b)) {
-        let attempts = instances
-            .iter()
-            .enumerate()
-            .take_while(|_| !listener.is_interrupted())
-            .map(async |(at, it)| (at, attempt(&suite, *it).await));
-        let mut ended: Vec<_> = stream::iter(attempts)
-            .buffer_unordered(CONCURRENT)
-            .collect()
-            .await;
-        // The versions that fail by themselves come first, so that other cases can avoid them.
-        ended.sort_by_key(|(at, it)| {
-            (
-                it.as_ref()
-                    .and_then(|it| own_version(instances[*at], it))
-                    .is_none(),
-                *at,
-            )
-        });
-        let was_down = suite.is_down.get();
-        let has_exited = restart_exited(&suite, listener).await;
-        let mut results = BTreeMap::new();
-        for (at, mut problem) in ended {
-            // Another case may have overloaded the broker, or brought it down.
-            let is_doubtful = |it: &Problem| {
-                let is_new = was_down || has_exited || !confirmed.contains(&it.signature);
-                let can_be_avoided =
-                    own_version(instances[at], it).is_none() && suite.can_avoid(it);
-                it.may_be_transient && is_new || can_be_avoided
-            };
-            if problem.as_ref().is_some_and(is_doubtful) && !suite.is_down.get() {
-                if listener.is_interrupted() {
-                    continue;
-                }
-                problem = attempt(&suite, instances[at]).await;
-                if restart_exited(&suite, listener).await {
-                    problem = problem.map(|it| it.followed_by("a broker exited"));
-                }
-                confirmed.extend(problem.as_ref().map(|it| it.signature.clone()));
-            }
-            if suite.is_down.get()
-                && let Some(it) =
-                    problem.take_if(|it| it.may_be_transient && it.status != Status::Skipped)
-            {
-                problem = Some(it.followed_by(DOWN));
-            }
-            results.insert(at, conclude(&suite, instances[at], problem));
-        }
-        let results = Vec::from_iter(results.into_values());
-        let (case, works) = (instances[0].0, |it: &CaseResult| {
-            matches!(it.status, Status::Passes | Status::Differs)
-        });
-        if BASIC.contains(&&*case.name())
-            && results.iter().any(CaseResult::is_failure)
-            && !results.iter().any(works)
-        {
-            suite
-                .broken
-                .borrow_mut()
-                .extend(case.each.map(|api| (api as i16, case.name())));
-        }
-        results.into_iter().for_each(|it| listener.record(it));
+    let all = cases::all().flat_map(|case| instances(&suite, case));
+    let (selected, others): (Vec<_>, Vec<_>) = all.partition(is_selected);
+    if !others.is_empty() {
+        let results = run_selection(&suite, &selected, &others, listener).await;
+        results.into_iter().for_each(|case| listener.record(case));
+        return Ok(());
+    }
+    for stage in stages(selected) {
+        let results = run_stage(&suite, &stage, listener).await;
+        results.into_iter().for_each(|case| listener.record(case));
     }
     Ok(())
+}
+
+/// Runs some cases so that they end as in a full run, where other cases tell them which versions
+/// to avoid. Most brokers need no such help, so those cases first try only the versions in use.
+async fn run_selection(
+    suite: &Rc<Suite>,
+    selected: &[Instance],
+    others: &[Instance],
+    listener: &mut dyn Listener,
+) -> Vec<CaseResult> {
+    let those_of = |is_wanted: &dyn Fn((i16, i16)) -> bool| {
+        let goes_through = |(case, version): &&Instance| {
+            let own = case.each.map(|api| api as i16).zip(*version);
+            own.is_some_and(is_wanted)
+        };
+        Vec::from_iter(others.iter().filter(goes_through).copied())
+    };
+    let alone = run_stages(suite, selected.to_vec(), listener).await;
+    let used = suite.used.take();
+    let helpers = those_of(&|version| used.contains(&version));
+    let avoided_before = suite.avoided.borrow().clone();
+    run_stages(suite, helpers, listener).await;
+    let is_newly_avoided = |version: &(i16, i16)| {
+        suite.avoided.borrow().contains(version) && !avoided_before.contains(version)
+    };
+    if !used.iter().any(is_newly_avoided) {
+        return alone;
+    }
+
+    let names = BTreeSet::from_iter(
+        selected
+            .iter()
+            .map(|(case, version)| case.name_in(*version)),
+    );
+    let mut apis = BTreeSet::from_iter(used.iter().map(|(api, _)| *api));
+    let mut results = alone;
+    while !suite.is_down.get() && !listener.is_interrupted() {
+        suite.reset().await;
+        let helpers = those_of(&|(api, _)| apis.contains(&api));
+        let mut repeated = run_stages(suite, [selected, &helpers].concat(), listener).await;
+        if suite.is_down.get() || listener.is_interrupted() {
+            break;
+        }
+        repeated.retain(|case| names.contains(&case.name));
+        results = repeated;
+        // A case that has come further may have used further APIs.
+        let known = apis.len();
+        apis.extend(suite.used.take().into_iter().map(|(api, _)| api));
+        if apis.len() == known {
+            break;
+        }
+    }
+    results
+}
+
+/// The groups of cases that run at once, in their order.
+fn stages(mut instances: Vec<Instance>) -> Vec<Vec<Instance>> {
+    let stage = |(case, _): &Instance| {
+        let basic = BASIC.iter().position(|name| *name == case.name());
+        basic.unwrap_or(BASIC.len() + usize::from(case.each.is_none()))
+    };
+    let place = |(case, _): &Instance| cases::all().position(|other| std::ptr::eq(other, *case));
+    instances.sort_by_cached_key(|instance| (stage(instance), place(instance), instance.1));
+    let stages = instances.chunk_by(|a, b| stage(a) == stage(b));
+    stages.map(<[Instance]>::to_vec).collect()
+}
+
+async fn run_stages(
+    suite: &Rc<Suite>,
+    instances: Vec<Instance>,
+    listener: &mut dyn Listener,
+) -> Vec<CaseResult> {
+    let mut results = Vec::new();
+    for stage in stages(instances) {
+        results.extend(run_stage(suite, &stage, listener).await);
+    }
+    results
+}
+
+async fn run_stage(
+    suite: &Rc<Suite>,
+    instances: &[Instance],
+    listener: &mut dyn Listener,
+) -> Vec<CaseResult> {
+    let was_up_before = !suite.is_down.get();
+    let attempts = instances
+        .iter()
+        .enumerate()
+        .take_while(|_| !listener.is_interrupted())
+        .map(async |(at, instance)| (at, attempt(suite, *instance).await));
+    let mut ended: Vec<_> = stream::iter(attempts)
+        .buffer_unordered(CONCURRENT)
+        .collect()
+        .await;
+    // The versions that fail by themselves come first, so that other cases can avoid them.
+    ended.sort_by_key(|(at, problem)| {
+        let problem = problem.as_ref();
+        let own = problem.and_then(|problem| own_version(instances[*at], problem));
+        (own.is_none(), *at)
+    });
+    let was_down = suite.is_down.get();
+    let has_exited = restart_exited(suite, listener).await;
+    let mut culprit = None;
+    if was_up_before && suite.is_down.get() {
+        culprit = find_culprit(instances, &ended, listener).await;
+    }
+
+    let mut confirmed = BTreeSet::new();
+    let mut results = BTreeMap::new();
+    for (at, mut problem) in ended {
+        // Another case may have overloaded the broker, or brought it down.
+        let is_doubtful = |problem: &Problem| {
+            let is_new = was_down || has_exited || !confirmed.contains(&problem.signature);
+            let can_be_avoided =
+                own_version(instances[at], problem).is_none() && suite.can_avoid(problem);
+            problem.may_be_transient && is_new || can_be_avoided
+        };
+        if problem.as_ref().is_some_and(is_doubtful) && !suite.is_down.get() {
+            if listener.is_interrupted() {
+                continue;
+            }
+            problem = attempt(suite, instances[at]).await;
+            if restart_exited(suite, listener).await {
+                problem = problem.map(|problem| problem.followed_by("a broker exited"));
+            }
+            culprit = suite.is_down.get().then_some(at);
+            // One case that a quota holds up says nothing about the next.
+            let failure = problem
+                .iter()
+                .filter(|problem| problem.status != Status::Skipped);
+            confirmed.extend(failure.map(|problem| problem.signature.clone()));
+        }
+        if suite.is_down.get()
+            && let Some(cut_off) = problem.take_if(|problem| is_cut_off(problem))
+        {
+            problem = Some(match culprit == Some(at) {
+                true => cut_off.followed_by(DOWN),
+                false => Problem::new(Status::Skipped, DOWN),
+            });
+        }
+        results.insert(at, conclude(suite, instances[at], problem));
+    }
+
+    let results = Vec::from_iter(results.into_values());
+    let (case, _) = instances[0];
+    let works = |result: &CaseResult| matches!(result.status, Status::Passes | Status::Differs);
+    // Without all its versions, a case cannot show that none works.
+    let is_complete = instances.len() == self::instances(suite, case).len();
+    if BASIC.contains(&&*case.name())
+        && is_complete
+        && results.iter().any(CaseResult::is_failure)
+        && !results.iter().any(works)
+    {
+        let broken = case.each.map(|api| (api as i16, case.name()));
+        suite.broken.borrow_mut().extend(broken);
+    }
+    results
+}
+
+fn is_cut_off(problem: &Problem) -> bool {
+    problem.may_be_transient && problem.status != Status::Skipped
+}
+
+/// The case that has brought a broker down for good, if no other was waiting for a response then.
+/// Otherwise it reports the outage with all that were.
+async fn find_culprit(
+    instances: &[Instance],
+    ended: &[(usize, Option<Problem>)],
+    listener: &mut dyn Listener,
+) -> Option<usize> {
+    let waiting = ended.iter().filter_map(|(at, problem)| {
+        let problem = problem.as_ref().filter(|problem| is_cut_off(problem))?;
+        Some((*at, format!("{:?} v{}", problem.api?, problem.version)))
+    });
+    let waiting = Vec::from_iter(waiting);
+    if let [(only, _)] = waiting[..] {
+        return Some(only);
+    }
+    let named = waiting.iter().map(|(at, request)| {
+        let (case, version) = instances[*at];
+        format!("{} (at {request})", case.name_in(version))
+    });
+    let what = match Vec::from_iter(named).join(", ").as_str() {
+        "" => "a broker stopped responding during the cases".to_owned(),
+        list => format!(
+            "a broker stopped responding, and any of these cases may have caused that, so try \
+             each with --only: {list}"
+        ),
+    };
+    listener.report_outage(what).await;
+    None
 }
 
 /// Returns whether a broker had exited.
@@ -171,7 +322,7 @@ fn instances(suite: &Suite, case: &'static Case) -> Vec<Instance> {
     }
 }
 
-async fn attempt(suite: &std::rc::Rc<Suite>, (case, version): Instance) -> Option<Problem> {
+async fn attempt(suite: &Rc<Suite>, (case, version): Instance) -> Option<Problem> {
     let transient = |status, why: &str| Problem {
         may_be_transient: true,
         ..Problem::new(status, why)
@@ -223,12 +374,43 @@ fn conclude(suite: &Suite, (case, version): Instance, problem: Option<Problem>) 
         None => {}
     }
     if problem.status <= Status::Differs {
-        (result.exchanges, result.expected) = (problem.exchanges, problem.expected);
+        suite.document(&problem, &mut result);
+        result.expected = problem.expected;
+    }
+    if problem.status == Status::Fails {
+        let is_obsolete = case.each.zip(version).is_some_and(is_obsolete);
+        let harm = if is_obsolete {
+            Harm::ObsoleteVersion
+        } else {
+            problem.harm
+        };
+        // Records go missing for many reasons.
+        result.symptom = match harm {
+            Harm::WrongRecords => format!("{} ({})", problem.symptom, result.area()),
+            _ => problem.symptom,
+        };
+        result.harm = Some(harm);
     }
     result.status = problem.status;
     result.message = problem.message;
     result.defect = problem.defect;
     result
+}
+
+/// Whether Apache Kafka 4.0 has removed this version (KIP-896).
+fn is_obsolete((api, version): (ApiKey, i16)) -> bool {
+    use ApiKey::{
+        CreateTopics, DeleteTopics, DescribeConfigs, Fetch, ListOffsets, OffsetCommit, OffsetFetch,
+        OffsetForLeaderEpoch, Produce,
+    };
+    let oldest = match api {
+        Fetch => 4,
+        Produce => 3,
+        OffsetCommit | CreateTopics | OffsetForLeaderEpoch => 2,
+        ListOffsets | OffsetFetch | DeleteTopics | DescribeConfigs => 1,
+        _ => 0,
+    };
+    version < oldest
 }
 
 #[cfg(test)]

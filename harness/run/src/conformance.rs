@@ -7,6 +7,7 @@ use harness_conform::{Cluster, Listener};
 use harness_kafka::secure::claim::{Claim, Names};
 
 use crate::config::Config;
+use crate::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use crate::testbed::Testbed;
 
 impl Testbed {
@@ -43,6 +44,11 @@ impl Testbed {
             stem,
             Box::new(add),
         );
+        let flags = &config.workload.flags;
+        let cluster = cluster
+            .with_topic_settings(config.topic.settings.clone())
+            .with_visibility_delay(flags.get(&VISIBILITY_DELAY))
+            .with_search_tolerance(flags.get(&SEARCH_TOLERANCE));
         harness_conform::run(cluster, patterns, listener).await
     }
 }

@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use checker::command_line::Explain;
+use checker_history::conformance::by_symptom;
 use checker_report::broker_log;
-use checker_report::conformance::transcript;
+use checker_report::conformance::{script, script_path, transcript};
 use checker_verdict::Verdict;
 use clap::{Args, Parser};
 use flate2::Compression;
@@ -172,8 +173,13 @@ fn collect(
     let masked = |text: &str| redacted(&secrets::hidden(text)).into_bytes();
     files.splice(place_of_logs..place_of_logs, logs(dir, verdict, &run)?);
     if !failures.is_empty() {
-        let transcripts = Vec::from_iter(failures.into_iter().map(transcript));
+        let ranked = by_symptom(failures).concat();
+        let transcripts = Vec::from_iter(ranked.iter().map(|case| transcript(case)));
         files.push(("cases.txt".to_owned(), masked(&transcripts.join("\n"))));
+        for case in ranked {
+            let text = script(case).map(|text| secrets::hidden(&text));
+            files.extend(text.map(|text| (script_path(case), text.into_bytes())));
+        }
     }
     let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
     let text = masked(&text::report(verdict, &run, shrunk, &names));

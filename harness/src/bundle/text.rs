@@ -31,10 +31,14 @@ const SETTINGS: [&str; 17] = [
     "seeded-bug",
 ];
 
-const CONTENTS: [(&str, &str); 9] = [
+const CONTENTS: [(&str, &str); 10] = [
     (
         "cases.txt",
         "each conformance case that fails, with its requests and responses",
+    ),
+    (
+        "scripts/",
+        "for most of them, a Python script that shows the failure without the harness",
     ),
     ("incident.png", "the steps above, on a time axis"),
     ("finding.txt", "the first finding, operation by operation"),
@@ -68,6 +72,12 @@ pub(super) fn report(
         )));
     }
     parts.push(block("text", &incident.lines().join("\n")));
+    if !verdict.cases.is_empty() && verdict.incidents.len() > 1 {
+        let further = verdict.incidents[1..].iter();
+        let further = Vec::from_iter(further.map(|other| other.lines().join("\n")));
+        parts.push("## Further failures, by their harm".to_owned());
+        parts.push(block("text", &further.join("\n\n")));
+    }
     parts.push(prose(&verdict.in_all()));
     let clauses = verdict
         .clauses
@@ -153,6 +163,7 @@ fn client(run: &Json) -> Option<String> {
         return None;
     }
     let is_own = config["client-library"] == "own"
+        || config["conform"].is_string()
         || config["random-versions"] == true
         || config["transaction-version"] == 2;
     if is_own {

@@ -1,8 +1,11 @@
 //! `harness conform`, which is a run with `--conform`. So it is stored, checked and indexed like
 //! any other.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
+use checker_history::conformance::CaseResult;
+use checker_verdict::Verdict;
 use clap::{Arg, Args};
 use harness_base::exit::Exit;
 use harness_base::flag::{Definition, Scope, Settings};
@@ -22,7 +25,8 @@ Examples:
   harness conform --target my.toml                  # start your broker, and run every case
   harness conform --bootstrap 127.0.0.1:9092        # the same on a running cluster
   harness conform --target my.toml --only fetch     # one area, or one case
-  harness conform --target my.toml --accepted known.toml  # fail only for new failures";
+  harness conform --target my.toml --accepted known.toml  # fail only for new failures
+  harness conform --target my.toml --baseline RUN   # fail only if a case is worse than in RUN";
 
 pub const FOOTER: &str = "\
 These are the common flags; --help lists all flags and exit codes.
@@ -31,11 +35,11 @@ Exit codes: 0 no case fails, 1 one fails, 2 inconclusive, 3 vacuous, 4 stalled, 
 pub const EXIT_CODES: &str = "\
 Exit codes:
    0  no case fails, or each failure is accepted; cases may differ harmlessly or be unsupported
-   1  a case fails: a client would get lost, wrong or stuck data
+   1  a case fails, so a client would get lost, wrong or stuck data, or is worse than in --baseline
    2  inconclusive: the cases were interrupted
-   3  vacuous: every case was skipped or is unsupported
-   4  stalled: no case fails, but a broker exited
-   5  infrastructure: there was no cluster
+   3  vacuous: no case ran, or more were skipped than ran
+   4  stalled: no case fails, but a broker exited or stopped responding
+   5  infrastructure: there was no cluster, or its rights or settings rule the cases out
   64  usage: the command line is wrong
   65  bad input: a file is malformed
   70  internal error: a bug in the harness";
@@ -61,11 +65,15 @@ pub struct ConformArgs {
     /// A TOML file of failures that are known, and do not make the run invalid.
     #[arg(long, value_name = "FILE")]
     accepted: Option<PathBuf>,
+    /// The folder of an earlier run. Its failures are accepted, and a case that ends worse than
+    /// there makes this run invalid.
+    #[arg(long, value_name = "RUN")]
+    baseline: Option<PathBuf>,
     /// List the cases, and run none.
     #[arg(long)]
     list: bool,
     /// Compare these stored runs on one page, conformance.html in --out, and run no case.
-    #[arg(long, value_name = "RUN", num_args = 1.., conflicts_with_all = ["list", "only", "accepted"])]
+    #[arg(long, value_name = "RUN", num_args = 1.., conflicts_with_all = ["list", "only", "accepted", "baseline"])]
     compare: Vec<PathBuf>,
     #[command(flatten)]
     flags: ConformFlags,
@@ -146,7 +154,32 @@ pub fn main(args: ConformArgs, origins: &Origins) -> Result<Exit, (Exit, String)
             .map_err(|why| (Exit::BadInput, why))?
             .cases();
     }
+    if let Some(folder) = &args.baseline {
+        run.baseline = read_baseline(folder).map_err(|why| (Exit::BadInput, why))?;
+    }
     runs::try_main(&run)
+}
+
+/// `folder` may also be the `verdict.json` of a run, which is small enough to be committed.
+fn read_baseline(folder: &Path) -> Result<Vec<CaseResult>, String> {
+    let path = match folder.is_dir() {
+        true => folder.join("verdict.json"),
+        false => folder.to_owned(),
+    };
+    let unusable = |why: &dyn Display| {
+        format!(
+            "--baseline {}: {why}; give the folder of a run of `harness conform`, or its \
+             verdict.json",
+            path.display()
+        )
+    };
+    let text = std::fs::read_to_string(&path).map_err(|error| unusable(&error))?;
+    let verdict = serde_json::from_str::<Verdict>(text.trim_start_matches('\u{feff}'));
+    let verdict = verdict.map_err(|error| unusable(&error))?;
+    if verdict.cases.is_empty() {
+        return Err(unusable(&"it has no conformance cases"));
+    }
+    Ok(verdict.cases)
 }
 
 fn list(patterns: &[String], as_json: bool) -> Exit {

@@ -218,7 +218,7 @@ impl Console {
 /// Prints the headline after `prefix`, and the incidents with quotes from the logs in `folder`.
 pub fn print_verdict(verdict: &Verdict, prefix: &str, folder: &Path) {
     if !verdict.cases.is_empty() {
-        return print_cases(verdict, prefix);
+        return print_cases(verdict, prefix, folder);
     }
     let mut verdict = verdict.clone();
     checker_report::log_quotes::add(&mut verdict, folder);
@@ -230,7 +230,7 @@ pub fn print_verdict(verdict: &Verdict, prefix: &str, folder: &Path) {
 }
 
 /// Prints each conformance case that fails, and why others were not tried.
-fn print_cases(verdict: &Verdict, prefix: &str) {
+fn print_cases(verdict: &Verdict, prefix: &str, folder: &Path) {
     for incident in &verdict.incidents {
         to_stdout!("{}", visible(&capitalised(&incident.headline)));
         incident
@@ -254,7 +254,32 @@ fn print_cases(verdict: &Verdict, prefix: &str) {
             visible(why)
         );
     }
+    for note in &verdict.notes {
+        to_stdout!("note: {}", visible(note));
+    }
+    print_what_helps(verdict, folder);
     to_stdout!("{prefix}{}", verdict.sentence);
+}
+
+/// Says where the scripts of the failures are, and how to accept them.
+fn print_what_helps(verdict: &Verdict, folder: &Path) {
+    let failures = Vec::from_iter(verdict.cases.iter().filter(|case| case.is_failure()));
+    if failures.is_empty() {
+        return;
+    }
+    if failures.iter().any(|case| !case.reproduction.is_null()) {
+        let scripts = folder.join("scripts");
+        to_stdout!(
+            "scripts that show them without the harness: {}",
+            scripts.display()
+        );
+    }
+    to_stdout!("to accept them, add this to the file of --accepted:");
+    to_stdout!("  [[accepted]]\n  cases = [");
+    for case in failures {
+        to_stdout!("    {:?},", visible(&case.name));
+    }
+    to_stdout!("  ]\n  reason = \"\"");
 }
 
 /// Prints the commands that lead from a failed run to a bug report.

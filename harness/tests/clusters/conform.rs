@@ -2,13 +2,15 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
-use std::process::Output;
+use std::process::{Command, Output};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use harness_kafka::schema::Message;
 use harness_kafka::wire::KafkaProxy;
 use harness_kafka::wire::gross::{Gross, Script};
 use kafka_protocol::messages::ApiKey::{self, *};
 use serde_json::{Value as Json, json};
+use test_needs::needs;
 
 use crate::image::containers::free_port;
 use crate::support::{assert_exit, assert_runs, harness, run, stored, stored_text};
@@ -294,4 +296,138 @@ fn an_endpoint_that_is_no_broker_is_named_as_such() {
         });
         assert_exit(&run(&words, out.path()), 5, text);
     }
+}
+
+/// The bugs of several young brokers, each of which a script can show.
+fn common_bugs(api: ApiKey, version: i16, request: &Json, response: &mut Json) -> Option<Vec<u8>> {
+    let asked = &request["topics"][0]["partitions"][0];
+    match api {
+        ListOffsets if asked["timestamp"].as_i64() > Some(0) => set(response, "offset", &json!(4)),
+        Fetch if asked["fetch_offset"] == 5 => set(response, "records", &json!("")),
+        Fetch => set(response, "aborted_transactions", &json!([])),
+        OffsetFetch if version == 1 => return Some(vec![0]),
+        OffsetCommit if request["member_id"] == "unknown" => set(response, "error_code", &json!(0)),
+        _ => {}
+    }
+    None
+}
+
+#[needs(python)]
+#[test]
+fn the_script_of_a_failure_fails_on_that_broker_and_passes_on_a_correct_one() {
+    let faulty = Scripted::start(common_bugs);
+    let correct = Scripted::start(|_, _, _, _| None);
+    let cases = [
+        "list-offsets/time-inside-a-batch",
+        "fetch/inside-a-batch",
+        "transactions/abort",
+        "offsets/fetch/v1",
+        "groups/unknown-member-commit",
+    ];
+    let output = faulty.run(&format!("conform --only {}", cases.join(",")));
+    assert_exit(&output, 1, "[[accepted]]");
+    let verdict = stored(&faulty.broker.out(), "verdict.json");
+    let first = verdict["incidents"][0]["headline"].to_string();
+    assert!(first.contains("lost or wrong records"), "{first}");
+
+    let scripts = faulty.broker.out().join("latest/scripts");
+    std::thread::scope(|scope| {
+        for case in cases {
+            let script = scripts.join(format!("{}.py", case.replace('/', "_")));
+            let addresses = [faulty.proxy.address, correct.proxy.address];
+            scope.spawn(move || {
+                let python = |address: SocketAddr| {
+                    let mut command = Command::new("python3");
+                    command.arg(&script).arg(address.to_string());
+                    command
+                };
+                assert_runs(&mut python(addresses[0]), 1, "FAILS");
+                assert_runs(&mut python(addresses[1]), 0, "PASSES");
+            });
+        }
+    });
+}
+
+#[test]
+fn a_search_differs_only_within_its_declared_tolerance() {
+    let broker = Scripted::start(common_bugs);
+    // It finds the record that is two seconds older.
+    for (tolerance, code, status) in [("2s", 0, "differs"), ("1999ms", 1, "fails")] {
+        let case = "list-offsets/time-inside-a-batch";
+        let flags = format!("conform --only {case} --search-tolerance {tolerance}");
+        assert_exit(&broker.run(&flags), code, "As declared");
+        assert_eq!(broker.case(case)["status"], status);
+    }
+}
+
+#[test]
+fn a_case_that_is_worse_than_in_the_baseline_fails_the_job() {
+    let broker = Scripted::start(early_tag);
+    let only = "conform --only produce/acknowledges";
+    assert_exit(&broker.run(only), 1, "1 fails");
+    let first = broker.broker.out().join("latest").canonicalize().unwrap();
+    let again = format!("{only} --baseline {}", first.display());
+    assert_exit(&broker.run(&again), 0, "it fails in the baseline too");
+    let limited = format!("{again} --max-versions Produce=7");
+    assert_exit(&broker.run(&limited), 1, "1 is worse than in the baseline");
+    assert_exit(
+        &broker.run("conform --baseline nowhere"),
+        65,
+        "give the folder",
+    );
+}
+
+#[test]
+fn a_case_ends_alone_as_in_the_full_run_although_the_newest_version_is_broken() {
+    let broker = Scripted::start(early_tag);
+    assert_exit(&broker.run("conform --only records/keys"), 0, "1 passes");
+}
+
+#[test]
+fn a_quota_a_compacted_default_and_a_low_transaction_timeout_fail_no_case() {
+    static FETCHES: AtomicU32 = AtomicU32::new(0);
+    let broker = Scripted::start(|api, _, request, response| {
+        match api {
+            Fetch if FETCHES.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) => {
+                response["throttle_time_ms"] = json!(20);
+                response["responses"] = json!([]);
+            }
+            InitProducerId if request["transaction_timeout_ms"].as_i64() > Some(10_000) => {
+                response["error_code"] = json!(50);
+            }
+            _ => {}
+        }
+        None
+    });
+    let flags = "conform --only fetch/at-the-end,transactions/abort \
+                 --topic-config cleanup.policy=compact";
+    let output = broker.run(flags);
+    assert_exit(&output, 0, "2 pass");
+    assert_exit(&output, 0, "their topics have cleanup.policy=delete");
+}
+
+#[test]
+fn a_user_without_rights_is_told_so_before_any_case() {
+    let without_any = Scripted::start(|api, _, _, response| {
+        if api == CreateTopics {
+            set(response, "error_code", &json!(29));
+        }
+        None
+    });
+    assert_exit(&without_any.run("conform"), 5, "denies this user Create");
+
+    let without_delete = Scripted::start(|api, _, _, response| {
+        if api == Metadata {
+            let all_but_delete = 0b1101_1011_1000;
+            set(
+                response,
+                "topic_authorized_operations",
+                &json!(all_but_delete),
+            );
+        }
+        None
+    });
+    assert_exit(&without_delete.run("conform"), 5, "--keep needs no Delete");
+    let kept = without_delete.run("conform --only records/keys --keep");
+    assert_exit(&kept, 0, "1 passes");
 }

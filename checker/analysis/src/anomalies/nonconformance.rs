@@ -1,6 +1,9 @@
-//! `nonconformance`: a case of `harness conform` failed, and the user has not accepted that.
+//! `nonconformance`: a case of `harness conform` failed, or ended worse than in a baseline, and the
+//! user has not accepted that.
 //!
 //! Apache Kafka passes every case. The harness records each result as an observation.
+
+use checker_history::conformance::{CaseResult, Status};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::observed;
@@ -35,7 +38,7 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     for (observation, case) in history.cases().filter(|it| it.1.is_failure()) {
-        let message = format!("{} fails: {}", case.name, case.explanation());
+        let message = format!("{} {}: {}", case.name, how(&case), case.explanation());
         findings.add_whole(Kind::Nonconformance, 1, || {
             Details::new(history)
                 .op("op", Some(observation.id))
@@ -45,10 +48,22 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
+fn how(case: &CaseResult) -> &'static str {
+    match case.status {
+        Status::Fails => "fails",
+        _ => "is worse than in the baseline",
+    }
+}
+
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let case = observed::named(raw, finding)?.value;
+    let is_worse = match case["baseline"].as_str() {
+        Some("passes") => case["status"] != "passes",
+        Some("differs") => case["status"] != "passes" && case["status"] != "differs",
+        _ => false,
+    };
     claim(
-        case["status"] == "fails" && case["accepted"].is_null(),
+        (case["status"] == "fails" || is_worse) && case["accepted"].is_null(),
         "the case failed",
     )
 }

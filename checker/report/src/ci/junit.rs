@@ -106,12 +106,9 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
 pub(crate) fn of_cases(run: &Digest, cases: &[CaseResult]) -> String {
     let each = cases.iter().map(|case| {
         let blame = match case.status {
+            _ if case.is_failure() => Some(Blame::Failure),
             Status::Passes | Status::Differs => None,
-            _ => Some(if case.is_failure() {
-                Blame::Failure
-            } else {
-                Blame::Skipped
-            }),
+            _ => Some(Blame::Skipped),
         };
         let message = case
             .accepted

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use harness_kafka::kafka::VersionLimits;
+
 use super::prelude::*;
 
 fn no_topics() -> Json {
@@ -17,9 +19,10 @@ cases!(
             .each("api_keys")
             .into_iter()
             .find(|it| it.number("api_key") == Metadata as i64);
+        let limit = VersionLimits::in_force(Metadata as i16).unwrap_or(i16::MAX);
         response.equal(
             "the newest version of Metadata is",
-            metadata.map(|it| it.number("max_version") as i16),
+            metadata.map(|entry| limit.min(entry.number("max_version") as i16)),
             client.newest_advertised(Metadata),
         )
     }
@@ -28,6 +31,10 @@ cases!(
     /// 0, so that the client can try an older one.
     #[case("KIP-511")]
     async fn newer_api_versions(client: &Client) -> Outcome {
+        if VersionLimits::in_force(ApiVersions as i16).is_some() {
+            let why = "--max-versions limits ApiVersions";
+            return Err(Problem::new(Status::Skipped, why));
+        }
         let version = client
             .newest_advertised(ApiVersions)
             .unwrap_or(0)

@@ -10,15 +10,17 @@ struct Consumer<'a> {
 }
 
 impl<'a> Consumer<'a> {
-    /// The first member of a new group, with all three partitions.
+    /// The first member of a new group, with all partitions.
     async fn first(client: &'a Client) -> Outcome<Self> {
         client.version(ConsumerGroupHeartbeat)?;
         let mut first = Self::join(client.consumer().await?, json!({})).await?;
-        first.comes_to_own(3).await.map(|()| first)
+        first.comes_to_own_all().await.map(|()| first)
     }
 
     async fn join(mut member: Member<'a>, changes: Json) -> Outcome<Self> {
         member.client.limit(OffsetCommit, 9..);
+        // The coordinator assigns partitions in the background.
+        member.client.depends_on_time();
         (member.id, member.generation) = (member.client.name(), 0);
         let body = with(
             json!({"rebalance_timeout_ms": 30_000, "subscribed_topic_names": [member.topic.name]}),
@@ -66,6 +68,10 @@ impl<'a> Consumer<'a> {
         self.owned[0]["partitions"]
             .as_array()
             .map_or(&[], Vec::as_slice)
+    }
+
+    async fn comes_to_own_all(&mut self) -> Outcome {
+        self.comes_to_own(self.member.topic.partitions).await
     }
 
     async fn comes_to_own(&mut self, count: usize) -> Outcome {
@@ -137,7 +143,7 @@ cases!(
             .heartbeat(json!({"member_epoch": -1}))
             .await?
             .succeeded()?;
-        first.comes_to_own(3).await
+        first.comes_to_own_all().await
     }
 
     /// A heartbeat with an epoch that the member never had is refused.
@@ -189,12 +195,13 @@ cases!(
             json!({}),
         )
         .await?;
-        consumer.comes_to_own(1).await?;
+        consumer.comes_to_own_all().await?;
+        let count = consumer.member.topic.partitions + 1;
         client
-            .add_partitions(&consumer.member.topic, 2)
+            .add_partitions(&consumer.member.topic, count as i32)
             .await?
             .supported()?;
-        consumer.comes_to_own(2).await
+        consumer.comes_to_own(count).await
     }
 
     /// A subscription by regular expression is assigned the topic that matches.
@@ -203,7 +210,10 @@ cases!(
         client.limit(ConsumerGroupHeartbeat, 1..);
         let member = client.consumer().await?;
         let changes = json!({"subscribed_topic_names": [], "subscribed_topic_regex": format!("({})+", member.topic.name)});
-        Consumer::join(member, changes).await?.comes_to_own(3).await
+        Consumer::join(member, changes)
+            .await?
+            .comes_to_own_all()
+            .await
     }
 
     /// ConsumerGroupDescribe reports the member and its subscription.
@@ -231,7 +241,7 @@ cases!(
             eventually(async || {
                 let response = first.heartbeat(json!({"topic_partitions": owned})).await?;
                 response.succeeded()?;
-                is_told |= first.partitions().len() < 3;
+                is_told |= first.partitions().len() < first.member.topic.partitions;
                 response.ensure(is_told, "it is asked to give up no partition", "one or two")
             })
             .await?;

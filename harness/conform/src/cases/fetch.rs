@@ -58,6 +58,13 @@ async fn each_gets_its_own(client: &Client, both: [Topic; 2]) -> Outcome {
     Ok(())
 }
 
+fn has_records_field(partition: &Response) -> Outcome {
+    let is_null = partition.get("records").is_null();
+    let checked = partition.ensure(!is_null, "records is null", "a length of 0");
+    let rule = json!({"rule": "matches", "pattern": {"records": ""}});
+    checked.map_err(|problem| problem.checked_by(rule).of_failed_request())
+}
+
 cases!(
     /// Fetch returns the first records of a log, in the message format of its version.
     #[case("Protocol guide: Fetch", each = Fetch)]
@@ -66,13 +73,16 @@ cases!(
         if client.version(Fetch)? >= 13 {
             topic.required_id()?;
         }
+        let request = fetch_request(&[&topic], 0, json!({}));
+        let partitions = json!([{"partition_index": 0}]);
+        let named = json!({"topic": topic.name, "topic_id": topic.id, "partitions": partitions});
         eventually(async || {
-let response = client.call(topic.leader(), Fetch, fetch_request(&[&topic], 0, json!({}))).await?;
-response.expect(json!({"responses": [{"topic": topic.name, "topic_id": topic.id, "partitions": [{"partition_index": 0}]}]}))?;
-let mut log = response.at(FETCHED)?.consume(0, READ_UNCOMMITTED)?;
-log.records.truncate(1);
-log.expect(&SAMPLE[..1])
-}).await
+            let response = client.call(topic.leader(), Fetch, request.clone()).await?;
+            response.expect(json!({"responses": [named]}))?;
+            let log = response.at(FETCHED)?.consume(0, READ_UNCOMMITTED)?;
+            log.expect_extent(Extent::First, &SAMPLE)
+        })
+        .await
     }
 
     /// A consumer gets every record of several batches once, in order.
@@ -153,16 +163,12 @@ log.expect(&SAMPLE[..1])
     }
 
     /// No records are sent as an empty set, since kafka-python and librdkafka fail on null.
-    #[case("Protocol guide: Fetch")]
+    #[case("Clients' needs: KAFKA-18646, KAFKA-18935")]
     async fn records_are_not_null(client: &Client) -> Outcome {
         let (topic, log) = client.sample().await?;
         for (topic, offset) in [(topic, log.end), (client.empty_topic().await?, 0)] {
             let response = client.fetch(&topic, offset, json!({})).await?;
-            response.ensure(
-                !response.get("records").is_null(),
-                "records is null",
-                "a length of 0",
-            )?;
+            has_records_field(&response)?;
         }
         Ok(())
     }
@@ -174,11 +180,7 @@ log.expect(&SAMPLE[..1])
         let response = client.fetch(&topic, log.end + 100, json!({})).await?;
         response.expect_error("OFFSET_OUT_OF_RANGE")?;
         // librdkafka would discard the response, and its error with it.
-        response.ensure(
-            !response.get("records").is_null(),
-            "records is null",
-            "a length of 0",
-        )
+        has_records_field(&response)
     }
 
     /// The first batch is returned whole, even if it exceeds partition_max_bytes.

@@ -193,7 +193,7 @@ cases!(
     }
 
     /// The advertised versions of the group APIs include one that librdkafka 2.12 has.
-    #[case("KIP-896")]
+    #[case("Clients' needs: librdkafka 2.12")]
     async fn versions_of_librdkafka(client: &Client) -> Outcome {
         client.version(JoinGroup)?;
         let response = client.api_versions().await?;
@@ -244,6 +244,7 @@ cases!(
     /// When a member's heartbeats stop, the other takes over.
     #[case("KIP-62")]
     async fn session_timeout(client: &Client) -> Outcome {
+        client.depends_on_time();
         let mut first = client.member().await?;
         let mut silent = Member {
             session_ms: 6_000,

@@ -233,7 +233,7 @@ cases!(
     }
 
     /// After 2^31 - 1, the sequence numbers go on at 0.
-    #[case("KIP-98")]
+    #[case("Apache Kafka's source: ProducerAppendInfo")]
     async fn sequence_wraps(client: &Client) -> Outcome {
         let (mut producer, topic, _) = after(client, &[]).await?;
         // Some brokers want the first sequence number of an empty partition to be 0.

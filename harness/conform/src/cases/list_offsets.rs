@@ -2,7 +2,6 @@
 
 use super::prelude::*;
 
-const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 
 /// A search for `shift` ms after the time of a record must find that record.
@@ -65,13 +64,12 @@ cases!(
     }
 
     /// Once a batch is acknowledged with acks=all, the latest offset includes it.
-    #[case("KIP-207")]
+    #[case("Apache Kafka's behaviour")]
     async fn latest_after_a_write(client: &Client) -> Outcome {
+        client.depends_on_time();
         let topic = client.topic().await?;
         client.append(&topic, batch(&SAMPLE)).await?;
-        let response = client
-            .list_offsets(&topic, LATEST, READ_UNCOMMITTED)
-            .await?;
+        let response = client.latest_when_due(&topic).await?;
         let end = client.expect_values(&topic, &SAMPLE).await?.end;
         client.expect_offset(&topic, LATEST, end).await?;
         response.expect(json!({"offset": end}))
@@ -187,7 +185,7 @@ cases!(
     }
 
     /// A search finds a batch whose producer left its maximum timestamp unset, as Sarama does.
-    #[case("KIP-33")]
+    #[case("Apache Kafka's behaviour")]
     async fn time_without_a_maximum(client: &Client) -> Outcome {
         let (topic, _) = timed(client, Codec::None, &[&[1]]).await?;
         client

@@ -24,7 +24,8 @@ cases!(
         let topic = client.empty_topic().await?;
         let response = client.describe(&topic.name).await?;
         response.succeeded()?;
-        response.expect(json!({"name": topic.name, "partitions": [{"partition_index": 0}, {"partition_index": 1}, {"partition_index": 2}]}))?;
+        let numbered = (0..topic.partitions).map(|index| json!({"partition_index": index}));
+        response.expect(json!({"name": topic.name, "partitions": Json::from_iter(numbered)}))?;
         for partition in response.each("partitions") {
             let is_in_sync = partition
                 .each("isr_nodes")
@@ -110,7 +111,7 @@ cases!(
         let first = client.brokers().await?;
         for broker in client.every_broker().await? {
             client
-                .call(broker, Metadata, json!({"topics": []}))
+                .send(broker, Metadata, json!({"topics": []}))
                 .await?
                 .compare(json!({"cluster_id": first.get("cluster_id")}));
         }

@@ -125,11 +125,17 @@ async fn fetches(
     .await?;
     let mut due = log.records.clone();
     due.retain(|it| (offset..got.end).contains(&it.offset));
-    got.response.equal(
+    let checked = got.response.equal(
         &format!("from offset {offset}, with a limit of {limit} bytes, a consumer gets the values"),
         names(&got.records),
         names(&due),
-    )
+    );
+    checked.map_err(|problem| {
+        let rest = log.records.iter().filter(|record| record.offset >= offset);
+        let rest = Vec::from_iter(rest.map(Fetched::value));
+        let rest = Vec::from_iter(rest.iter().map(String::as_str));
+        problem.checked_by(got.rule(Extent::StartOrNone, &rest))
+    })
 }
 
 async fn fetches_everywhere(client: &Client, written: &(Topic, Log), isolation: i8) -> Outcome {

@@ -164,7 +164,7 @@ cases!(
     }
 
     /// The offsets of a deleted topic go with it, so that the group skips nothing in its successor.
-    #[case("KIP-211")]
+    #[case("Apache Kafka's behaviour")]
     async fn recreated_topic(client: &Client) -> Outcome {
         let mut member = client.committer().await?;
         member.topic = client.topic().await?;

@@ -31,11 +31,16 @@ fn fields(record: &Record<&[u8]>) -> [(&'static str, String); 3] {
 
 /// Fails unless the topic has exactly these records.
 pub(super) async fn expect_records(client: &Client, topic: &Topic, sent: &[Record]) -> Outcome {
-    let Log {
-        records, response, ..
-    } = client
+    let log = client
         .read(topic, (0, READ_UNCOMMITTED), sent.len())
         .await?;
+    are_unchanged(&log, sent).map_err(|problem| problem.checked_by(json!({"rule": "unchanged"})))
+}
+
+fn are_unchanged(log: &Log, sent: &[Record]) -> Outcome {
+    let Log {
+        records, response, ..
+    } = log;
     response.equal("the number of records is", records.len(), sent.len())?;
     for (Fetched { offset, record, .. }, sent) in records.iter().zip(sent) {
         for ((name, got), (_, sent)) in fields(&record.borrowed())

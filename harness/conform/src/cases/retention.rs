@@ -14,6 +14,7 @@ fn old(value: &str) -> Record {
 
 /// Writes a record that has expired, and waits until it is deleted. Returns its offset.
 async fn expire_one(client: &Client, topic: &Topic) -> Outcome<i64> {
+    client.depends_on_time();
     let response = client
         .produce(topic, batch_of(&[old("old")], Codec::None))
         .await?;
@@ -96,7 +97,7 @@ cases!(
     }
 
     /// With retention.ms=-1, a record of any age stays.
-    #[case("KIP-33")]
+    #[case("Topic configs: retention.ms")]
     async fn unlimited(client: &Client) -> Outcome {
         keeps(
             client,

@@ -4,6 +4,17 @@ use futures_util::future::try_join_all;
 
 use super::prelude::*;
 
+/// Notes a difference if such a topic is created.
+async fn is_refused(client: &Client, changes: Json, code: &str) -> Outcome {
+    let name = client.topic_name()?;
+    let response = client.create(&name, changes).await?;
+    response.compare_error(code);
+    if response.error().is_none() {
+        client.defer_deletion(&name);
+    }
+    Ok(())
+}
+
 cases!(
     /// A topic is created, and every broker comes to list it.
     #[case("KIP-4", each = CreateTopics)]
@@ -80,26 +91,19 @@ cases!(
     /// A topic without partitions is refused.
     #[case("KIP-4")]
     async fn no_partitions(client: &Client) -> Outcome {
-        client
-            .create(&client.topic_name()?, json!({"num_partitions": 0}))
-            .await?
-            .compare_error("INVALID_PARTITIONS");
-        Ok(())
+        is_refused(client, json!({"num_partitions": 0}), "INVALID_PARTITIONS").await
     }
 
     /// More replicas than brokers are refused.
     #[case("KIP-4")]
     async fn too_many_replicas(client: &Client) -> Outcome {
-        client
-            .create(&client.topic_name()?, json!({"replication_factor": 999}))
-            .await?
-            .compare_error("INVALID_REPLICATION_FACTOR");
-        Ok(())
+        let changes = json!({"replication_factor": 999});
+        is_refused(client, changes, "INVALID_REPLICATION_FACTOR").await
     }
 
     /// Topics stay apart whose names differ only in case, or in a suffix that looks like a
     /// partition.
-    #[case("Protocol guide: CreateTopics")]
+    #[case("Apache Kafka's behaviour")]
     async fn similar_names(client: &Client) -> Outcome {
         let (stem, mut topics) = (client.name(), Vec::new());
         for suffix in ["a", "A", "a-0"] {

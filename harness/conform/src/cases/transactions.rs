@@ -339,6 +339,7 @@ cases!(
     /// A transaction that outlasts its timeout is aborted, and cannot be committed.
     #[case("KIP-98")]
     async fn timeout(client: &Client) -> Outcome {
+        client.depends_on_time();
         let (mut producer, topic) = (client.transactional().await?, client.topic().await?);
         // Some brokers keep the timeout with which an id was first used.
         producer.transactional_id = Some(client.name());

@@ -1,31 +1,33 @@
 //! One connection, on which a case decides what is written when. It decodes responses strictly.
 
 use std::cell::RefCell;
+use std::fmt::Display;
 use std::rc::Rc;
 
 use bytes::{BufMut as _, Bytes};
-use checker_base::text::clip;
-use checker_history::conformance::{Defect, Exchange, Status};
+use checker_history::conformance::{Defect, Harm, Status};
 use harness_kafka::kafka::{Conn, RequestError, name_of};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ResponseHeader};
 use kafka_protocol::protocol::Decodable as _;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
 use super::problem::{Outcome, Problem};
-use super::response::{Response, Trace};
-use super::{RESPONSE_WITHIN, definition};
+use super::response::Response;
+use super::trace::{Recorded, Trace};
+use super::{RESPONSE_WITHIN, THROTTLED, To, definition};
 
-/// A history quotes this many characters of a string, and elements of an array.
-const CHARACTERS_KEPT: usize = 600;
-const ELEMENTS_KEPT: usize = 8;
+/// So many bytes of a malformed response are recorded.
+const BYTES_KEPT: usize = 600;
 /// The errors that say nothing about the broker's conformance.
 const LACKING_RIGHT: &str = "_AUTHORIZATION_FAILED";
 
 pub struct Connection {
     conn: Conn,
     trace: Rc<RefCell<Trace>>,
+    /// How the client has chosen the broker. It is `None` while a case writes its own requests.
+    pub(super) route: Option<To>,
     /// That of the next request.
     pub correlation_id: i32,
     pub client_id: Option<&'static str>,
@@ -44,6 +46,7 @@ impl Connection {
         Self {
             conn,
             trace,
+            route: None,
             correlation_id: 100,
             client_id: Some("harness"),
             adds_unknown_tags: false,
@@ -70,19 +73,19 @@ impl Connection {
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
 
-        let mut exchange = Exchange::default();
-        exchange.api = format!("{api:?} v{version}");
         // Decoded again, it has exactly the fields that were sent.
-        exchange.request = abridged(&request.decode(version, &encoded).unwrap_or_default().0);
-        let exchanges = &mut self.trace.borrow_mut().exchanges;
+        let (sent, _) = request.decode(version, &encoded).unwrap_or_default();
+        let (route, address) = (self.route.clone(), self.conn.address());
+        let recorded = Recorded::new((api, version), sent, route, address);
         let response = Response {
             api,
             version,
             trace: self.trace.clone(),
-            number: exchanges.len(),
+            number: self.trace.borrow().add(recorded),
+            path: Vec::new(),
+            harm: Harm::WrongResult,
             value: Json::Null,
         };
-        exchanges.push(exchange);
         Pending {
             response,
             correlation_id,
@@ -103,7 +106,9 @@ impl Connection {
     /// Reads the next response, which must be that to `request`.
     pub async fn receive(&mut self, request: Pending) -> Outcome<Response> {
         let frame = request.within_timeout(self.conn.receive()).await?;
-        request.decode(frame)
+        #[cfg(test)]
+        let frame = request.altered(frame);
+        request.decode(frame)?.unless_throttled()
     }
 
     pub async fn exchange(&mut self, api: ApiKey, version: i16, body: &Json) -> Outcome<Response> {
@@ -129,8 +134,18 @@ impl Pending {
         Err(Problem {
             may_be_transient: true,
             is_disconnect,
-            ..self.response.failure(what, "a response")
+            ..self.response.unreadable(what, "a response")
         })
+    }
+
+    #[cfg(test)]
+    fn altered(&self, frame: Bytes) -> Bytes {
+        let Response { api, version, .. } = self.response;
+        let request = self.response.trace.borrow().request(self.response.number);
+        match &mut self.response.trace.borrow_mut().alteration {
+            Some(alteration) => alteration.apply(api, version, &request, frame),
+            None => frame,
+        }
     }
 
     fn decode(self, mut frame: Bytes) -> Outcome<Response> {
@@ -140,23 +155,23 @@ impl Pending {
             ..
         } = self;
         let (trace, number) = (response.trace.clone(), response.number);
-        let record = |value: &Json| trace.borrow_mut().exchanges[number].response = abridged(value);
-        record(&hex::encode(&frame[..frame.len().min(CHARACTERS_KEPT)]).into());
+        let record = |value: &Json| trace.borrow().complete(number, value.clone());
+        record(&hex::encode(&frame[..frame.len().min(BYTES_KEPT)]).into());
         let ([_, schema], is_api_versions) = (
             definition(response.api),
             response.api == ApiKey::ApiVersions,
         );
         let malformed = |why: String| {
             let what = format!("malformed response: {why}");
-            let problem = response.failure(what, "the fields of that version");
+            let problem = response.unreadable(what, "the fields of that version");
             problem.showing(Defect::MalformedResponse)
         };
         if let Some(got) = frame.first_chunk() {
-            response.equal(
-                "the next response has the correlation id",
-                i32::from_be_bytes(*got),
-                correlation_id,
-            )?;
+            let got = i32::from_be_bytes(*got);
+            if got != correlation_id {
+                let what = format!("the next response has the correlation id {got}");
+                return Err(response.unreadable(what, correlation_id));
+            }
         }
         // A client must be able to read these before it knows the broker's versions (KIP-511).
         let has_tags = schema.is_flexible(response.version) && !is_api_versions;
@@ -173,6 +188,7 @@ impl Pending {
             let flaw = malformed(format!("{} {}", error.field, error.why));
             Problem {
                 signature: flaw.signature,
+                symptom: flaw.symptom,
                 ..malformed(error.to_string())
             }
         })?;
@@ -191,11 +207,39 @@ impl Pending {
         );
         match response.error() {
             Some("TRANSACTIONAL_ID_AUTHORIZATION_FAILED") if has_its_id => Ok(response),
-            Some(code) if code.ends_with(LACKING_RIGHT) => Err(response
-                .failure(format!("this user lacks a right ({code})"), "")
-                .merely(Status::Skipped)),
+            Some(code) if code.ends_with(LACKING_RIGHT) => Err(Problem {
+                is_denial: true,
+                status: Status::Skipped,
+                ..response.failure(format!("this user lacks a right ({code})"), "")
+            }),
             _ => Ok(response),
         }
+    }
+}
+
+impl Response {
+    /// The failure of a request whose response does not come, or cannot be read.
+    #[track_caller]
+    fn unreadable(&self, what: impl Display, expected: impl Display) -> Problem {
+        let problem = self.failure(what, expected).of_failed_request();
+        problem.checked_by(json!({"rule": "present"}))
+    }
+
+    /// A quota makes Kafka return a Fetch response without any partition (KIP-219).
+    fn unless_throttled(self) -> Outcome<Self> {
+        let throttle_ms = self.value["throttle_time_ms"].as_u64().unwrap_or(0);
+        if throttle_ms == 0 {
+            return Ok(self);
+        }
+        self.trace.borrow_mut().throttle(throttle_ms);
+        if self.api != ApiKey::Fetch || !self.each("responses").is_empty() {
+            return Ok(self);
+        }
+        Err(Problem {
+            is_throttled: true,
+            may_be_transient: true,
+            ..Problem::new(Status::Skipped, THROTTLED)
+        })
     }
 }
 
@@ -215,25 +259,5 @@ fn normalise(value: &mut Json) {
             }
         }
         _ => {}
-    }
-}
-
-fn abridged(value: &Json) -> Json {
-    match value {
-        Json::String(text) => clip(text, CHARACTERS_KEPT).into(),
-        Json::Array(all) => {
-            let rest = (all.len() > ELEMENTS_KEPT)
-                .then(|| format!("and {} more", all.len() - ELEMENTS_KEPT).into());
-            all.iter()
-                .take(ELEMENTS_KEPT)
-                .map(abridged)
-                .chain(rest)
-                .collect()
-        }
-        Json::Object(fields) => fields
-            .iter()
-            .map(|(name, it)| (name.clone(), abridged(it)))
-            .collect(),
-        other => other.clone(),
     }
 }

@@ -1,9 +1,9 @@
 //! Writes records, and reads them as a consumer does.
 
-use checker_history::conformance::Defect;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use checker_history::conformance::{Defect, Harm};
 use harness_base::record::Record;
 use harness_kafka::kafka::{Batch, Codec, Sequence};
 use kafka_protocol::messages::ApiKey::{Fetch, ListOffsets, Produce};
@@ -20,6 +20,8 @@ pub const READ_COMMITTED: i8 = 1;
 /// The timestamps with which ListOffsets asks for the ends of a log.
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
+/// The one with which it asks for the record that has the latest time.
+pub const MAX_TIMESTAMP: i64 = -3;
 /// The values of [`Client::sample_topic`], in batches of four, and a second apart.
 pub const SAMPLE: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 /// No case writes nearly as many records, so a read ends even if the log does not.
@@ -45,6 +47,22 @@ pub struct Log {
     /// Where a consumer would fetch next.
     pub end: i64,
     pub response: Response,
+    from: i64,
+    isolation: i8,
+    /// Whether it was read to its end, and not taken from one response.
+    is_whole: bool,
+}
+
+/// How many of the expected values a consumer must get.
+#[derive(Clone, Copy)]
+pub enum Extent {
+    All,
+    /// The first, and perhaps any others.
+    First,
+    /// The first, and otherwise only those that follow it.
+    Start,
+    /// The same, or none.
+    StartOrNone,
 }
 
 impl Log {
@@ -58,14 +76,53 @@ impl Log {
 
     #[track_caller]
     pub fn expect(&self, values: &[&str]) -> Outcome {
-        self.response
-            .equal("a consumer gets the values", self.values(), values)
+        self.expect_extent(Extent::All, values)
     }
 
     /// Fails unless it has the first of these values, and otherwise only those that follow it.
     #[track_caller]
     pub fn expect_start_of(&self, values: &[&str]) -> Outcome {
-        self.expect(&values[..self.records.len().clamp(1, values.len())])
+        self.expect_extent(Extent::Start, values)
+    }
+
+    #[track_caller]
+    pub fn expect_extent(&self, extent: Extent, values: &[&str]) -> Outcome {
+        let mut got = self.values();
+        let count = match extent {
+            Extent::All => values.len(),
+            Extent::First => {
+                got.truncate(1);
+                1
+            }
+            Extent::Start => got.len().clamp(1, values.len()),
+            Extent::StartOrNone => got.len().min(values.len()),
+        };
+        let due = &values[..count];
+        let checked = (self.response).equal("a consumer gets the values", got.clone(), due);
+        let is_missing = |value: &&str| got.iter().all(|other| other != value);
+        checked.map_err(|problem| Problem {
+            symptom: match due.iter().any(is_missing) {
+                true => "a consumer misses records".to_owned(),
+                false if got.len() > due.len() => "a consumer gets further records".to_owned(),
+                false => "a consumer gets records in another order or number".to_owned(),
+            },
+            ..problem.checked_by(self.rule(extent, values))
+        })
+    }
+
+    /// What a script checks to find these values.
+    pub fn rule(&self, extent: Extent, values: &[&str]) -> Json {
+        let extent = match extent {
+            Extent::All => "all",
+            Extent::First => "first",
+            Extent::Start => "start",
+            Extent::StartOrNone => "start-or-none",
+        };
+        let values = Json::from_iter(values.iter().map(|value| value.trim_end()));
+        json!({
+            "rule": "values", "from": self.from, "isolation": self.isolation,
+            "whole": self.is_whole, "extent": extent, "values": values,
+        })
     }
 
     /// The timestamps that the producer gave.
@@ -160,8 +217,12 @@ impl Response {
     /// What a consumer at offset `from` takes from that partition.
     pub fn consume(&self, from: i64, isolation: i8) -> Outcome<Log> {
         self.succeeded()?;
+        let of_records = Self {
+            harm: Harm::WrongRecords,
+            ..self.clone()
+        };
         let corrupt = || {
-            self.failure(
+            of_records.failure(
                 "a batch has a wrong checksum, or cannot be decoded",
                 "sound batches",
             )
@@ -171,7 +232,10 @@ impl Response {
             Log {
                 records: Vec::new(),
                 end: from,
-                response: self.clone(),
+                response: of_records.clone(),
+                from,
+                isolation,
+                is_whole: false,
             },
         );
         let newest_magic = (self.version / 2).min(2) as u8;
@@ -336,7 +400,12 @@ impl Client {
                 || records.len() >= RECORDS_MAX
                 || log.end == position && !super::pause(began).await
             {
-                return Ok(Log { records, ..log });
+                return Ok(Log {
+                    records,
+                    from,
+                    is_whole: true,
+                    ..log
+                });
             }
             position = log.end;
         }
@@ -391,12 +460,18 @@ impl Client {
             let got = response.get("old_style_offsets")[0]
                 .as_i64()
                 .unwrap_or(response.number("offset"));
-            match response.equal(what, got, offset) {
+            let pattern = json!({"offset": offset, "old_style_offsets": [offset]});
+            let rule = json!({"rule": "matches", "pattern": pattern});
+            match (response.equal(what, got, offset)).map_err(|problem| problem.checked_by(rule)) {
                 Ok(()) => Ok(response),
                 Err(problem) if timestamp == LATEST => {
                     Err(problem.showing(Defect::WrongLatestOffset))
                 }
-                Err(problem) => Err(problem),
+                Err(problem) => {
+                    let search = (topic, timestamp, offset);
+                    self.tolerate_search(search, &response, problem).await?;
+                    Ok(response)
+                }
             }
         })
         .await

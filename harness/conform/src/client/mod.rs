@@ -2,14 +2,17 @@
 //! any client would retry.
 
 mod connection;
+mod declared;
 mod groups;
 mod log;
 pub mod message_set;
 mod problem;
 mod producer;
 mod response;
+mod script;
 mod suite;
 mod topics;
+mod trace;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -17,7 +20,7 @@ use std::ops::{Bound, RangeBounds};
 use std::rc::Rc;
 use std::time::Duration;
 
-use checker_history::conformance::Status;
+use checker_history::conformance::{Harm, Status};
 use futures_util::future::LocalBoxFuture;
 use harness_kafka::kafka::RequestError;
 use harness_kafka::schema::Message;
@@ -32,12 +35,15 @@ pub use log::*;
 pub use problem::{Outcome, Problem};
 pub use producer::Producer;
 pub use response::Response;
-use response::Trace;
 pub use suite::{Cluster, Suite};
+use trace::Trace;
 
 const RESPONSE_WITHIN: Duration = Duration::from_secs(15);
 /// A change shows on every broker within this time, and a retriable error passes.
 const SETTLED_WITHIN: Duration = Duration::from_secs(10);
+/// A Fetch request is repeated for this long while a quota empties its responses.
+const THROTTLED_FOR: Duration = Duration::from_secs(30);
+const THROTTLED: &str = "a quota of this user or client has throttled its requests";
 const CLEANED_WITHIN: Duration = Duration::from_secs(3);
 /// The errors of a coordinator or a leader that is not ready yet. No case expects them.
 const NOT_READY: [&str; 8] = [
@@ -74,10 +80,12 @@ pub struct Topic {
     /// Empty if the broker reports none.
     pub id: String,
     pub partition: i32,
+    /// A broker without CreateTopics may have given it more than a case has asked for.
+    pub partitions: usize,
 }
 
 /// Where a request goes.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum To {
     Any,
     Address(String),
@@ -151,6 +159,12 @@ impl Client {
 
     /// The newest version that the case can use, and if possible one that has not failed.
     pub fn version(&self, api: ApiKey) -> Outcome<i16> {
+        let version = self.choose_version(api)?;
+        self.suite.used.borrow_mut().insert((api as i16, version));
+        Ok(version)
+    }
+
+    fn choose_version(&self, api: ApiKey) -> Outcome<i16> {
         let (key, last) = (api as i16, definition(api)[0].last_version);
         if let Some(case) = self.suite.broken.borrow().get(&key) {
             return Err(Problem::new(
@@ -206,6 +220,16 @@ impl Client {
         self.suite.advertised(api).map(|it| *it.end())
     }
 
+    /// Says that the case depends on how much time passes, which a script does not repeat.
+    pub fn depends_on_time(&self) {
+        self.trace.borrow().note_timing();
+    }
+
+    #[cfg(test)]
+    pub fn alter(&self, alteration: crate::alterations::Alteration) {
+        self.trace.borrow_mut().alteration = Some(alteration);
+    }
+
     /// Sends a request that must succeed.
     pub async fn call(&self, to: To, api: ApiKey, body: Json) -> Outcome<Response> {
         let response = self.request(to, api, body, &RETRIABLE).await?;
@@ -228,7 +252,23 @@ impl Client {
             let (version, began) = (self.version(api)?, Instant::now());
             loop {
                 let mut connection = self.connect(&to).await?;
-                let response = connection.exchange(api, version, &body).await?;
+                connection.route = Some(to.clone());
+                let exchanged = connection.exchange(api, version, &body).await;
+                // The broker reads nothing from that connection meanwhile.
+                let throttle = self.trace.borrow_mut().take_throttle();
+                if !throttle.is_zero() {
+                    sleep(throttle).await;
+                }
+                // A throttled request of a fetch session has used up its epoch.
+                let can_repeat = began.elapsed() < THROTTLED_FOR
+                    && body["session_epoch"]
+                        .as_i64()
+                        .is_none_or(|epoch| epoch <= 0);
+                let response = match exchanged {
+                    Err(problem) if problem.is_throttled && can_repeat => continue,
+                    exchanged => exchanged?,
+                };
+                connection.route = None;
                 self.idle.borrow_mut().push(connection);
                 let code = response.error().unwrap_or_default();
                 let has_moved = matches!(to, To::Leader(..)) && RETRIABLE[2..].contains(&code);
@@ -241,6 +281,8 @@ impl Client {
                         format!("the error {code} for {} s", SETTLED_WITHIN.as_secs()),
                         "it only for a moment",
                     );
+                    let problem = problem.checked_by(json!({"rule": "error", "code": "NONE"}));
+                    let problem = problem.of_failed_request();
                     return Err(match code {
                         OVER_QUOTA => problem.merely(Status::Skipped),
                         _ => Problem {
@@ -383,6 +425,19 @@ impl Client {
         problem
             .iter_mut()
             .for_each(|it| it.may_be_transient |= self.was_disturbed.get());
+        // Under a quota, a broker may delay any response.
+        let is_late = |problem: &mut Problem| {
+            problem.status == Status::Fails
+                && problem.may_be_transient
+                && !problem.is_disconnect
+                && problem.harm == Harm::FailedRequest
+        };
+        if self.trace.borrow().was_throttled && problem.take_if(is_late).is_some() {
+            problem = Some(Problem {
+                may_be_transient: true,
+                ..Problem::new(Status::Skipped, THROTTLED)
+            });
+        }
         for (to, api, body) in self.deferred.take() {
             // Otherwise sessions and transactions expire.
             let _ = timeout(CLEANED_WITHIN, self.send(to, api, body)).await;

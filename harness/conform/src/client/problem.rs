@@ -3,8 +3,11 @@
 use std::panic::Location;
 
 use checker_base::text::{clip, visible};
-use checker_history::conformance::{Defect, Exchange, Status};
+use checker_history::conformance::{Defect, Harm, Status};
 use kafka_protocol::messages::ApiKey;
+use serde_json::Value as Json;
+
+use super::trace::Evidence;
 
 pub type Outcome<T = ()> = Result<T, Problem>;
 
@@ -17,13 +20,22 @@ pub struct Problem {
     /// The API whose response showed it.
     pub api: Option<ApiKey>,
     pub version: i16,
-    pub exchanges: Vec<Exchange>,
+    pub evidence: Option<Evidence>,
+    /// What a script is to check in that response, if that can be said; see [`super::script`].
+    pub check: Json,
+    pub harm: Harm,
+    /// Equal for problems that look alike, whichever check has found them.
+    pub symptom: String,
     /// Equal for problems that one check has found, and that differ only in their numbers.
     pub signature: String,
     /// A timeout, a lost connection or an election was involved.
     pub may_be_transient: bool,
     /// The broker closed the connection instead of responding.
     pub is_disconnect: bool,
+    /// The user lacks a right.
+    pub is_denial: bool,
+    /// A quota has emptied a Fetch response.
+    pub is_throttled: bool,
     pub defect: Option<Defect>,
 }
 
@@ -37,14 +49,19 @@ impl Problem {
                 Location::caller(),
                 message.replace(char::is_numeric, "")
             ),
+            symptom: without_numbers(&message),
             status,
             message,
             expected: String::new(),
             api: None,
             version: -1,
-            exchanges: Vec::new(),
+            evidence: None,
+            check: Json::Null,
+            harm: Harm::FailedRequest,
             may_be_transient: false,
             is_disconnect: false,
+            is_denial: false,
+            is_throttled: false,
             defect: None,
         }
     }
@@ -57,6 +74,30 @@ impl Problem {
     pub fn showing(self, defect: Defect) -> Self {
         Self {
             defect: Some(defect),
+            ..self
+        }
+    }
+
+    /// Gives a script its rule.
+    pub fn checked_by(self, rule: Json) -> Self {
+        Self {
+            check: super::with(self.check, rule),
+            ..self
+        }
+    }
+
+    /// Keeps it apart from problems in whose place another error was due.
+    pub fn unlike(self, code: &str) -> Self {
+        Self {
+            symptom: format!("{} in place of {code}", self.symptom),
+            ..self
+        }
+    }
+
+    /// Says that a request has failed, and has not returned something wrong.
+    pub fn of_failed_request(self) -> Self {
+        Self {
+            harm: Harm::FailedRequest,
             ..self
         }
     }
@@ -84,7 +125,15 @@ impl Problem {
             status: Status::Fails,
             message: format!("{}, and {what}", self.message),
             signature: format!("{} {what}", self.signature),
+            symptom: format!("{} {what}", self.symptom),
             ..self
         }
     }
+}
+
+fn without_numbers(text: &str) -> String {
+    text.replace(
+        |character: char| character.is_numeric() || character == '-',
+        "",
+    )
 }

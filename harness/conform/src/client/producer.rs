@@ -15,7 +15,9 @@ use super::problem::{Outcome, Problem};
 use super::response::Response;
 use super::{Client, To, Topic, with};
 
-const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
+/// With a shorter timeout, a case could not finish its transaction.
+const TIMEOUT_MS_MIN: i32 = 3_000;
+const TIMEOUT_REFUSED: &str = "INVALID_TRANSACTION_TIMEOUT";
 
 #[derive(Clone)]
 pub struct Producer<'a> {
@@ -69,13 +71,14 @@ impl Client {
             }
         }
         let producer = self.producer(Some(self.name()), is_version_2);
+        let producer = producer.initialised().await?;
         // This aborts a transaction that the case leaves open.
         self.defer(
             producer.coordinator(),
             InitProducerId,
             producer.init_request(),
         );
-        producer.initialised().await
+        Ok(producer)
     }
 
     pub async fn api_versions(&self) -> Outcome<Response> {
@@ -107,7 +110,8 @@ impl Producer<'_> {
     }
 
     fn init_request(&self) -> Json {
-        json!({"transactional_id": self.transactional_id, "transaction_timeout_ms": TRANSACTION_TIMEOUT_MS})
+        let timeout = self.client.suite.transaction_timeout.get();
+        json!({"transactional_id": self.transactional_id, "transaction_timeout_ms": timeout})
     }
 
     /// Sends InitProducerId, and adopts the id and the epoch that it returns.
@@ -136,7 +140,19 @@ impl Producer<'_> {
 
     /// The producer that follows this one under its transactional id.
     pub async fn initialised(mut self) -> Outcome<Self> {
-        self.init(json!({})).await?.succeeded().map(|()| self)
+        let longest = &self.client.suite.transaction_timeout;
+        loop {
+            let asked = longest.get();
+            let response = self.init(json!({})).await?;
+            if response.error() != Some(TIMEOUT_REFUSED) {
+                return response.succeeded().map(|()| self);
+            }
+            // The cluster has a lower transaction.max.timeout.ms.
+            if asked / 2 < TIMEOUT_MS_MIN {
+                return response.supported().map(|_| self);
+            }
+            longest.set(longest.get().min(asked / 2));
+        }
     }
 
     /// A Produce request whose batch has this first sequence number.

@@ -8,15 +8,14 @@ use std::fmt::{Debug, Display};
 use std::rc::Rc;
 
 use checker_base::text::clip;
-use checker_history::conformance::{Exchange, Status};
+use checker_history::conformance::{Harm, Status};
 use kafka_protocol::messages::ApiKey;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::definition;
 use super::problem::{Outcome, Problem};
+use super::trace::Trace;
 
-/// How many exchanges a problem quotes.
-const EXCHANGES_KEPT: usize = 6;
 /// The errors with which a broker says that it lacks something, besides `UNSUPPORTED_…`.
 const REFUSALS: [&str; 4] = [
     "INVALID_CONFIG",
@@ -24,14 +23,10 @@ const REFUSALS: [&str; 4] = [
     "TOPIC_DELETION_DISABLED",
     "MESSAGE_TOO_LARGE",
 ];
-
-/// What has happened in one case.
-#[derive(Default)]
-pub(super) struct Trace {
-    pub exchanges: Vec<Exchange>,
-    /// The first one. It does not end the case, which may still fail.
-    pub difference: Option<Problem>,
-}
+/// The error with which a broker says that a topic, such as a diskless one, has no transactions.
+const NO_TRANSACTIONS: &str = "INVALID_TOPIC_EXCEPTION";
+/// This error says that the broker has a bug, and not that it lacks something.
+const UNKNOWN_SERVER_ERROR: &str = "UNKNOWN_SERVER_ERROR";
 
 #[derive(Clone)]
 pub struct Response {
@@ -40,13 +35,30 @@ pub struct Response {
     pub(super) trace: Rc<RefCell<Trace>>,
     /// Its place among the trace's exchanges.
     pub(super) number: usize,
+    /// The names and positions that lead from the whole response to this part.
+    pub(super) path: Vec<Json>,
+    /// What a failed check of it means.
+    pub(super) harm: Harm,
     pub value: Json,
 }
 
+/// The first error code at any depth.
+pub(super) fn first_error(value: &Json) -> Option<&str> {
+    let own = ["error_code", "partition_error_code"]
+        .iter()
+        .find_map(|name| value[name].as_str())
+        .filter(|code| *code != "NONE");
+    own.or_else(|| match value {
+        Json::Array(elements) => elements.iter().find_map(first_error),
+        _ => value.as_object()?.values().find_map(first_error),
+    })
+}
+
 impl Response {
-    fn part(&self, value: &Json) -> Self {
+    fn part(&self, value: &Json, path: Vec<Json>) -> Self {
         Self {
             value: value.clone(),
+            path: [self.path.clone(), path].concat(),
             trace: self.trace.clone(),
             ..*self
         }
@@ -55,14 +67,18 @@ impl Response {
     /// The part at a path such as `topics/0/partitions/1`.
     #[track_caller]
     pub fn at(&self, path: &str) -> Outcome<Self> {
+        let step = |name: &str| name.parse::<u64>().map_or(name.into(), Json::from);
+        let steps = Vec::from_iter(path.split('/').map(step));
         match self.value.pointer(&format!("/{path}")) {
-            Some(value) => Ok(self.part(value)),
+            Some(value) => Ok(self.part(value, steps)),
             None => {
                 self.succeeded()?;
-                Err(self.failure(
+                let problem = self.part(&Json::Null, steps).failure(
                     format!("the response lacks {path}"),
                     "an entry for each one of the request",
-                ))
+                );
+                let problem = problem.checked_by(json!({"rule": "present"}));
+                Err(problem.of_failed_request())
             }
         }
     }
@@ -90,7 +106,8 @@ impl Response {
             .as_array()
             .into_iter()
             .flatten()
-            .map(|it| self.part(it))
+            .zip(0..)
+            .map(|(element, position)| self.part(element, vec![name.into(), position.into()]))
             .collect()
     }
 
@@ -101,27 +118,18 @@ impl Response {
 
     /// The first error code at any depth.
     pub fn error(&self) -> Option<&str> {
-        fn first(value: &Json) -> Option<&str> {
-            let own = ["error_code", "partition_error_code"]
-                .iter()
-                .find_map(|it| value[it].as_str())
-                .filter(|it| *it != "NONE");
-            own.or_else(|| match value {
-                Json::Array(elements) => elements.iter().find_map(first),
-                _ => value.as_object()?.values().find_map(first),
-            })
-        }
-        first(&self.value)
+        first_error(&self.value)
     }
 
     #[track_caller]
     pub fn failure(&self, what: impl Display, expected: impl Display) -> Problem {
-        let exchanges = &self.trace.borrow().exchanges[..=self.number];
         Problem {
             expected: clip(&expected.to_string(), 300),
             api: Some(self.api),
             version: self.version,
-            exchanges: exchanges[exchanges.len().saturating_sub(EXCHANGES_KEPT)..].to_vec(),
+            evidence: Some(self.trace.borrow().evidence_up_to(self.number)),
+            check: json!({"path": self.path, "rule": "unknown"}),
+            harm: self.harm,
             ..Problem::new(
                 Status::Fails,
                 format!("{:?} v{}: {what}", self.api, self.version),
@@ -160,7 +168,11 @@ impl Response {
             return Ok(());
         };
         let problem = self.failure(format!("the error {code}"), "no error");
-        let is_refusal = code.starts_with("UNSUPPORTED_") || REFUSALS.contains(&code);
+        let problem = problem.checked_by(json!({"rule": "error", "code": "NONE"}));
+        let problem = problem.of_failed_request();
+        let is_refusal = code.starts_with("UNSUPPORTED_")
+            || REFUSALS.contains(&code)
+            || code == NO_TRANSACTIONS && self.is_transactional();
         Err(if is_refusal {
             problem.merely(Status::Unsupported)
         } else {
@@ -168,17 +180,28 @@ impl Response {
         })
     }
 
-    /// For what clients can do without: any error code makes the case unsupported.
+    /// Whether its request has added a partition to a transaction, or has written in one.
+    fn is_transactional(&self) -> bool {
+        let request = self.trace.borrow().request(self.number);
+        self.api == ApiKey::AddPartitionsToTxn
+            || self.api == ApiKey::Produce && request["transactional_id"].is_string()
+    }
+
+    /// For what clients can do without: any error code that refuses it makes the case unsupported.
     pub fn supported(self) -> Outcome<Self> {
-        self.succeeded()
-            .map_err(|it| it.merely(Status::Unsupported))
-            .map(|()| self)
+        match self.succeeded() {
+            Ok(()) => Ok(self),
+            Err(problem) if self.error() == Some(UNKNOWN_SERVER_ERROR) => Err(problem),
+            Err(problem) => Err(problem.merely(Status::Unsupported)),
+        }
     }
 
     /// Fails if the request succeeded. Another error code is only a difference.
     #[track_caller]
     pub fn refused(&self, code: &str) -> Outcome {
-        self.ensure(self.error().is_some(), "no error", code)?;
+        let rule = json!({"rule": "any-error", "code": code});
+        let checked = self.ensure(self.error().is_some(), "no error", code);
+        checked.map_err(|problem| problem.checked_by(rule).unlike(code))?;
         self.compare_error(code);
         Ok(())
     }
@@ -189,7 +212,9 @@ impl Response {
         let got = self
             .error()
             .map_or("no error".to_owned(), |it| format!("the error {it}"));
-        self.ensure(self.error().unwrap_or("NONE") == code, got, code)
+        let rule = json!({"rule": "error", "code": code});
+        let checked = self.ensure(self.error().unwrap_or("NONE") == code, got, code);
+        checked.map_err(|problem| problem.checked_by(rule).unlike(code))
     }
 
     /// Notes a difference without this error code.
@@ -201,7 +226,10 @@ impl Response {
     #[track_caller]
     pub fn expect(&self, pattern: Json) -> Outcome {
         match self.mismatch("", &self.value, &pattern) {
-            Some((what, expected)) => Err(self.failure(what.trim_start_matches('.'), expected)),
+            Some((what, expected)) => {
+                let problem = self.failure(what.trim_start_matches('.'), expected);
+                Err(problem.checked_by(json!({"rule": "matches", "pattern": pattern})))
+            }
             None => Ok(()),
         }
     }

@@ -5,17 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use harness_kafka::kafka::Brokers;
 use harness_kafka::secure::claim::Names;
 use kafka_protocol::messages::ApiKey;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::problem::{Outcome, Problem};
+use super::trace::Recorded;
 use super::{RESPONSE_WITHIN, Topic};
 
 /// A broker on an object store may create one topic after another, and take a second for each.
 const CONCURRENT_CREATIONS: usize = 4;
+const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
+/// A standby, or a broker that is down from the start, must not delay the cases for long.
+const PROBE_WITHIN: Duration = Duration::from_secs(2);
 
 type Claim = Box<dyn Fn(&Names) -> anyhow::Result<()>>;
 
@@ -26,6 +32,10 @@ pub struct Cluster {
     pub(super) replication_factor: Cell<i16>,
     pub(super) stem: String,
     pub(super) claim: Claim,
+    /// The settings of every topic, unless its case gives another value.
+    pub(crate) topic_settings: RefCell<Vec<(String, String)>>,
+    pub(super) visibility_delay: Duration,
+    pub(super) search_tolerance: Duration,
 }
 
 impl Cluster {
@@ -42,24 +52,61 @@ impl Cluster {
             replication_factor: replication_factor.into(),
             stem,
             claim,
+            topic_settings: RefCell::default(),
+            visibility_delay: Duration::ZERO,
+            search_tolerance: Duration::ZERO,
+        }
+    }
+
+    /// A record that becomes visible within this time of its acknowledgement only differs.
+    #[must_use]
+    pub fn with_visibility_delay(self, visibility_delay: Duration) -> Self {
+        Self {
+            visibility_delay,
+            ..self
+        }
+    }
+
+    /// A search by time only differs if it finds a record that is up to this much too old.
+    #[must_use]
+    pub fn with_search_tolerance(self, search_tolerance: Duration) -> Self {
+        Self {
+            search_tolerance,
+            ..self
+        }
+    }
+
+    /// Creates the cases' topics with these settings, as far as the cases can work with them.
+    #[must_use]
+    pub fn with_topic_settings(self, settings: Vec<(String, String)>) -> Self {
+        Self {
+            topic_settings: settings.into(),
+            ..self
         }
     }
 }
 
-/// A topic that the first case to need it creates, and that no case changes.
-pub(super) type Fixture = Mutex<Option<Outcome<Topic>>>;
+/// A topic that the first case to need it creates, and that no case changes, with the requests that
+/// have made it.
+pub(super) type Fixture = Mutex<Option<Outcome<(Topic, Vec<Recorded>)>>>;
 
 pub struct Suite {
-    pub(super) cluster: Cluster,
+    pub(crate) cluster: Cluster,
+    /// The addresses of the brokers that responded at the start.
+    responsive: Vec<String>,
     advertised: BTreeMap<i16, RangeInclusive<i16>>,
     pub(super) names: Cell<u32>,
     pub(super) empty_topic: Fixture,
     pub(super) sample_topic: Fixture,
     pub(super) creations: Semaphore,
-    /// The bootstrap broker did not respond to the last probe.
+    /// The longest transaction timeout, in ms, that the cluster has not refused.
+    pub(super) transaction_timeout: Cell<i32>,
+    /// A broker did not respond to the last probe.
     pub is_down: Cell<bool>,
     /// The API keys and versions that other cases do without, if they can.
     pub avoided: RefCell<BTreeSet<(i16, i16)>>,
+    /// The API keys and versions that cases have chosen.
+    pub used: RefCell<BTreeSet<(i16, i16)>>,
     /// By key, the APIs that work in no version, with the case that shows it.
     pub broken: RefCell<BTreeMap<i16, String>>,
     /// By a problem's signature, the first case that failed on it.
@@ -73,7 +120,17 @@ impl Suite {
             .open(&cluster.bootstrap, RESPONSE_WITHIN)
             .await?;
         let keys = ApiKey::iter().map(|it| it as i16);
+        let mut responsive = vec![cluster.bootstrap.clone()];
+        for (_, address) in cluster.brokers.addresses() {
+            let is_another = address != cluster.bootstrap;
+            if is_another && cluster.brokers.open(address, PROBE_WITHIN).await.is_ok() {
+                responsive.push(address.to_owned());
+            }
+        }
         Ok(Rc::new(Self {
+            responsive,
+            transaction_timeout: TRANSACTION_TIMEOUT_MS.into(),
+            used: RefCell::default(),
             advertised: keys
                 .filter_map(|key| Some((key, conn.advertised(key)?)))
                 .collect(),
@@ -103,11 +160,17 @@ impl Suite {
     }
 
     pub async fn probe(&self) {
-        let Cluster {
-            brokers, bootstrap, ..
-        } = &self.cluster;
-        self.is_down
-            .set(brokers.open(bootstrap, RESPONSE_WITHIN).await.is_err());
+        let open = |address| self.cluster.brokers.open(address, RESPONSE_WITHIN);
+        let opened = try_join_all(self.responsive.iter().map(|address| open(address))).await;
+        self.is_down.set(opened.is_err());
+    }
+
+    /// Forgets what cases have shown.
+    pub async fn reset(&self) {
+        self.avoided.take();
+        self.broken.take();
+        self.failures.take();
+        self.forget_fixtures().await;
     }
 
     /// A broker need not keep its topics when it restarts.

@@ -20,6 +20,10 @@ pub(super) fn describe(topic: &str) -> Json {
     json!({"topics": [{"name": topic}], "allow_auto_topic_creation": false})
 }
 
+fn deletion(topic: &str) -> Json {
+    json!({"topic_names": [topic], "topics": [{"name": topic}], "timeout_ms": TIMEOUT_MS})
+}
+
 fn no_neighbours() -> Problem {
     Problem::new(Status::Skipped, "no two partitions have the same leader")
 }
@@ -60,10 +64,16 @@ impl Client {
 
     /// A topic of a CreateTopics request.
     pub fn creatable(&self, name: &str, changes: Json) -> Json {
-        with(
-            json!({"name": name, "num_partitions": 1, "replication_factor": self.suite.cluster.replication_factor.get()}),
-            changes,
-        )
+        let cluster = &self.suite.cluster;
+        let mut configs = changes["configs"].as_array().cloned().unwrap_or_default();
+        for (name, value) in cluster.topic_settings.borrow().iter().rev() {
+            if configs.iter().all(|own| own["name"] != *name) {
+                configs.push(json!({"name": name, "value": value}));
+            }
+        }
+        let replicas = cluster.replication_factor.get();
+        let usual = json!({"name": name, "num_partitions": 1, "replication_factor": replicas});
+        with(with(usual, changes), json!({"configs": configs}))
     }
 
     pub async fn create(&self, name: &str, changes: Json) -> Outcome<Response> {
@@ -96,8 +106,9 @@ impl Client {
                 .call(To::Any, Metadata, auto_create)
                 .await
                 .and_then(|it| it.at("topics/0"));
-            if created.is_ok_and(|it| it.each("partitions").len() >= partitions) {
-                return self.ready(&name, partitions).await;
+            let count = created.map_or(0, |topic| topic.each("partitions").len());
+            if count >= partitions {
+                return self.ready(&name, count).await;
             }
         }
         let configs = Json::from_iter(
@@ -129,6 +140,7 @@ impl Client {
     pub async fn ready(&self, name: &str, partitions: usize) -> Outcome<Topic> {
         let mut topic = Topic {
             name: name.to_owned(),
+            partitions,
             ..Topic::default()
         };
         for broker in self.every_broker().await? {
@@ -200,12 +212,18 @@ impl Client {
         fixture: &Fixture,
         create: impl AsyncFnOnce(&Self) -> Outcome<Topic>,
     ) -> Outcome<Topic> {
-        match &mut *fixture.lock().await {
-            Some(topic) => topic.clone(),
-            none => none
-                .insert(create(&Self::new(&self.suite, None)).await)
-                .clone(),
-        }
+        let mut fixture = fixture.lock().await;
+        let created = match &mut *fixture {
+            Some(created) => created,
+            none => {
+                let creator = Self::new(&self.suite, None);
+                let topic = create(&creator).await;
+                none.insert(topic.map(|topic| (topic, creator.trace.borrow().all())))
+            }
+        };
+        let (topic, exchanges) = created.as_ref().map_err(Problem::clone)?;
+        self.trace.borrow_mut().adopt(&topic.name, exchanges);
+        Ok(topic.clone())
     }
 
     /// Two partitions of a new topic that have the same leader.
@@ -267,11 +285,14 @@ impl Client {
     }
 
     pub async fn request_deletion(&self, name: &str) -> Outcome<Response> {
-        let body =
-            json!({"topic_names": [name], "topics": [{"name": name}], "timeout_ms": TIMEOUT_MS});
-        self.send(To::Controller, DeleteTopics, body)
+        self.send(To::Controller, DeleteTopics, deletion(name))
             .await?
             .at("responses/0")
+    }
+
+    /// Deletes a topic at the end of the case, so that no other case meets it.
+    pub fn defer_deletion(&self, name: &str) {
+        self.defer(To::Controller, DeleteTopics, deletion(name));
     }
 
     pub async fn delete(&self, topic: &Topic) -> Outcome {

@@ -130,6 +130,12 @@ impl Brokers {
         slot.map_or(advertised, |it| &it.address)
     }
 
+    /// Whether its connections need TLS or SASL.
+    #[must_use]
+    pub fn is_secured(&self) -> bool {
+        self.connector.is_some()
+    }
+
     /// Opens a connection outside the pool.
     pub async fn open(&self, address: &str, within: Duration) -> Result<Conn, RequestError> {
         Conn::secured(address, self.connector.as_deref(), within).await

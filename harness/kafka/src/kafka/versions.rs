@@ -59,6 +59,13 @@ impl VersionLimits {
         *LIMITS.write().unwrap_or_else(PoisonError::into_inner) = self;
     }
 
+    /// The newest version of an API that the limits in force allow, if they name it.
+    #[must_use]
+    pub fn in_force(key: i16) -> Option<i16> {
+        let limits = LIMITS.read().unwrap_or_else(PoisonError::into_inner);
+        limits.0.get(&key).copied()
+    }
+
     /// Lowers the advertised versions to the limits in force. Returns whether there are any.
     pub(crate) fn apply(response: &mut ApiVersionsResponse) -> bool {
         let limits = &LIMITS.read().unwrap_or_else(PoisonError::into_inner).0;

@@ -8,6 +8,7 @@
 
 mod decode;
 mod encode;
+mod layout;
 mod variation;
 
 use std::iter::Peekable;

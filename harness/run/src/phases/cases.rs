@@ -3,8 +3,9 @@
 use std::rc::Rc;
 
 use async_trait::async_trait;
-use checker_history::conformance::{CASE, CaseResult, PHASE};
-use harness_conform::{Listener, matches};
+use checker_history::conformance::{CASE, CaseResult, PHASE, Status};
+use checker_history::observation::NOTE;
+use harness_conform::{Creation, Listener, matches};
 use harness_security::secrets;
 use serde_json::json;
 
@@ -26,13 +27,42 @@ impl Run<'_> {
         // Lets `supervise` record an interruption that has only just been requested.
         tokio::task::yield_now().await;
         self.summary.topics = topics.take();
+        if ended.is_ok() && !self.session.shutdown.is_requested() {
+            self.record_vanished_cases(&patterns);
+        }
         ended
+    }
+
+    /// A version that the broker no longer advertises has no case, although the baseline has one.
+    fn record_vanished_cases(&mut self, patterns: &[&str]) {
+        for earlier in &self.config.baseline {
+            let is_selected = patterns
+                .iter()
+                .any(|pattern| matches(pattern, &earlier.name));
+            let is_known = harness_conform::check_pattern(&earlier.name).is_ok();
+            let has_worked = matches!(earlier.status, Status::Passes | Status::Differs);
+            if is_selected && is_known && has_worked && !self.cases.contains(&earlier.name) {
+                let mut case = CaseResult::default();
+                case.name.clone_from(&earlier.name);
+                case.about.clone_from(&earlier.about);
+                case.source.clone_from(&earlier.source);
+                case.api.clone_from(&earlier.api);
+                case.version = earlier.version;
+                case.status = Status::Unsupported;
+                case.message = "the broker no longer advertises this version".to_owned();
+                self.record(case);
+            }
+        }
     }
 }
 
 #[async_trait(?Send)]
 impl Listener for Run<'_> {
     fn record(&mut self, mut case: CaseResult) {
+        let mut baseline = self.config.baseline.iter();
+        let earlier = baseline.find(|earlier| earlier.name == case.name);
+        case.baseline = earlier.map(|earlier| earlier.status);
+        self.cases.insert(case.name.clone());
         let text = format!("{} {}", case.name, case.explanation());
         let mut accepted = self
             .config
@@ -42,14 +72,37 @@ impl Listener for Run<'_> {
         case.accepted = accepted
             .find(|it| it.patterns.iter().any(|it| matches(it, &case.name)))
             .map(|it| it.reason.clone());
+        if case.status == Status::Fails && case.baseline == Some(Status::Fails) {
+            (case.accepted).get_or_insert_with(|| "it fails in the baseline too".to_owned());
+        }
         // A broker may repeat its settings in a response, or in an error's message.
         case.message = secrets::hidden(&case.message);
+        case.symptom = secrets::hidden(&case.symptom);
+        secrets::hide_in_json(&mut case.reproduction);
         for exchange in &mut case.exchanges {
+            secrets::hide_in_json(&mut exchange.request);
             secrets::hide_in_json(&mut exchange.response);
         }
         self.session
             .recorder
             .observe_with(CASE, &case.message, json!(case));
+    }
+
+    fn note(&mut self, sentence: String) {
+        self.session.recorder.observe(NOTE, sentence);
+    }
+
+    async fn report_outage(&mut self, what: String) {
+        self.broker_unavailable(None, what).await;
+    }
+
+    async fn check_rights(&mut self, topic: &str, creation: Creation) -> anyhow::Result<()> {
+        if !self.config.is_external() {
+            return Ok(());
+        }
+        let notes = (self.testbed).check_rights_of_cases(self.config, topic, creation);
+        notes.await?.into_iter().for_each(|note| self.note(note));
+        Ok(())
     }
 
     fn is_interrupted(&self) -> bool {

@@ -15,10 +15,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 
+use harness_conform::Creation;
 use harness_kafka::kafka::{Brokers, Conn, name_of};
+use harness_kafka::secure::claim::Claim;
 use harness_workload::traffic::{committed, transactions};
 use harness_workload::workloads::{CHANGE_TOPICS, DELETE_RECORDS};
 
+use super::Testbed;
 use crate::config::Config;
 use crate::replicas::{Method, uses_existing_topic};
 
@@ -145,6 +148,54 @@ pub(super) async fn missing(
             .push("--compare-replicas off needs no Alter");
     }
     missing
+}
+
+impl Testbed {
+    /// Returns notes about the rights that only some conformance cases need. Fails if most cases
+    /// could not run, or if what they create could not be removed.
+    pub(crate) async fn check_rights_of_cases(
+        &self,
+        config: &Config,
+        topic: &str,
+        creation: Creation,
+    ) -> anyhow::Result<Vec<String>> {
+        let mut missing = Missing::default();
+        let Some(conn) = &mut connect(&self.direct).await else {
+            return Ok(Vec::new());
+        };
+        let of_topic = || format!("topic {topic}");
+        if creation == Creation::Denied {
+            missing.require("Create", of_topic());
+            // Nothing is left to remove.
+            self.claim.iter().try_for_each(Claim::clear)?;
+        }
+        let mut leaves_something = false;
+        for operation in denied_on_topic(conn, topic).await {
+            let right = format!("{} on topic {topic}", operation.0);
+            match operation {
+                DESCRIBE | READ | WRITE => missing.require(operation.0, of_topic()),
+                DELETE if !config.keep => {
+                    missing.require(operation.0, of_topic());
+                    leaves_something = true;
+                }
+                _ => missing.note(&right, "the cases that need it are skipped"),
+            }
+        }
+        // The names of groups begin like those of topics.
+        let group = topic;
+        if is_denied(join_code(conn, group).await) {
+            let right = format!("Read on group {group}");
+            missing.note(&right, "the cases of groups are skipped");
+        } else if !config.keep && is_denied(deletion_code(conn, group).await) {
+            missing.require(DELETE.0, format!("group {group}"));
+            leaves_something = true;
+        }
+        if leaves_something {
+            let alternative = "--keep needs no Delete, and leaves hundreds of topics and groups";
+            missing.alternatives.push(alternative);
+        }
+        missing.into_notes(config)
+    }
 }
 
 async fn connect(brokers: &Brokers) -> Option<Conn> {

@@ -1,0 +1,116 @@
+//! Shows that each case fails when a broker violates its rule. The responses of a simulated
+//! reference broker are altered for that.
+
+mod edits;
+mod table;
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::config::{BrokerConfig, Voter};
+use broker::meta::image::Endpoint;
+use broker::node::{Environment, Node};
+use broker::sim::{Links, Process, World};
+use broker::storage::memory::MemoryStorage;
+use broker::types::BrokerId;
+use checker_history::conformance::{Harm, Status};
+use futures_util::{StreamExt as _, stream};
+use harness_kafka::kafka::Brokers;
+
+use crate::cases::{self, Case};
+use crate::client::{Client, Cluster, Suite};
+pub use edits::Alteration;
+
+const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+
+fn start_broker() -> Arc<Process> {
+    let endpoint = |port| Endpoint {
+        host: ADDRESS.to_string(),
+        port,
+    };
+    let listen = |port| SocketAddr::from((ADDRESS, port));
+    let mut config = BrokerConfig {
+        id: BrokerId(1),
+        voters: vec![Voter {
+            id: BrokerId(1),
+            controller: endpoint(9094),
+        }],
+        data_dir: "/data".into(),
+        client_listen: listen(9092),
+        replication_listen: listen(9093),
+        controller_listen: listen(9094),
+        admin_listen: listen(9095),
+        client_advertised: endpoint(9092),
+        replication_advertised: endpoint(9093),
+        log_retention_check_interval: Duration::from_secs(1),
+        ..BrokerConfig::default()
+    };
+    config.groups.initial_rebalance_delay = Duration::ZERO;
+    let environment = Environment {
+        storage: Arc::new(MemoryStorage::new()),
+        incarnation: Default::default(),
+        on_fatal: Box::new(|why| panic!("{why}")),
+        sync_time: Box::new(|| Duration::from_millis(1)),
+        snapshot_every: 10_000,
+    };
+    let serve = async move {
+        let node = Node::start_here(config, environment).await.unwrap();
+        node.failed().await.to_string()
+    };
+    Process::start(ADDRESS, || {}, serve)
+}
+
+/// Says what is wrong if the case does not fail as the alteration should make it.
+async fn try_case(suite: &Rc<Suite>, case: &Case, alteration: Alteration) -> Option<String> {
+    let client = Client::new(suite, None);
+    // Later versions are for brokers.
+    client.limit(kafka_protocol::messages::ApiKey::AddPartitionsToTxn, ..4);
+    let may_fail_a_request = alteration.fails_requests;
+    client.alter(alteration);
+    let ended = (case.run)(&client).await;
+    let name = case.name();
+    let Some(problem) = client.finish(ended).await else {
+        return Some(format!("{name} passes"));
+    };
+    let is_by_its_rule = may_fail_a_request || problem.harm != Harm::FailedRequest;
+    let is_as_due = problem.status == Status::Fails && is_by_its_rule;
+    (!is_as_due).then(|| format!("{name}: {:?}: {}", problem.status, problem.message))
+}
+
+#[test]
+fn each_case_fails_when_its_rule_is_violated() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().start_paused(true).build().unwrap();
+    let world = World::new(1, Links::default());
+    let _entered = world.enter();
+    let wrong: Vec<String> = runtime.block_on(async {
+        let broker = start_broker();
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let address = format!("{ADDRESS}:9092");
+        let brokers = Arc::new(Brokers::new([(1, address.clone())]));
+        let cluster = Cluster::new((brokers, address), 1, "t-".into(), Box::new(|_| Ok(())));
+        let suite = Suite::connect(cluster).await.unwrap();
+        let altered = cases::all().filter_map(|case| Some((case, table::of(&case.name())?)));
+        let wrong = stream::iter(altered)
+            .map(|(case, alteration)| try_case(&suite, case, alteration))
+            .buffer_unordered(64)
+            .filter_map(async |wrong| wrong)
+            .collect()
+            .await;
+        broker.kill();
+        wrong
+    });
+    drop(runtime);
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn each_case_has_an_alteration_or_cannot_fail() {
+    let without = cases::all().map(Case::name);
+    let without = BTreeSet::from_iter(without.filter(|name| table::of(name).is_none()));
+    let listed = table::ONLY_DIFFER.iter().chain(table::UNSUPPORTED);
+    assert_eq!(without, listed.map(|&name| name.to_owned()).collect());
+}

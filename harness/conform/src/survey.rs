@@ -1,0 +1,176 @@
+//! Before the first case, one topic shows whether the user has the rights that the cases need, and
+//! which of the cluster's defaults would make a correct broker fail them.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use anyhow::bail;
+use checker_history::conformance::Status;
+use kafka_protocol::messages::ApiKey::DescribeConfigs;
+use serde_json::json;
+
+use crate::Listener;
+use crate::client::{Client, Outcome, Suite, To};
+
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const HOUR_MS: i64 = 3_600_000;
+
+/// What became of the first topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Creation {
+    Succeeded,
+    /// The user lacks the right.
+    Denied,
+}
+
+/// A topic setting on which cases depend.
+struct Need {
+    name: &'static str,
+    is_unfit: fn(&str) -> bool,
+    /// Apache Kafka's default.
+    value: &'static str,
+}
+
+const fn need(name: &'static str, is_unfit: fn(&str) -> bool, value: &'static str) -> Need {
+    Need {
+        name,
+        is_unfit,
+        value,
+    }
+}
+
+/// Whether a setting is a limit below `least`. A negative number is none.
+fn is_below(value: &str, least: i64) -> bool {
+    value.parse().is_ok_and(|limit| (0..least).contains(&limit))
+}
+
+const NO_LIMIT: &str = "9223372036854775807";
+
+#[rustfmt::skip]
+const NEEDS: [Need; 9] = [
+    // Most records have no key.
+    need(CLEANUP_POLICY, |value| value.contains("compact"), "delete"),
+    // Cases count on the sizes of their batches, and old versions cannot carry zstd.
+    need("compression.type", |value| value != "producer", "producer"),
+    need("message.timestamp.type", |value| value == "LogAppendTime", "CreateTime"),
+    // Records have timestamps from 1970 to a few seconds ahead.
+    need("message.timestamp.before.max.ms", |value| is_below(value, i64::MAX), NO_LIMIT),
+    need("message.timestamp.difference.max.ms", |value| is_below(value, i64::MAX), NO_LIMIT),
+    need("message.timestamp.after.max.ms", |value| is_below(value, HOUR_MS), "3600000"),
+    need("retention.ms", |value| is_below(value, HOUR_MS), "604800000"),
+    need("retention.bytes", |value| is_below(value, 16 << 20), "-1"),
+    need("segment.bytes", |value| is_below(value, 1 << 20), "1073741824"),
+];
+
+/// Any other problem with that topic is left to the cases.
+pub(crate) async fn run(suite: &Rc<Suite>, listener: &mut dyn Listener) -> anyhow::Result<()> {
+    let client = Client::new(suite, None);
+    let given = suite.cluster.topic_settings.borrow().clone();
+    let Ok(name) = client.topic_name() else {
+        return Ok(());
+    };
+    let created = match client.create(&name, json!({})).await {
+        Ok(created) => created,
+        Err(problem) if problem.is_denial => {
+            return listener.check_rights(&name, Creation::Denied).await;
+        }
+        Err(problem) if problem.status == Status::Unsupported && !given.is_empty() => {
+            bail!("--topic-config cannot be applied: {}", problem.message)
+        }
+        Err(_) => return Ok(()),
+    };
+    match created.succeeded() {
+        Ok(()) => {}
+        Err(problem) if problem.status == Status::Unsupported && !given.is_empty() => {
+            let why = created.text("error_message");
+            bail!(
+                "the cluster refuses --topic-config: {} ({why})",
+                problem.message
+            )
+        }
+        Err(_) => return Ok(()),
+    }
+    let _ = client.ready(&name, 1).await;
+    listener.check_rights(&name, Creation::Succeeded).await?;
+
+    let mut settings = BTreeMap::from_iter(given);
+    settings.extend(reported(&client, &name).await.unwrap_or_default());
+    let is_unfit = |need: &&Need| {
+        let value = settings.get(need.name);
+        value.is_some_and(|value| (need.is_unfit)(value))
+    };
+    let unfit = Vec::from_iter(NEEDS.iter().filter(is_unfit));
+    if !unfit.is_empty() {
+        replace(&client, suite, &unfit, &settings, listener).await?;
+    }
+    Ok(())
+}
+
+async fn reported(client: &Client, topic: &str) -> Outcome<BTreeMap<String, String>> {
+    const TOPIC: i8 = 2;
+    let resource =
+        json!({"resource_type": TOPIC, "resource_name": topic, "configuration_keys": null});
+    let request = json!({"resources": [resource]});
+    let response = client.call(To::Any, DescribeConfigs, request).await?;
+    let configs = response.at("results/0")?.each("configs");
+    let known = configs
+        .iter()
+        .filter(|setting| !setting.text("value").is_empty());
+    Ok(known
+        .map(|setting| {
+            (
+                setting.text("name").to_owned(),
+                setting.text("value").to_owned(),
+            )
+        })
+        .collect())
+}
+
+/// Gives all further topics the values that the cases need, if the cluster accepts them.
+async fn replace(
+    client: &Client,
+    suite: &Suite,
+    unfit: &[&Need],
+    settings: &BTreeMap<String, String>,
+    listener: &mut dyn Listener,
+) -> anyhow::Result<()> {
+    let listed = |value: &dyn Fn(&Need) -> String| {
+        let each = unfit
+            .iter()
+            .map(|need| format!("{}={}", need.name, value(need)));
+        Vec::from_iter(each).join(", ")
+    };
+    let old = listed(&|need| settings[need.name].clone());
+    let new = listed(&|need| need.value.to_owned());
+    let configs = unfit
+        .iter()
+        .map(|need| json!({"name": need.name, "value": need.value}));
+    let changes = json!({"configs": Vec::from_iter(configs)});
+    let tried = async {
+        client
+            .create(&client.topic_name()?, changes)
+            .await?
+            .succeeded()
+    };
+    match tried.await {
+        Ok(()) => {
+            let values = unfit
+                .iter()
+                .map(|need| (need.name.to_owned(), need.value.to_owned()));
+            suite.cluster.topic_settings.borrow_mut().extend(values);
+            listener.note(format!(
+                "The cases cannot work with {old}, so their topics have {new}."
+            ));
+        }
+        Err(problem) if unfit.iter().any(|need| need.name == CLEANUP_POLICY) => bail!(
+            "the cases need topics that are not compacted, but the cluster refuses {new}: {}",
+            problem.message
+        ),
+        Err(problem) => listener.note(format!(
+            "The cluster refuses topics with {new} ({}), so a case may fail because of {old}.",
+            problem.message
+        )),
+    }
+    Ok(())
+}
