@@ -43,6 +43,7 @@ impl Need {
                 audits.any(|audit| audit.broker != history.audits[0].broker)
             }
             Need::ListOffsets => !history.samples.is_empty(),
+            Need::Leaders => !history.is_leaderless(),
             Need::KnownLeader => {
                 let mut keys = evidence.watermarks.iter();
                 keys.any(|(_, key)| key.highest_term.is_some())

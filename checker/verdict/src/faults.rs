@@ -181,6 +181,7 @@ pub fn timeline(history: &History) -> Vec<Fault> {
         });
         faults[at].steps.push(position);
         apply_step(&mut faults[at], step);
+        faults[at].demands_leader_change &= !history.is_leaderless();
     }
     faults
 }

@@ -4,6 +4,7 @@
 use checker_analysis::profile::Profile;
 use checker_base::suggest::distance;
 use checker_history::application::{GUARANTEE, IN_ORDER, INPUT_TOPIC};
+use checker_history::declarations::{LEADERLESS, SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use checker_history::{History, LATE_INVOCATIONS};
 use serde_json::Value as Json;
 
@@ -78,6 +79,9 @@ pub static SETTINGS: &[Setting] = &[
         it.as_str().is_some_and(|name| Profile::named(name).is_ok())
     }),
     setting("final-phase", "the name of a phase", |_, it| it.is_string()),
+    setting(LEADERLESS, "true or false", |_, value| value.is_boolean()),
+    setting(VISIBILITY_DELAY, "a number", |_, value| value.is_number()),
+    setting(SEARCH_TOLERANCE, "a number", |_, value| value.is_number()),
 ];
 
 /// Notes on settings that were ignored because of an invalid value or a misspelled name.

@@ -21,6 +21,10 @@ pub struct Facts {
     pub internal_min_isr: Option<u32>,
     /// Whether a broker syncs a record before it counts as written.
     pub syncs: bool,
+    /// Whether no broker's disk holds anything that must survive.
+    pub has_shared_storage: bool,
+    /// Whether any broker serves any partition.
+    pub is_leaderless: bool,
     /// Whether the cluster compares its logs after unclean restarts, as the reference broker does.
     pub recovers_uncleanly: bool,
     /// Whether the harness has started the cluster, so that its internal topics may be changed.
@@ -38,6 +42,9 @@ impl Facts {
     /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them. With unclean
     /// recovery, only those that lose writes count.
     pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
+        if self.has_shared_storage {
+            return true;
+        }
         // A service gets only the faults that it survives.
         let actions = actions.filter(|it| !matches!(it.target(), Some(Target::Service { .. })));
         let unclean_restarts =
@@ -86,6 +93,7 @@ impl Facts {
     /// promises that only for a minimum of 2 (KIP-966).
     pub(crate) fn can_lose_a_replica(&self) -> bool {
         match self.recovers_uncleanly {
+            _ if self.has_shared_storage => true,
             true => self.replicas >= 2,
             false => self.replicas >= 3 && self.min_isr >= 2,
         }

@@ -26,6 +26,8 @@ pub struct Subject {
     /// The same, with what a driver has found.
     pub args: RunOptions,
     pub driver: Option<OpenDriver>,
+    /// The most replicas that a topic gets, if the cluster has given one fewer than it asked for.
+    pub replicas_max: Option<u32>,
 }
 
 /// A run that has ended.
@@ -84,6 +86,7 @@ impl Subject {
             given,
             args,
             driver,
+            replicas_max: None,
         })
     }
 
@@ -131,7 +134,8 @@ impl Subject {
         Facts {
             brokers: args.get(&flags::BROKERS),
             partitions: args.partitions().unsigned_abs(),
-            replicas: args.replication_factor().unsigned_abs().into(),
+            replicas: u32::from(args.replication_factor().unsigned_abs())
+                .min(self.replicas_max.unwrap_or(u32::MAX)),
             changes_min_isr,
             min_isr: match changes_min_isr {
                 true => 1,
@@ -139,7 +143,10 @@ impl Subject {
             },
             // The reference broker's internal topics require a majority of three replicas.
             internal_min_isr: (args.is_our_broker() && uses_coordinators).then_some(2),
-            syncs: is_started_here && args.durability() == DurabilityName::Fsync,
+            syncs: (is_started_here || args.declared_durability().is_some())
+                && args.durability() != DurabilityName::Replicated,
+            has_shared_storage: args.has_shared_storage(),
+            is_leaderless: args.get(&flags::LEADERLESS),
             recovers_uncleanly: args.is_our_broker(),
             is_started_here,
             has_group: args.has_group(),

@@ -16,10 +16,10 @@ use crate::{Choice, RunOptions, RuntimeName, flags};
 pub struct ClusterFlags(pub Settings);
 
 #[rustfmt::skip]
-static FLAGS: [&dyn AnyFlag; 10] = [
+static FLAGS: [&dyn AnyFlag; 11] = [
     &flags::DRIVER, &flags::COMPOSE, &flags::BOOTSTRAP, &flags::TARGET, &flags::IMAGE,
     &flags::RUNTIME, &flags::BROKERS, &flags::CLIENT_CONFIG_FILE, &flags::CLIENT_CONFIG,
-    &flags::COMPOSE_PROJECT,
+    &flags::COMPOSE_PROJECT, &flags::DURABILITY,
 ];
 
 flags::clap_args!(

@@ -56,6 +56,7 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
     // Only now can a schedule file be checked against the cluster's brokers and services.
     let checked = args.read_schedule();
     checked.map_err(|error| (Exit::Usage, format!("{error:#}")))?;
+    args.validate_layout().map_err(|why| (Exit::Usage, why))?;
     let in_all = |kind: &FaultKind| why_not(&open, *kind).is_none() && driver.is_in_all(*kind);
     args.driven = Some(FaultKind::every().filter(in_all).collect());
     let refused = |kind| Some(format!("--nemesis {kind}: {}", why_not(&open, kind)?));

@@ -30,12 +30,31 @@ impl RunOptions {
         if let Some(brokers) = described.filter(|_| !self.is_given(&flags::BROKERS)) {
             sized.derive(&flags::BROKERS, brokers);
         }
+        sized.adopt_differences();
         sized.groupless = self
             .get(&flags::BROKER_BINARY)
             .as_deref()
             .is_some_and(lacks_groups);
         sized.leave_time_for_upgrade();
         sized
+    }
+
+    /// Takes what the target file declares, unless a flag says otherwise.
+    fn adopt_differences(&mut self) {
+        let Some(differences) = self.target_file().map(|file| file.differences()) else {
+            return;
+        };
+        if differences.is_leaderless && !self.is_given(&flags::LEADERLESS) {
+            self.derive(&flags::LEADERLESS, true);
+        }
+        for (flag, bound) in [
+            (&flags::VISIBILITY_DELAY, differences.visibility_delay),
+            (&flags::SEARCH_TOLERANCE, differences.search_tolerance),
+        ] {
+            if let Some(bound) = bound.filter(|_| !self.is_given(flag)) {
+                self.derive(flag, bound);
+            }
+        }
     }
 
     /// Any target file counts as [`Target::Kafka`], which is itself described by one.
@@ -153,6 +172,20 @@ impl RunOptions {
             .or(self.get(&flags::DURABILITY))
             .or_else(|| self.target_file()?.durability())
             .unwrap_or(usual)
+    }
+
+    /// The durability that the user has declared for a cluster that is not ours to configure.
+    #[must_use]
+    pub fn declared_durability(&self) -> Option<DurabilityName> {
+        let is_external = self.runtime() == RuntimeName::External;
+        let given = self.get(&flags::DURABILITY);
+        given.filter(|durability| is_external || *durability == DurabilityName::Shared)
+    }
+
+    /// Whether no broker's disk holds anything that must survive.
+    #[must_use]
+    pub fn has_shared_storage(&self) -> bool {
+        self.durability() == DurabilityName::Shared
     }
 
     /// The reference broker's durability, where `--broker-config` sets it.

@@ -41,9 +41,6 @@ impl RunOptions {
                 "its cases create topics, which --topic rules out"
             }
             "conform" if !self.nemesis().0.is_empty() => "its cases run without faults",
-            "durability" if external => {
-                "the brokers of an external cluster are configured by whoever runs them"
-            }
             "broker-config-file" if external || self.is_our_broker() => {
                 "it needs --target kafka or --target FILE"
             }
@@ -53,7 +50,9 @@ impl RunOptions {
             "cut-clients" if self.get(&flags::BOOTSTRAP).is_some() => {
                 "with --bootstrap no link can be cut"
             }
-            "compose-project" if self.get(&flags::COMPOSE).is_none() => "it needs --compose",
+            "compose-project" | "durable-services" if self.get(&flags::COMPOSE).is_none() => {
+                "it needs --compose"
+            }
             "prefix" if !external => "it names topics on an external cluster only",
             "topic" if !external => "a cluster that the harness starts has no topic yet",
             _ if self.is_decided_by_topic(flag) => "--topic uses an existing topic as it is",
@@ -182,6 +181,16 @@ impl RunOptions {
                     if let Some(origin) = origin.filter(Origin::is_stored) {
                         origin.warn(name, "an external cluster has its own number of brokers");
                     }
+                }
+                // A file's value is meant for the brokers that the harness starts. As a promise of
+                // an external cluster, it would allow faults that this cluster need not survive.
+                (None, Some(origin))
+                    if name == flags::DURABILITY.name
+                        && self.runtime() == RuntimeName::External
+                        && origin.is_stored()
+                        && !all.has_shared_storage() =>
+                {
+                    origin.warn(name, "only the flag declares it for an external cluster");
                 }
                 (None, _) => continue,
             }

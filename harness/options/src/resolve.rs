@@ -117,12 +117,14 @@ impl RunOptions {
             config.simulation = self.simulation_flags();
         }
         config.accepted_cases.clone_from(&self.accepted_cases);
+        config.baseline.clone_from(&self.baseline);
         config.fail_fast = self.get(&FAIL_FAST);
         config.keep = self.get(&KEEP);
         config.out = self.get(&OUT);
         let explicit = [
             ("brokers", self.is_given(&BROKERS)),
             ("partitions", self.get(&PARTITIONS).is_some()),
+            ("durability", self.declared_durability().is_some()),
             (
                 "replication-factor",
                 self.get(&REPLICATION_FACTOR).is_some(),

@@ -28,6 +28,8 @@ pub struct RunOptions {
     /// Which of them wait for triggers.
     pub chains: Vec<Chain>,
     pub accepted_cases: Vec<harness_run::AcceptedCases>,
+    /// The conformance cases of the run of `--baseline`.
+    pub baseline: Vec<checker_history::conformance::CaseResult>,
 }
 
 clap_args!(RunOptions, flags::ALL.iter().copied(), |_, arg| arg, |it| {

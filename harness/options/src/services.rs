@@ -33,18 +33,42 @@ impl RunOptions {
         let found = self.found_services(|_| true);
         layout.without_disk = found.or_else(described).unwrap_or_default();
         layout.ports = self.target_file().map(|file| file.ports());
-        layout.replication_factor = u32::try_from(self.replication_factor()).ok();
+        layout.has_shared_storage = self.has_shared_storage();
+        // The shared store is a further copy.
+        if !layout.has_shared_storage {
+            layout.replication_factor = u32::try_from(self.replication_factor()).ok();
+        }
         layout
+    }
+
+    /// A Compose project's services are known only once it is open. Faults are checked again then.
+    fn has_unknown_services(&self) -> bool {
+        self.get(&flags::COMPOSE).is_some() && self.driver_services.is_none()
+    }
+
+    fn durable_services(&self) -> Vec<String> {
+        let list = self.get(&flags::DURABLE_SERVICES).unwrap_or_default();
+        let names = list
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty());
+        names.map(str::to_owned).collect()
+    }
+
+    /// Whether a service is declared to lose nothing when it is killed or loses power.
+    #[must_use]
+    pub fn is_durable(&self, service: &str) -> bool {
+        self.durable_services().iter().any(|name| name == service)
+            || (self.target_file()).is_some_and(|file| file.is_durable(service))
     }
 
     /// Checks that this run can execute a schedule file.
     pub fn check_schedule(&self, file: &ScheduleFile) -> Result<(), SourceError> {
-        // A Compose project's services are known only once it is open. It is checked again then.
-        let hits_service = |it: &Fault| matches!(it.action.target(), Some(Target::Service { .. }));
-        if self.get(&flags::COMPOSE).is_some()
-            && self.driver_services.is_none()
-            && file.faults().iter().any(hits_service)
-        {
+        let hits_service = |fault: &Fault| {
+            matches!(fault.action.target(), Some(Target::Service { .. }))
+                || fault.action.kind().is_of_http()
+        };
+        if self.has_unknown_services() && file.faults().iter().any(hits_service) {
             return Ok(());
         }
         let mut layout = self.layout();
@@ -57,13 +81,24 @@ impl RunOptions {
         let (layout, kinds) = (self.layout(), self.nemesis().0);
         // Drawing the schedule reports too few brokers, after a driver has said how many there are.
         let checked = kinds.iter().filter(|_| layout.brokers >= 2);
-        for kind in checked {
+        for kind in checked.filter(|kind| !(kind.is_of_http() && self.has_unknown_services())) {
             if let Some(why) = layout.rules_out(*kind) {
                 return Err(format!("--nemesis {kind} {why}"));
             }
         }
-        if self.get(&flags::OVERLAP) && self.faults.is_none() && kinds.contains(&FaultKind::NewDisk)
+        let services = self.services();
+        let mut durable = self.durable_services().into_iter();
+        if !self.has_unknown_services()
+            && let Some(unknown) = durable.find(|name| !services.contains(name))
         {
+            return Err(format!(
+                "--durable-services: the project has no service `{unknown}` besides its brokers; \
+                 it has [{}]",
+                services.join(", ")
+            ));
+        }
+        let loses_copies = kinds.contains(&FaultKind::NewDisk) && !layout.has_shared_storage;
+        if self.get(&flags::OVERLAP) && self.faults.is_none() && loses_copies {
             return Err(
                 "--overlap excludes --nemesis new-disk: inside another fault, a broker cannot \
                  catch up before the next one loses its disk"

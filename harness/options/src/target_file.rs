@@ -99,6 +99,7 @@ impl RunOptions {
             ));
         }
         let is_default = self.get(&flags::DURABILITY).is_none()
+            || self.declared_durability().is_some()
             || self.get(&flags::DURABILITY) == file.durability();
         for (flag, is_given, variable) in [
             (

@@ -238,6 +238,11 @@ impl RunOptions {
                     .to_owned(),
             );
         }
+        if self.has_shared_storage() && self.is_our_broker() {
+            let why = "--durability shared is for a broker with an object store, and the reference \
+                       broker keeps its records on its disk; use fsync or replicated";
+            return Err(why.to_owned());
+        }
         self.validate_layout()?;
         self.validate_external()?;
         self.validate_existing_topic()?;

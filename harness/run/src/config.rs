@@ -109,9 +109,13 @@ pub struct Config {
     pub simulation: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted_cases: Vec<AcceptedCases>,
+    /// The conformance cases of the run of `--baseline`.
+    #[serde(skip)]
+    pub baseline: Vec<conformance::CaseResult>,
     pub fail_fast: bool,
-    /// Which of `brokers`, `partitions`, `replication-factor` and `min-insync-replicas` the user
-    /// set. A default adapts to an external cluster, and an explicit value does not.
+    /// Which of `brokers`, `partitions`, `replication-factor`, `min-insync-replicas` and
+    /// `durability` the user set. A default adapts to an external cluster, and an explicit value
+    /// does not.
     pub explicit: BTreeSet<String>,
     pub keep: bool,
     pub out: PathBuf,
@@ -316,6 +320,7 @@ impl Config {
             manners: self.clients.options.clone(),
             who: ClientIdentity::default(),
         };
+        settings.manners.uses_any_broker = self.is_leaderless();
         if self.workload.compacts() {
             let plans = self.workload.plan_spec(self.seed, self.topic.partitions);
             settings = settings.with_record_keys(plans.writers);

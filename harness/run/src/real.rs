@@ -302,7 +302,7 @@ impl RealCluster {
             }
         };
         let journal = journal.map(Arc::new);
-        let testbed = match testbed {
+        let mut testbed = match testbed {
             Ok(testbed) => testbed,
             // The journal stays if something is left for the next run to remove.
             Err(error) => {
@@ -313,6 +313,7 @@ impl RealCluster {
                 return Err(error);
             }
         };
+        testbed.is_leaderless = config.is_leaderless();
         testbed.client_access.access.report();
         Ok(Self { testbed, journal })
     }

@@ -12,6 +12,8 @@ use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest}
 use harness_security::Connector;
 use harness_workload::traffic::{Clients, members, transactions};
 
+use crate::config::Config;
+
 const WITHIN: Duration = Duration::from_millis(1000);
 
 /// Resolves roles for the nemesis from broker metadata. The highest leader epoch wins.
@@ -31,6 +33,8 @@ pub struct MetadataRoles {
     admin: Option<Box<dyn Admin>>,
     /// The generated names of an application's topics, by the variables that schedules use.
     aliases: BTreeMap<String, String>,
+    is_leaderless: bool,
+    has_shared_storage: bool,
 }
 
 impl MetadataRoles {
@@ -46,6 +50,8 @@ impl MetadataRoles {
             watched: None,
             admin: None,
             aliases: BTreeMap::new(),
+            is_leaderless: false,
+            has_shared_storage: false,
         }
     }
 
@@ -84,18 +90,40 @@ impl MetadataRoles {
         Self { aliases, ..self }
     }
 
+    pub(crate) fn declared_by(self, config: &Config) -> Self {
+        Self {
+            is_leaderless: config.is_leaderless(),
+            has_shared_storage: config.has_shared_storage(),
+            ..self
+        }
+    }
+
+    /// Without leaders, every broker counts as an in-sync replica. The leader is then one to which
+    /// Metadata sends clients.
+    fn with_every_broker(&self, view: PartitionView) -> PartitionView {
+        if !self.is_leaderless {
+            return view;
+        }
+        PartitionView {
+            replicas: self.brokers.ids(),
+            isr: self.brokers.ids(),
+            ..view
+        }
+    }
+
     /// Includes these topics in the replica sets.
     pub(crate) fn with_topics(self, others: BTreeSet<Arc<str>>) -> Self {
         Self { others, ..self }
     }
 
     /// A replica counts as in sync only if every broker that knows the newest leader epoch says so.
+    /// Without leaders, each broker may name other replicas, and one opinion is enough.
     async fn replica_sets_of(&self, topic: &str) -> Vec<ReplicaSet> {
         let views = self.brokers.views(Some(topic), WITHIN).await;
         let nodes = |ids: Vec<i32>| ids.into_iter().filter_map(node).collect();
         let set = |(number, mut newest): (i32, PartitionView)| {
             let all = views.values().filter_map(|it| it.partitions.get(&number));
-            for view in all.filter(|view| view.epoch == newest.epoch) {
+            for view in all.filter(|view| view.epoch == newest.epoch && !self.is_leaderless) {
                 newest.isr.retain(|id| view.isr.contains(id));
             }
             let name = format!("{topic}-{number}");
@@ -112,7 +140,17 @@ impl MetadataRoles {
 
     async fn partition(&self, partition: u32) -> Option<PartitionView> {
         let views = self.brokers.views(Some(&self.topic), WITHIN).await;
-        newest(&views).remove(&i32::try_from(self.existing(partition)).ok()?)
+        let number = i32::try_from(self.existing(partition)).ok()?;
+        if !self.is_leaderless {
+            return newest(&views).remove(&number);
+        }
+        // Each broker may name itself, so the partitions take turns in whom they believe.
+        let all = views
+            .values()
+            .filter_map(|view| view.partitions.get(&number));
+        let all = Vec::from_iter(all);
+        let view = all.get((partition as usize).checked_rem(all.len())?)?;
+        Some(self.with_every_broker((*view).clone()))
     }
 }
 
@@ -144,6 +182,8 @@ impl Roles for MetadataRoles {
             driven: self.driven.clone(),
             watched: self.watched.clone(),
             others,
+            is_leaderless: self.is_leaderless,
+            has_shared_storage: self.has_shared_storage,
             ..Self::new(self.brokers.clone(), topic.into())
         }))
     }
@@ -166,7 +206,12 @@ impl Roles for MetadataRoles {
         let (_, brokers) = self.watched.as_deref()?;
         let view = brokers.view(broker.0.cast_signed(), Some(&self.topic), WITHIN);
         let number = self.existing(partition).cast_signed();
-        Some(state_of(view.await.ok()?.partitions.remove(&number)?))
+        let view = view.await.ok()?.partitions.remove(&number)?;
+        Some(state_of(self.with_every_broker(view)))
+    }
+
+    fn has_shared_storage(&self) -> bool {
+        self.has_shared_storage
     }
 
     fn admin(&self) -> Option<&dyn Admin> {

@@ -88,6 +88,9 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
             all["declared-broker-config"] = declared;
         }
     }
+    if config.explicit.contains("durability") {
+        all["durability"] = json!(cluster.durability.name());
+    }
     let clients = &config.clients.access.source;
     let file = clients.file.as_ref().map(|file| file.to_string_lossy());
     let program = source

@@ -20,6 +20,7 @@ mod input_limits;
 mod interrupts;
 mod kernel;
 mod kubernetes;
+mod leaderless;
 mod librdkafka;
 mod managed;
 mod points;

@@ -156,10 +156,6 @@ fn what_cannot_be_applied_is_refused_before_anything_runs() {
         ),
         ("--runtime sim --keep", "--keep cannot be applied"),
         (
-            "--bootstrap 127.0.0.1:1 --durability fsync",
-            "--durability cannot be applied",
-        ),
-        (
             "--min-insync-replicas 2 --topic-config min.insync.replicas=1",
             "contradict",
         ),

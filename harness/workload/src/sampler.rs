@@ -26,6 +26,8 @@ const EVERY: Duration = Duration::from_millis(200);
 /// A broker that does not respond within this time is skipped for [`BACKOFF`].
 const WITHIN: Duration = Duration::from_millis(500);
 const BACKOFF: Duration = Duration::from_millis(1000);
+/// A broker whose offsets come from a database may need longer. It gets up to this time.
+const WITHIN_MAX: Duration = Duration::from_secs(4);
 /// A search by time looks this far back, where open transactions have their records.
 const SEARCHED_MS: i64 = 100;
 const METRICS_EVERY: Duration = Duration::from_millis(1000);
@@ -73,6 +75,7 @@ impl Sampler {
     fn spawn_with(self, searches: bool, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
         tokio::spawn(async move {
             let mut skipped_until: BTreeMap<i32, Instant> = BTreeMap::new();
+            let mut patience = Patience::default();
             while !*stop.borrow() {
                 let round = Instant::now();
                 for id in self.brokers.ids() {
@@ -82,8 +85,11 @@ impl Sampler {
                     {
                         continue;
                     }
-                    if self.query(id, searches, WITHIN).await.is_none() {
-                        skipped_until.insert(id, Instant::now() + BACKOFF);
+                    let within = patience.within();
+                    let has_responded = self.query(id, searches, within).await.is_some();
+                    patience.note(has_responded);
+                    if !has_responded {
+                        skipped_until.insert(id, Instant::now() + BACKOFF.max(within * 2));
                     }
                 }
                 // An error means that the sender is gone, which is also a reason to stop.
@@ -236,6 +242,27 @@ impl Sampler {
             }
         }
         best
+    }
+}
+
+/// How long the sampler waits for a response. That grows until the first one has come, which is
+/// before any fault.
+#[derive(Default)]
+struct Patience {
+    doublings: u32,
+    has_had_response: bool,
+}
+
+impl Patience {
+    fn within(&self) -> Duration {
+        WITHIN * (1 << self.doublings)
+    }
+
+    fn note(&mut self, has_responded: bool) {
+        self.has_had_response |= has_responded;
+        if !self.has_had_response && self.within() < WITHIN_MAX {
+            self.doublings += 1;
+        }
     }
 }
 

@@ -19,6 +19,8 @@ pub struct Layout {
     pub ports: Option<Ports>,
     /// The replication factor of the run's topic, if it is known.
     pub replication_factor: Option<u32>,
+    /// Whether the records are in a shared store, so that any disk of a broker may be lost.
+    pub has_shared_storage: bool,
 }
 
 impl Layout {
@@ -30,6 +32,7 @@ impl Layout {
             without_disk: Vec::new(),
             ports: None,
             replication_factor: None,
+            has_shared_storage: false,
         }
     }
 

@@ -64,6 +64,11 @@ pub trait Roles: Send + Sync {
         None
     }
 
+    /// Whether a shared store has all the cluster's data, so that no broker's disk is a last copy.
+    fn has_shared_storage(&self) -> bool {
+        false
+    }
+
     /// A partition as one broker describes it. Chains call this many times a second.
     async fn partition_state(&self, _partition: u32, _broker: NodeId) -> Option<PartitionState> {
         None

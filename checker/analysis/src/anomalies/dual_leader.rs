@@ -36,7 +36,12 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_320,
     ),
     guarantee: Some(Guarantee::Watermarks),
-    needs: &[Need::SeveralReplicas, Need::ListOffsets, Need::LeaderEpochs],
+    needs: &[
+        Need::Leaders,
+        Need::SeveralReplicas,
+        Need::ListOffsets,
+        Need::LeaderEpochs,
+    ],
     counted: Counted::Each(
         "leader epoch had two leaders",
         "leader epochs had two leaders",
@@ -126,6 +131,19 @@ mod tests {
             (&found["epoch"], &found["leaders"]),
             (&json!(3), &json!([1, 2]))
         );
+    }
+
+    #[test]
+    fn only_a_declaration_lets_every_broker_serve_a_partition() {
+        let with = |leaderless: &str| {
+            let config = format!(
+                r#"{{"process":"sampler","type":"ok","f":"config","value":{{"leaderless":{leaderless},"replication-factor":1}}}}"#
+            );
+            let samples =
+                "sample x hw=0 epoch=0 leader=1 asked=1\nsample x hw=0 epoch=0 leader=2 asked=2";
+            own(&format!("{config}\n{samples}")).total(Kind::DualLeader)
+        };
+        assert_eq!([with("true"), with("false"), with("\"yes\"")], [0, 1, 1]);
     }
 
     #[test]

@@ -34,7 +34,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_320,
     ),
     guarantee: Some(Guarantee::Watermarks),
-    needs: &[Need::ListOffsets, Need::LeaderEpochs],
+    needs: &[Need::Leaders, Need::ListOffsets, Need::LeaderEpochs],
     counted: Counted::Each(
         "time a broker's leader epoch decreased",
         "times a broker's leader epoch decreased",

@@ -2,8 +2,9 @@
 //!
 //! A consumer that seeks there reads more than it asked for, but misses nothing. Some brokers
 //! return the end of the log when no record is new enough, so only an offset counts that was
-//! readable before the search.
+//! readable before the search. A user may declare a tolerance, within which nothing is reported.
 
+use checker_history::declarations::SEARCH_TOLERANCE;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
@@ -43,6 +44,7 @@ const IN_LOGS: InLogs = InLogs {
 
 fn find(context: &Context, findings: &mut Findings) {
     let reads = context.facts.random_reads();
+    let tolerance_ms = context.facts.history.declared_ms(SEARCH_TOLERANCE);
     for search in reads.searches.iter().filter(|it| it.is_ok) {
         let result = &search.value;
         let found = result.offset.filter(|it| Some(*it) < result.end);
@@ -53,8 +55,9 @@ fn find(context: &Context, findings: &mut Findings) {
         } else {
             Some(result.at)
         };
-        if let Some(record) = found.filter(|it| {
-            Some(it.timestamp) < least && context.is_retained(search, it.offset, it.value)
+        if let Some(record) = found.filter(|record| {
+            Some(record.timestamp.saturating_add(tolerance_ms)) < least
+                && context.is_retained(search, record.offset, record.value)
         }) {
             let about = context.about_read(search, record.offset);
             findings.add(Kind::SearchTooEarly, about, || {

@@ -4,14 +4,16 @@
 //! every later leader knows at least that much before it responds. So if `o` was acknowledged
 //! before a `list-offsets` was invoked, and the response is at most `o`, the broker returned a
 //! stale high watermark or acknowledged too early. A response that may come from a deposed leader
-//! is excused ([`crate::excuses`]). No time threshold is involved.
+//! is excused ([`crate::excuses`]). No time threshold is involved, unless the user has declared
+//! a delay after which records become visible.
 
+use checker_history::declarations::VISIBILITY_DELAY;
 use checker_history::{Acks, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::reach::Reached;
-use crate::evidence::uncovered::{End, uncovered};
+use crate::evidence::uncovered::{End, uncovered_since};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
@@ -80,7 +82,21 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
         return;
     }
     let end: End = |sample| sample.high_watermark;
-    for response in uncovered(context.watermarks, &reached.acknowledged, end) {
+    let history = context.facts.history;
+    let delay_ns = history
+        .declared_ms(VISIBILITY_DELAY)
+        .saturating_mul(1_000_000);
+    let is_due = |send, request| {
+        let acknowledged = history.op(send).completed.time;
+        delay_ns == 0
+            || history
+                .op(request)
+                .invoked
+                .time
+                .saturating_sub(acknowledged)
+                > delay_ns
+    };
+    for response in uncovered_since(context.watermarks, &reached.acknowledged, end, is_due) {
         findings.add(Kind::StaleWatermark, response.about(context, end), || {
             response.finding(context.facts.history, "writer")
         });
@@ -151,6 +167,50 @@ mod tests {
             1 ok poll x:1@0,2@1
         "#);
         assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+
+    #[test]
+    fn a_declared_delay_allows_a_lag_up_to_its_bound_although_writes_go_on() {
+        let stale_after = |milliseconds: i64| {
+            let at = |ms: i64, mut event: Json| {
+                event["time"] = json!(ms * 1_000_000);
+                event.to_string()
+            };
+            let send = |ms, offset: i64| {
+                let event =
+                    |kind, value| json!({"process": 0, "type": kind, "f": "send", "value": value});
+                let invoked = at(ms, event("invoke", json!([["send", "x", offset]])));
+                invoked + "\n" + &at(ms, event("ok", json!([["send", "x", [offset, offset]]])))
+            };
+            let sample = |ms| {
+                let event = |kind, value| json!({"process": "sampler", "type": kind, "f": "list-offsets", "value": value});
+                let offsets = json!({"x": {"high-watermark": 0, "epoch": 0, "asked": 1}});
+                at(ms, event("invoke", Json::Null)) + "\n" + &at(ms, event("ok", offsets))
+            };
+            let config = json!({"process": "sampler", "type": "ok", "f": "config",
+                "value": {"visibility-delay": 500}});
+            let events = [
+                at(0, config),
+                send(1, 0),
+                sample(2),
+                send(400, 1),
+                sample(1 + milliseconds),
+            ];
+            own(&events.join("\n")).total(Kind::StaleWatermark)
+        };
+        assert_eq!(stale_after(500), 0);
+        assert_eq!(stale_after(501), 1);
+    }
+
+    #[test]
+    fn without_leaders_every_broker_must_know_an_acknowledged_message() {
+        let history =
+            "0 ok send x=1@0\nsample x hw=1 epoch=1 asked=2\nsample x hw=0 epoch=0 asked=1";
+        assert_eq!(own(history).total(Kind::StaleWatermark), 0);
+        let config =
+            r#"{"process":"sampler","type":"ok","f":"config","value":{"leaderless":true}}"#;
+        let findings = own(&format!("{config}\n{history}"));
+        assert_eq!(findings.total(Kind::StaleWatermark), 1);
     }
 
     #[test]

@@ -66,6 +66,9 @@ struct Witness {
 }
 
 fn find(context: &Context, findings: &mut Findings) {
+    if context.facts.history.is_leaderless() {
+        return;
+    }
     let reads = context.facts.random_reads();
     for read in reads.epoch_ends.iter().filter(|read| read.is_ok) {
         let Some((end, current_epoch)) = read.value.offset.zip(context.serving_epoch(read)) else {

@@ -130,6 +130,8 @@ impl Builder<'_> {
             });
             let sample = response.sample;
             let broker = sample.leader.or(sample.asked).filter(|it| *it >= 0);
+            // Without leaders, any broker may have served a request.
+            let broker = broker.filter(|_| !self.history.is_leaderless());
             leader.broker = leader.broker.or(broker);
             leader.committed = leader.committed.max(sample.high_watermark.unwrap_or(0));
             if !response.is_of_follower() {

@@ -32,6 +32,9 @@ impl Term {
 #[must_use]
 pub fn leader_terms(history: &History, responses: &KeyResponses) -> Vec<Term> {
     let mut terms: Vec<Term> = Vec::new();
+    if history.is_leaderless() {
+        return terms;
+    }
     for response in &responses.answers {
         let (sample, latest) = (response.sample, terms.last().map(|it| it.number));
         let broker = sample.leader.or(sample.asked).unwrap_or(-1);

@@ -26,11 +26,23 @@ pub(crate) fn uncovered<'w>(
     known: &Frontiers,
     end: End,
 ) -> impl Iterator<Item = Uncovered<'w>> {
+    uncovered_since(watermarks, known, end, |_, _| true)
+}
+
+/// The same for the offsets that were due. `is_due` gets the operation that knew one, and the
+/// request.
+pub(crate) fn uncovered_since<'w>(
+    watermarks: &'w Watermarks,
+    known: &Frontiers,
+    end: End,
+    is_due: impl Fn(OpId, OpId) -> bool + Copy,
+) -> impl Iterator<Item = Uncovered<'w>> {
     watermarks.iter().flat_map(move |(key, responses)| {
         let all = responses.answers.iter().enumerate();
         all.filter_map(move |(position, response)| {
             let sample = &response.sample;
-            let (offset, known_by) = known.before(key, response.invoked)?;
+            let (offset, known_by) =
+                known.before(key, response.invoked, |op| is_due(op, sample.op))?;
             (end(sample)? <= offset).then_some(Uncovered {
                 sample,
                 position,

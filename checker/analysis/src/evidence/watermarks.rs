@@ -84,7 +84,12 @@ impl Watermarks {
     pub fn collect(history: &History) -> Watermarks {
         let mut keys: Vec<KeyResponses> = Vec::new();
         keys.resize_with(history.keys().len(), KeyResponses::default);
-        for &sample in &history.samples {
+        let is_leaderless = history.is_leaderless();
+        for mut sample in history.samples.iter().copied() {
+            if is_leaderless {
+                sample.epoch = None;
+                sample.leader = None;
+            }
             let op = history.op(sample.op);
             let (invoked, completed) = (op.invoked.seq, op.completed.seq);
             let key = &mut keys[sample.key.at()];
@@ -92,7 +97,8 @@ impl Watermarks {
                 sample,
                 invoked,
                 completed,
-                term: sample.epoch,
+                // Without leaders, none can be deposed, so every response counts.
+                term: if is_leaderless { Some(0) } else { sample.epoch },
             });
             key.log_start = key.log_start.max(sample.log_start);
             key.highest_epoch = key.highest_epoch.max(sample.epoch);
@@ -110,7 +116,7 @@ impl Watermarks {
         let restarted = restarts.map(|(from, to)| to.unwrap_or(from)).max();
         let leadership_losses = LazyCell::new(|| LeadershipLosses::of(history));
         for key in &mut keys {
-            if key.highest_epoch.is_none() && !key.answers.is_empty() {
+            if key.highest_epoch.is_none() && !key.answers.is_empty() && !is_leaderless {
                 key.infer_terms(&leadership_losses, cut_off);
             }
             key.highest_term = key
@@ -419,11 +425,16 @@ impl Frontiers {
     }
 
     /// The highest offset of a key known strictly before a request's invocation, and the operation
-    /// that proves it.
+    /// that proves it. Only the earliest operations count, for which `is_early` holds.
     #[must_use]
-    pub fn before(&self, key: KeyId, moment: u32) -> Option<(i64, OpId)> {
+    pub fn before(
+        &self,
+        key: KeyId,
+        moment: u32,
+        is_early: impl Fn(OpId) -> bool,
+    ) -> Option<(i64, OpId)> {
         let steps = &self.steps[key.at()];
-        let after = steps.partition_point(|&(at, _, _)| at < moment);
+        let after = steps.partition_point(|&(at, _, op)| at < moment && is_early(op));
         steps[..after].last().map(|&(_, offset, op)| (offset, op))
     }
 }

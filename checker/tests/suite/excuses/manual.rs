@@ -91,3 +91,20 @@ fn the_page_about_excuses_is_true() {
         "docs/excuses.md is out of date: UPDATE_DOCS=1 writes it"
     );
 }
+
+#[test]
+fn a_search_may_be_early_by_the_declared_tolerance_and_no_more() {
+    // The record that this history finds has the timestamp 10.
+    let is_reported = |timestamp: i64| {
+        let mut sample = example("gallery/kafka/search-too-early/bad");
+        sample.config().expect("it has settings")["search-tolerance"] = 5.into();
+        for event in &mut sample.events {
+            if event["f"] == "offset-for-time" {
+                event["value"]["at"] = timestamp.into();
+            }
+        }
+        sample.check().totals.contains_key("search-too-early")
+    };
+    assert!(!is_reported(15));
+    assert!(is_reported(16));
+}

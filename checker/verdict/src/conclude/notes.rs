@@ -5,6 +5,7 @@ use checker_analysis::profile::{self, Allowed, AppliedProfile, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::plural;
+use checker_history::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use checker_history::observation::NOTE;
 use checker_history::{History, Process, RunKind};
 
@@ -25,6 +26,7 @@ pub(super) fn all(checked: &CheckedHistory, testbed_failures: &[String]) -> Vec<
     let mut notes = on_history(history);
     notes.extend_from_slice(testbed_failures);
     notes.extend(observed_notes(history));
+    notes.extend(on_declarations(history));
     if !checked.is_judged_like_jepsen() {
         notes.extend(without_epochs(checked.evidence));
     }
@@ -81,6 +83,31 @@ fn observed_notes(history: &History) -> impl Iterator<Item = String> {
     let throttling = reasons::throttling(history).map(|text| format!("Throttling: {text}."));
     let noted = history.observed(NOTE).map(|one| one.message().to_owned());
     noted.chain(throttling)
+}
+
+/// What the user's declarations have changed.
+fn on_declarations(history: &History) -> Vec<String> {
+    let mut notes = Vec::new();
+    if history.is_leaderless() {
+        notes.push(
+            "The cluster is declared to be leaderless, so dual-leader, epoch-regression and \
+             wrong-epoch-end did not apply. Every broker's offsets were checked as a leader's are."
+                .to_owned(),
+        );
+    }
+    if let delay @ 1.. = history.declared_ms(VISIBILITY_DELAY) {
+        notes.push(format!(
+            "As declared, a message could become visible up to {delay} ms after its \
+             acknowledgement. A longer delay is a stale-watermark."
+        ));
+    }
+    if let tolerance @ 1.. = history.declared_ms(SEARCH_TOLERANCE) {
+        notes.push(format!(
+            "As declared, a search by time could find a message that is up to {tolerance} ms too \
+             old. An older one is a search-too-early."
+        ));
+    }
+    notes
 }
 
 /// A note on high watermarks left unchecked because brokers report no leader epochs.
@@ -146,7 +173,8 @@ fn fitting_profile(
             forbidden.any(|(kind, _)| profile.clause(kind).allowed == condition)
         })
     };
-    let may_have_one_copy = history.min_isr().is_some_and(|min_isr| min_isr < 2);
+    let may_have_one_copy =
+        history.min_isr().is_some_and(|min_isr| min_isr < 2) && !history.has_shared_storage();
     let suggestion = if may_have_one_copy && may_allow_any("one-copy", Allowed::LeaderChanged) {
         "min.insync.replicas is 1, so the lost messages may have been on only one broker. \
          `--profile one-copy` allows losses that a failed disk explains."

@@ -107,7 +107,10 @@ impl<'a> Chains<'a> {
     }
 
     fn follower(&mut self) -> Target {
-        if self.facts.brokers == 1 && !self.capabilities.is_simulated {
+        // Without leaders, every other broker counts as a follower.
+        let has_none =
+            self.facts.brokers == 1 || self.facts.replicas == 1 && !self.facts.is_leaderless;
+        if has_none && !self.capabilities.is_simulated {
             return self.leader();
         }
         // The first follower is the next leader, so what it lacks is lost.

@@ -101,8 +101,10 @@ pub(super) fn draw(
 
 impl<'a> Draft<'a> {
     fn add_chain(&mut self, mut steps: Vec<Step>) {
-        if self.chains.facts.brokers == 1 && !self.capabilities.is_simulated {
-            steps.iter_mut().for_each(without_replication);
+        if !self.capabilities.is_simulated {
+            steps
+                .iter_mut()
+                .for_each(|step| self.replace_futile_waits(step));
         }
         if self.has_client_faults {
             steps = self.chains.with_client_fault(steps);
@@ -115,6 +117,27 @@ impl<'a> Draft<'a> {
         let chain = Chain::new(self.chains.partition, patience_ms);
         self.plan.push_chain(at_ms, chain, steps);
         self.chains.next_chain();
+    }
+
+    /// Waiting for an event that this cluster does not have wastes real time.
+    fn replace_futile_waits(&self, step: &mut Step) {
+        use Trigger::{IsrExpanded, IsrShrunk, LeaderAlone, NewController, NewLeader};
+        let facts = self.chains.facts;
+        let never_fires = |trigger: &Trigger| match trigger {
+            NewLeader | NewController => facts.brokers == 1 || facts.is_leaderless,
+            IsrShrunk | IsrExpanded | LeaderAlone => {
+                facts.replicas == 1
+                    || !self.capabilities.has_followers()
+                    || self.capabilities.has_constant_isr
+            }
+            _ => false,
+        };
+        if step.timing.until.as_ref().is_some_and(never_fires) {
+            step.timing.until = None;
+        }
+        if never_fires(&step.timing.when) {
+            step.timing.when = Trigger::PreviousHealed;
+        }
     }
 
     fn add_chains(&mut self, draw_chain: fn(&mut Chains<'a>) -> Vec<Step>) {
@@ -258,23 +281,6 @@ impl<'a> Draft<'a> {
             };
         }
         self.plan
-    }
-}
-
-/// A single broker has no election and no change of its ISR, so waiting for one wastes real time.
-fn without_replication(step: &mut Step) {
-    use Trigger::{IsrExpanded, IsrShrunk, LeaderAlone, NewController, NewLeader};
-    let never_fires = |trigger: &Trigger| {
-        matches!(
-            trigger,
-            NewLeader | NewController | IsrShrunk | IsrExpanded | LeaderAlone
-        )
-    };
-    if step.timing.until.as_ref().is_some_and(never_fires) {
-        step.timing.until = None;
-    }
-    if never_fires(&step.timing.when) {
-        step.timing.when = Trigger::PreviousHealed;
     }
 }
 

@@ -87,6 +87,12 @@ pub struct Capabilities {
     /// The broker settings that may be drawn.
     pub timers: Vec<Timer>,
     pub is_simulated: bool,
+    /// No broker's disk holds anything that must survive.
+    pub has_shared_storage: bool,
+    /// Any broker serves any partition.
+    pub is_leaderless: bool,
+    /// The ISR of a partition has not shrunk while a follower was cut off.
+    pub has_constant_isr: bool,
     /// The number of consecutive seeds that share their broker settings, and so a cluster.
     pub seeds_per_cluster: u64,
     /// How fast the cluster is with its default timers.
@@ -104,6 +110,13 @@ pub struct Capabilities {
     pub ledger: Ledger,
     /// The application under test. Its plans draw no settings.
     pub application: Option<application::Application>,
+}
+
+impl Capabilities {
+    /// Whether the brokers replicate partitions from a leader.
+    pub(crate) fn has_followers(&self) -> bool {
+        !self.is_leaderless && !self.has_shared_storage
+    }
 }
 
 /// A flag that is not drawn again, or those of its values that contain a word.
@@ -312,6 +325,14 @@ fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
         (12 * offers(|_| true), Theme::Mixed),
         (rare * offers(FaultKind::stops_brokers), Theme::Outage),
     ];
+    if cluster.has_shared_storage {
+        // That is the main promise of such a cluster. Its failover matters more, too.
+        themes.push((
+            50 * offers(|kind| kind == FaultKind::NewDisk),
+            Theme::LostDisk,
+        ));
+        themes.push((15 * offers(FaultKind::stops_brokers), Theme::Outage));
+    }
     if services::can_be_hit(&cluster.services, &cluster.kinds) {
         // As many plans aim at them as at the brokers.
         let all: u32 = themes.iter().map(|(weight, _)| weight).sum();

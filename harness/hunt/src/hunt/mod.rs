@@ -204,6 +204,7 @@ impl Hunt {
             return Ok(());
         };
         self.summary.speed = survey::adopt_speed(&ran, &mut self.capabilities);
+        survey::adopt_replicas(&ran, &mut self.setup.subject, &mut self.capabilities);
         self.take_in_trial(ran)?;
         if let Some(speed) = self.summary.speed {
             self.report(Event::Calibrated(speed));

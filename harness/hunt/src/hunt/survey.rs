@@ -56,8 +56,21 @@ pub fn kinds(subject: &Subject) -> Result<Vec<FaultKind>, Refusal> {
         subject.is_simulated() && kind.fidelity(args.platform()).is_some()
             || availability::why_not(&args, driver, *kind).is_none()
     };
+    let is_hunted = |kind: &FaultKind| match *kind {
+        FaultKind::NewDisk if args.has_shared_storage() => true,
+        // These act on leaders and replicas.
+        FaultKind::ElectLeaders
+        | FaultKind::Reassign
+        | FaultKind::KillFollowers
+        | FaultKind::Chase
+            if args.get(&flags::LEADERLESS) =>
+        {
+            false
+        }
+        _ => kind.is_hunted(cluster, all.contains(kind)),
+    };
     Ok(FaultKind::every()
-        .filter(|kind| kind.is_hunted(cluster, all.contains(kind)))
+        .filter(is_hunted)
         .filter(is_possible)
         .collect())
 }
@@ -120,6 +133,9 @@ impl Choices {
             fixed,
             timers: timers(subject),
             is_simulated,
+            has_shared_storage: args.has_shared_storage(),
+            is_leaderless: args.get(&flags::LEADERLESS),
+            has_constant_isr: false,
             seeds_per_cluster: if is_simulated { 1 } else { SEEDS_PER_CLUSTER },
             speed: Speed::default(),
             first_seed: self.workloads_per_run.map(|_| self.first_seed),
@@ -174,7 +190,8 @@ fn fixed_flags(
     let args = &subject.args;
     let mut fixed = ruled_out(args);
     let brokers = args.get(&flags::BROKERS) as usize;
-    if features.is_some_and(|features| features.active_brokers < brokers) {
+    let has_standbys = features.is_some_and(|features| features.active_brokers < brokers);
+    if has_standbys || args.has_shared_storage() {
         fixed.push(flags::REPLICATION_FACTOR.name);
         fixed.push(flags::MIN_INSYNC_REPLICAS.name);
     }
@@ -211,11 +228,9 @@ fn ruled_out(args: &RunOptions) -> Vec<&'static str> {
 
 fn services(args: &RunOptions) -> Vec<Service> {
     let layout = args.layout();
-    let file = args.target_file();
     let service = |name: &String| {
         let has_disk = !layout.without_disk.contains(name);
-        let is_durable = file.as_ref().is_some_and(|file| file.is_durable(name));
-        Service::new(name.clone(), has_disk, is_durable)
+        Service::new(name.clone(), has_disk, args.is_durable(name))
     };
     let names = BTreeSet::from_iter(&layout.services);
     names.into_iter().map(service).collect()
@@ -274,8 +289,8 @@ pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
         plan.push_chain(at_ms, Chain::new(0, MEASURE_WITHIN_MS), vec![step]);
     };
     // Of fewer brokers, one cannot be spared.
-    if brokers >= 3 {
-        if has(FaultKind::Partition) {
+    if brokers >= 3 || brokers == 2 && cluster.has_shared_storage {
+        if has(FaultKind::Partition) && cluster.has_followers() {
             let last_follower = Target::Replica {
                 which: Replica::LastFollower,
             };
@@ -283,14 +298,22 @@ pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
             measure(&mut plan, cut, Trigger::IsrShrunk);
         }
         let target = Target::Leader { partition: 0 };
+        let failover = match cluster.is_leaderless {
+            true => Trigger::Acknowledgement,
+            false => Trigger::NewLeader,
+        };
         if has(FaultKind::Kill) {
-            measure(&mut plan, Action::Kill { target }, Trigger::NewLeader);
+            measure(&mut plan, Action::Kill { target }, failover);
         } else if has(FaultKind::Pause) {
-            measure(&mut plan, Action::Pause { target }, Trigger::NewLeader);
+            measure(&mut plan, Action::Pause { target }, failover);
         }
     }
     if brokers >= 2 && has(FaultKind::Partition) {
-        let cut = isolation(Target::Follower { partition: 0 }, Vec::new());
+        let target = match cluster.has_followers() {
+            true => Target::Follower { partition: 0 },
+            false => Target::Leader { partition: 0 },
+        };
+        let cut = isolation(target, Vec::new());
         plan.push(1_000, 300, cut);
     }
     Trial::new(plan, seed)
@@ -311,15 +334,30 @@ pub(super) fn adopt_speed(ran: &Ran, cluster: &mut Capabilities) -> Option<Speed
     let failover = reaction_ms(ran, FaultKind::stops_brokers);
     let isr_shrink = reaction_ms(ran, FaultKind::is_of_links);
     cluster.speed.failover_ms = failover.unwrap_or(cluster.speed.failover_ms);
+    // Some brokers list every replica as in sync, whatever happens to it.
+    cluster.has_constant_isr = isr_shrink == Some(MEASURE_WITHIN_MS);
+    let isr_shrink = isr_shrink.filter(|_| !cluster.has_constant_isr);
     cluster.speed.isr_shrink_ms = isr_shrink.unwrap_or(cluster.speed.failover_ms);
 
     let is_known = |reaction: Option<u64>| reaction.is_some_and(|ms| ms < MEASURE_WITHIN_MS);
-    let needs_isr_shrink = cluster.kinds.contains(&FaultKind::Partition);
+    let needs_isr_shrink = cluster.kinds.contains(&FaultKind::Partition) && cluster.has_followers();
     if !is_known(failover) || (needs_isr_shrink && !is_known(isr_shrink)) {
         // Any limit would be a guess, and could raise a false alarm.
         cluster.fixed.push(flags::FAILOVER_LIMIT.name);
     }
     failover.or(isr_shrink).map(|_| cluster.speed)
+}
+
+/// Plans for the replicas that the topic of a [`calibration`] has got, if they are fewer than it
+/// has asked for.
+pub(super) fn adopt_replicas(ran: &Ran, subject: &mut Subject, cluster: &mut Capabilities) {
+    let reported = ran.outcome.summary.settings["replication-factor"].as_u64();
+    let asked = u64::from(ran.args.replication_factor().unsigned_abs());
+    if let Some(replicas) = reported.filter(|replicas| (1..asked).contains(replicas)) {
+        subject.replicas_max = u32::try_from(replicas).ok();
+        cluster.fixed.push(flags::REPLICATION_FACTOR.name);
+        cluster.fixed.push(flags::MIN_INSYNC_REPLICAS.name);
+    }
 }
 
 /// The time from the first chained fault of some kinds until its partition changed.

@@ -32,7 +32,8 @@ harness_base::flags! {
     IMAGE: Optional<String> = Flag::parsed("image", "NAME").of_cluster();
 
     /// When a replica counts a write as stored [default: fsync; replicated for --target kafka,
-    /// where fsync sets `log.flush.interval.messages=1`].
+    /// where fsync sets `log.flush.interval.messages=1`]. For an external cluster, and with shared,
+    /// it only declares what the cluster promises.
     DURABILITY: Optional<DurabilityName> = Flag::choice("durability", "DURABILITY")
         .in_hunts(InHunts::Anywhere)
         .needs(&[Need::ReferenceBroker])
@@ -170,6 +171,10 @@ harness_base::flags! {
     /// The project of --compose, as in `docker compose -p`. The default is COMPOSE_PROJECT_NAME,
     /// also from `.env`, or else the file's only running project.
     COMPOSE_PROJECT: Optional<String> = Flag::parsed("compose-project", "NAME").of_cluster();
+
+    /// The services of --compose that keep what they have acknowledged through a kill. Only those
+    /// does a hunt kill.
+    DURABLE_SERVICES: Optional<String> = Flag::parsed("durable-services", "NAME,..").of_cluster();
 
     /// Test an external cluster whose brokers are started, stopped, killed and paused by the
     /// commands in this `driver.toml` (docs/drivers.md). Implies --runtime external.

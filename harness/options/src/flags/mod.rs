@@ -10,8 +10,8 @@ mod topic_settings;
 use harness_base::flag::{self, AnyFlag, Flag, Registry, Scope};
 
 pub use harness_run::{
-    COMPARE_REPLICAS, CONFORM, FAILOVER_LIMIT, IGNORE_ACKED_OFFSETS, MAX_VERSIONS, NO_RESTART,
-    UPGRADE_IMAGE,
+    COMPARE_REPLICAS, CONFORM, FAILOVER_LIMIT, IGNORE_ACKED_OFFSETS, LEADERLESS, MAX_VERSIONS,
+    NO_RESTART, SEARCH_TOLERANCE, UPGRADE_IMAGE, VISIBILITY_DELAY,
 };
 pub use harness_workload::workloads::*;
 pub use topic_settings::DRAWN_TOPIC_SETTINGS;
@@ -23,10 +23,11 @@ pub static ALL: Registry = &[
     &NEMESIS, &OVERLAP, &SCHEDULE, &DRY_RUN, &CUT_CLIENTS, &REQUESTS, &UPGRADE_IMAGE, &DOWNGRADE,
     &WORKLOAD, &TIME,
     &TARGET, &RUNTIME, &IMAGE, &DURABILITY, &BROKERS, &BROKER_CONFIG, &BROKER_CONFIG_FILE,
+    &LEADERLESS, &VISIBILITY_DELAY, &SEARCH_TOLERANCE,
     &FAST_AGING, &COMPACTION,
     &REPLICATION_FACTOR, &MIN_INSYNC_REPLICAS, &SEEDED_BUG, &BROKER_BINARY, &ODD, &SECURE, &KEEP,
     &SEED, &SEEDS, &FAIL_FAST, &JSON, &OUT, &KEEP_GOING, &TUI, &FAIL_ON, &SHARD,
-    &BOOTSTRAP, &COMPOSE, &COMPOSE_PROJECT,
+    &BOOTSTRAP, &COMPOSE, &COMPOSE_PROJECT, &DURABLE_SERVICES,
     &DRIVER, &CLIENT_CONFIG_FILE, &CLIENT_CONFIG, &PREFIX, &TOPIC,
     &AMBUSH,
     &PARTITIONS, &MESSAGES, &CONSUMERS, &PRODUCERS, &BATCH, &RATE, &SIZE, &TRICKLES, &HOT, &REPEAT,
@@ -61,6 +62,8 @@ pub fn is_of_conform(flag: &flag::Definition) -> bool {
         BROKER_CONFIG.name,
         DURABILITY.name,
         REPLICATION_FACTOR.name,
+        TOPIC_CONFIG.name,
+        MAX_VERSIONS.name,
         JSON.name,
         OUT.name,
         FAIL_ON.name,
@@ -69,7 +72,8 @@ pub fn is_of_conform(flag: &flag::Definition) -> bool {
         SEED.name,
         DRY_RUN.name,
     ];
-    flag.scope == Scope::Cluster && ![TOPIC.name, ODD.name].contains(&flag.name)
+    flag.scope == Scope::Cluster
+        && ![TOPIC.name, ODD.name, DURABLE_SERVICES.name].contains(&flag.name)
         || further.contains(&flag.name)
 }
 

@@ -28,6 +28,9 @@ pub(super) fn check(
     }
     let timed = Vec::from_iter(entries.iter().filter(|it| it.chain.is_none()).cloned());
     nested(text, &timed)?;
+    if layout.has_shared_storage {
+        return Ok(());
+    }
     keeps_a_copy(text, entries)
 }
 

@@ -1,5 +1,5 @@
-//! `--failover-limit`: a cluster that has lost one broker, and has enough replicas left, must
-//! acknowledge writes again while the fault lasts.
+//! `--failover-limit`: a cluster that has lost one broker, and has enough replicas left or shared
+//! storage, must acknowledge writes again while the fault lasts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -50,16 +50,19 @@ impl FailoverWatch {
         let (spec, number) = (&config.workload, |name: &str| settings[name].as_u64());
         let replicas = number("replication-factor").unwrap_or(0);
         // Of two brokers, one is no majority for the metadata quorum.
-        let can_lose_one = replicas >= 3
+        let has_spare_replica = replicas >= 3
             && number("min-isr").is_some_and(|min| min < replicas)
             && !spec.changes_settings(SettingKind::MinInsyncReplicas);
+        let has_spare_broker = config.has_shared_storage() && number("brokers") >= Some(2);
+        let can_lose_one = has_spare_replica || has_spare_broker;
         let limit = spec.flags.get(&FAILOVER_LIMIT);
         // A transaction also waits for its coordinator, which has timeouts of its own.
         let applies =
             !limit.is_zero() && can_lose_one && spec.acks != Acks::Zero && !spec.transactions;
         Self {
             limit: applies.then_some(limit),
-            has_one_partition: number("partitions") == Some(1),
+            // Without leaders, the producers may be using any broker.
+            has_one_partition: number("partitions") == Some(1) && !config.is_leaderless(),
             ..Self::default()
         }
     }

@@ -136,6 +136,7 @@ impl Run<'_> {
                     .collect(),
             )
             .with_aliases(aliases.collect())
+            .declared_by(self.config)
             .of(clients, testbed.client_access.access.connector.clone());
         let settings = self.session.config_event.recorded();
         let admin = TopicAdmin::new(

@@ -17,6 +17,7 @@ use super::Run;
 use super::failures::NOT_RECOVERED;
 use crate::audit::{self, Topics};
 use crate::config::NO_RESTART;
+use crate::declarations::VISIBILITY_DELAY;
 use crate::event::Event;
 use crate::recovery;
 use crate::shutdown::Shutdown;
@@ -112,6 +113,10 @@ impl Run<'_> {
     /// Reads every topic from its beginning with new consumers.
     async fn drain(&mut self, phase: &str, workload: &Context) -> anyhow::Result<()> {
         workload.wait_for_foreign_transactions().await?;
+        let visibility_delay = self.config.workload.flags.get(&VISIBILITY_DELAY);
+        if !visibility_delay.is_zero() {
+            tokio::time::sleep(visibility_delay).await;
+        }
         self.enter(phase)?;
         let began = Instant::now();
         let named = match self.is_interrupted() {

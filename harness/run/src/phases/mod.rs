@@ -17,6 +17,7 @@ mod protocols;
 mod replicas;
 mod restarts;
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -41,7 +42,7 @@ use crate::outcome::Summary;
 use crate::settings::ConfigEvent;
 use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
-use crate::testbed::{SettingsRefused, Testbed};
+use crate::testbed::{SettingsRefused, SeveralLeaders, Testbed};
 
 use changes::UpgradeReminders;
 pub use failover::FAILOVER_LIMIT;
@@ -109,6 +110,7 @@ impl Session<'_> {
             violations: ProtocolViolations::recorded_by(self.recorder.clone()),
             summary: Summary::default(),
             crashes: Vec::new(),
+            cases: BTreeSet::new(),
             unavailable: false,
             nothing_to_read: false,
             socket: None,
@@ -124,7 +126,8 @@ impl Session<'_> {
                 && !self.config.is_reference_broker()
                 && !run.is_interrupted()
                 && self.config.workload.existing_topic().is_none()
-                && self.config.workload.flags.text(&CONFORM).is_none();
+                && self.config.workload.flags.text(&CONFORM).is_none()
+                && !error.is::<SeveralLeaders>();
             // An error code such as UNKNOWN_SERVER_ERROR leaves the reason to the log.
             if may_be_a_defect
                 && let Some(cluster) = testbed.runtime.as_deref()
@@ -171,6 +174,8 @@ struct Run<'a> {
     summary: Summary,
     /// The backend's crashes that are in the history already.
     crashes: Vec<harness_cluster::runtime::sim::Ended>,
+    /// The names of the conformance cases that have been recorded.
+    cases: BTreeSet<String>,
     /// A broker did not come back after a fault or the restart.
     unavailable: bool,
     /// Final reads are pointless: no message was acknowledged, or no broker serves them.
@@ -204,7 +209,8 @@ impl Run<'_> {
             true => self.sampler(0).spawn_searching(stopped),
             false => self.sampler(0).spawn(stopped),
         };
-        let result = self.test(&workload).await;
+        // Without optimisation, every caller would keep several copies of this future on its stack.
+        let result = Box::pin(self.test(&workload)).await;
         stop.send_replace(true);
         sampler.await?;
         background.await?;
@@ -266,6 +272,12 @@ impl Run<'_> {
             if let Some(first) = self.topics.first() {
                 self.topics.push(first.on_topic(topic.name));
                 continue;
+            }
+            if !config.is_leaderless() && !config.is_reference_broker() {
+                let checked = self
+                    .testbed
+                    .check_for_one_leader(&topic.name, topic.partitions);
+                lacking.extend(checked.await?);
             }
             let mut settings = session.config_event.planned.clone();
             (settings["idempotence"], settings["profile"]) =

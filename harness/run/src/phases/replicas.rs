@@ -21,9 +21,11 @@ impl Run<'_> {
         if self.audits_disks() || self.is_interrupted() {
             return Ok(());
         }
-        if method == Method::Off || !is_replicated {
+        let is_leaderless = self.config.is_leaderless();
+        if method == Method::Off || !is_replicated || is_leaderless {
             let why = match method {
                 Method::Off => "--compare-replicas is off",
+                _ if is_leaderless => "the cluster has no leaders",
                 _ => "each partition has one replica",
             };
             self.summary.note("audit", json!({"skipped": why}));

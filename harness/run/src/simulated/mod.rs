@@ -290,7 +290,7 @@ impl Backend for Simulation<'_> {
     async fn restart_all(&self) -> anyhow::Result<()> {
         // In fsync mode even a power loss of all brokers must lose nothing.
         self.cluster.end_all(match self.config.cluster.durability {
-            DurabilityName::Fsync => Crash::TornWrites,
+            DurabilityName::Fsync | DurabilityName::Shared => Crash::TornWrites,
             DurabilityName::Replicated => Crash::Kill,
         });
         self.cluster.start_all();

@@ -34,7 +34,7 @@ pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
         log_retention_check_interval: RETENTION_CHECK,
         replica_lag_time_max: Duration::from_millis(LAG_MAX_MS),
         durability: match run.cluster.durability {
-            DurabilityName::Fsync => Durability::Fsync,
+            DurabilityName::Fsync | DurabilityName::Shared => Durability::Fsync,
             DurabilityName::Replicated => Durability::Replicated,
         },
         min_insync_replicas: run.topic.min_insync_replicas,

@@ -48,6 +48,6 @@ pub fn durability_args(target: Target, durability: DurabilityName) -> Vec<String
     match (target, durability) {
         (Target::Broker, mode) => vec![format!("--durability={}", mode.name())],
         (Target::Kafka, DurabilityName::Fsync) => vec!["log.flush.interval.messages=1".to_owned()],
-        (Target::Kafka, DurabilityName::Replicated) => Vec::new(),
+        (Target::Kafka, DurabilityName::Replicated | DurabilityName::Shared) => Vec::new(),
     }
 }

@@ -4,6 +4,7 @@ mod access;
 mod application_topics;
 mod broker_args;
 mod existing_topic;
+mod leaders;
 mod readiness;
 mod rights;
 mod startup;
@@ -35,6 +36,7 @@ pub use access::ClientAccess;
 use access::without_protocols;
 pub use broker_args::durability_args;
 pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
+pub(crate) use leaders::SeveralLeaders;
 pub(crate) use topic::{SettingsRefused, Topic};
 
 pub const UP_WITHIN: Duration = Duration::from_secs(120);
@@ -76,6 +78,8 @@ pub struct Testbed {
     claim_dir: PathBuf,
     /// What request faults act on, for an external cluster without a driver.
     pub(crate) proxied: Option<Arc<dyn Cluster>>,
+    /// The user has declared that any broker serves any partition.
+    pub(crate) is_leaderless: bool,
 }
 
 impl Testbed {
@@ -93,6 +97,7 @@ impl Testbed {
             claim: None,
             claim_dir: PathBuf::new(),
             proxied: None,
+            is_leaderless: false,
         }
     }
 
@@ -211,7 +216,10 @@ impl Testbed {
                 testbed.brokers = Arc::new(Brokers::new(by_name).secured(access.connector.clone()));
                 testbed.direct = testbed.brokers.clone();
             }
-            testbed.check_ids(&named).await?;
+            // Such a cluster may list any brokers.
+            if !config.is_leaderless() {
+                testbed.check_ids(&named).await?;
+            }
             if run.kinds.iter().any(|kind| kind.is_of_the_wire())
                 || config.workload.flags.get(&MAX_VERSIONS).is_some()
             {
@@ -291,7 +299,7 @@ impl Testbed {
             if !known.is_subset(&ids) || Instant::now() > deadline {
                 bail!(
                     "the driver lists brokers {ids:?}, but the cluster has {known:?}; a driver \
-                     must use the brokers' Kafka ids"
+                     must use the brokers' Kafka ids, unless the cluster is --leaderless"
                 );
             }
             tokio::time::sleep(self.pause()).await;

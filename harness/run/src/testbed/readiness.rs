@@ -48,7 +48,8 @@ impl Testbed {
                     format!("broker {id} reported no controller within {seconds} s")
                 }
                 (None, Some((id, view))) => format!(
-                    "broker {id} listed only brokers {:?} of {all:?} for {seconds} s",
+                    "broker {id} listed only brokers {:?} of {all:?} for {seconds} s (only a \
+                     cluster that is declared --leaderless may do so)",
                     known(view)
                 ),
             };
@@ -108,7 +109,8 @@ impl Testbed {
 
     /// Whether Metadata need not list each broker at its own address.
     pub(super) fn may_hide_brokers(&self) -> bool {
-        self.standbys() > 0
+        self.is_leaderless
+            || self.standbys() > 0
             || self
                 .runtime
                 .iter()

@@ -36,6 +36,9 @@ pub struct ClientOptions {
     pub seeks_by_time: bool,
     /// How long a fetch may wait for records (`fetch.wait.max.ms`).
     pub fetch_wait: Duration,
+    /// Each client sends its requests to a broker of its own choice, whichever Metadata names.
+    #[serde(default)]
+    pub uses_any_broker: bool,
     /// Where the clients report protocol violations.
     #[serde(skip)]
     pub breaches: ProtocolViolations,
@@ -52,6 +55,7 @@ impl Default for ClientOptions {
             reset: OffsetReset::Error,
             seeks_by_time: false,
             fetch_wait: Duration::from_millis(200),
+            uses_any_broker: false,
             breaches: ProtocolViolations::default(),
             records: None,
         }

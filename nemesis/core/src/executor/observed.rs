@@ -179,6 +179,10 @@ impl Roles for ObservedRoles {
         self.cluster.replica_sets().await
     }
 
+    fn has_shared_storage(&self) -> bool {
+        self.cluster.has_shared_storage()
+    }
+
     async fn last_seen(&self, partition: u32) -> Option<PartitionState> {
         match self.observed(partition) {
             None => self.cluster.last_seen(partition).await,

@@ -6,7 +6,8 @@
 //!
 //! It never destroys a last copy, for which a correct broker would be blamed. It is skipped unless
 //! each of the broker's partitions has another in-sync replica, and each other broker is in some
-//! ISR, which shows that it has the cluster's metadata.
+//! ISR, which shows that it has the cluster's metadata. With shared storage, no disk holds a last
+//! copy.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -69,6 +70,9 @@ impl NewDiskEffect {
     /// Returns the reason why the disk may hold the last copy of something, if there is one.
     async fn danger(&self, context: &Context) -> Option<String> {
         let node = self.node;
+        if context.roles.has_shared_storage() {
+            return None;
+        }
         let Some(sets) = context.roles.replica_sets().await else {
             return Some("the cluster does not report its in-sync replicas".to_owned());
         };
@@ -134,8 +138,8 @@ impl Effect for NewDiskEffect {
 
     async fn verify_healed(&self, context: &Context) -> Measured {
         match self.destroyed.load(Ordering::Relaxed) {
-            0 => verify_responsive(context, self.node).await,
-            _ => until_in_sync(context, self.node).await,
+            1.. if !context.roles.has_shared_storage() => until_in_sync(context, self.node).await,
+            _ => verify_responsive(context, self.node).await,
         }
     }
 }

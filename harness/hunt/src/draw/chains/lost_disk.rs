@@ -1,14 +1,18 @@
 //! Draws chains in which a broker loses its disk while the other replicas restart. The controller
 //! then no longer trusts any of them, and may take the empty log for the last complete one.
+//! With shared storage, any number of brokers lose theirs.
 
-use nemesis_core::Trigger::{LastFault, PreviousFault};
-use nemesis_core::{FaultKind, Listener, Replica, Shape, Target};
+use nemesis_core::Trigger::{Acknowledgement, LastFault, PreviousFault};
+use nemesis_core::{FaultKind, Listener, NodeId, Replica, Shape, Target};
 
 use super::Chains;
 use crate::Step;
 
 impl Chains<'_> {
     pub fn around_lost_disk(&mut self) -> Vec<Step> {
+        if self.facts.has_shared_storage {
+            return self.wiped_disks();
+        }
         if !self.facts.can_lose_a_replica() {
             return self.around_replication();
         }
@@ -35,6 +39,26 @@ impl Chains<'_> {
         steps.push(Step::new(new_disk, away_ms).until(LastFault));
         for replica in &replicas {
             steps.extend(self.restart(replica));
+        }
+        steps
+    }
+
+    /// Wipes the disks of some brokers, or of all, right after an acknowledgement. None of them is
+    /// back before the last has gone.
+    fn wiped_disks(&mut self) -> Vec<Step> {
+        let mut nodes = Vec::from_iter((1..=self.facts.brokers).map(NodeId));
+        if self.rng.percent(50) {
+            nodes = self.rng.some(&nodes, 1..=nodes.len());
+        }
+        let away_ms = self.long_delay_ms();
+        let mut steps = Vec::new();
+        for node in nodes {
+            let when = match steps.is_empty() {
+                true => Acknowledgement,
+                false => PreviousFault,
+            };
+            let wipe = self.aimed(FaultKind::NewDisk, &Target::Node { node });
+            steps.extend(wipe.map(|wipe| Step::new(wipe, away_ms).when(when, 0).until(LastFault)));
         }
         steps
     }

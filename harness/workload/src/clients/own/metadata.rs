@@ -1,6 +1,7 @@
 //! A client's cached metadata, and its connections to partition leaders.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use harness_kafka::kafka::{Conn, RandomVersions, describe_cluster};
@@ -13,6 +14,9 @@ pub const METADATA_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// The average with random versions.
 const REQUESTS_PER_CONNECTION: u64 = 32;
+
+/// Clients that may use any broker begin with different ones.
+static FIRST_TURN: AtomicUsize = AtomicUsize::new(0);
 
 /// A partition's last known leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +34,7 @@ pub struct ClusterMetadata {
     conns: BTreeMap<i32, Conn>,
     /// Round-robin index of the broker to query next.
     turn: usize,
+    uses_any_broker: bool,
     stale: bool,
     versions: Option<RandomVersions>,
     /// The id by which the newest versions of Produce and Fetch name the topic.
@@ -40,7 +45,9 @@ impl ClusterMetadata {
     /// Starts with only the bootstrap servers.
     #[must_use]
     pub fn new(settings: &ClientSettings, topic: &str) -> Self {
+        let uses_any_broker = settings.manners.uses_any_broker;
         Self {
+            uses_any_broker,
             versions: settings.versions(),
             topic_id: None,
             bootstrap: settings.bootstrap.split(',').map(str::to_owned).collect(),
@@ -48,7 +55,10 @@ impl ClusterMetadata {
             addresses: BTreeMap::new(),
             leaders: BTreeMap::new(),
             conns: BTreeMap::new(),
-            turn: 0,
+            turn: match uses_any_broker {
+                true => FIRST_TURN.fetch_add(1, Ordering::Relaxed),
+                false => 0,
+            },
             stale: true,
         }
     }
@@ -76,13 +86,17 @@ impl ClusterMetadata {
             return false;
         };
         self.topic_id = view.topic_id.or(self.topic_id);
+        let chosen = view.brokers.get(self.turn % view.brokers.len().max(1));
+        let chosen = chosen
+            .map(|broker| broker.id)
+            .filter(|_| self.uses_any_broker);
         for broker in view.brokers {
             self.addresses.insert(broker.id, broker.address);
         }
         for (partition, seen) in view.partitions {
             let known = self.leaders.get(&partition).map_or(-1, |known| known.epoch);
-            if let Some(id) = seen.leader
-                && seen.epoch >= known
+            if let Some(id) = chosen.or(seen.leader)
+                && (seen.epoch >= known || self.uses_any_broker)
             {
                 let epoch = seen.epoch;
                 self.leaders.insert(partition, Leader { id, epoch });

@@ -1,0 +1,40 @@
+//! The flags with which a user declares how a cluster differs from Apache Kafka by design.
+
+use std::time::Duration;
+
+use checker_base::duration::Limits;
+use checker_history::declarations;
+use harness_base::flag::Flag;
+use harness_cluster::target::DurabilityName;
+
+use crate::config::Config;
+
+harness_base::flags! {
+    Cluster;
+
+    /// Declare that any broker serves any partition, which turns off only the checks that assume a
+    /// leader (docs/diskless-brokers.md).
+    LEADERLESS: Flag<bool> = Flag::switch(declarations::LEADERLESS).of_cluster();
+
+    /// Declare that a record may become visible up to this long after its acknowledgement.
+    VISIBILITY_DELAY: Flag<Duration> =
+        Flag::duration(declarations::VISIBILITY_DELAY, Limits::milliseconds(0, 60_000))
+            .default("0")
+            .of_cluster();
+
+    /// Declare that a search by time may find a record that is up to this much too old.
+    SEARCH_TOLERANCE: Flag<Duration> =
+        Flag::duration(declarations::SEARCH_TOLERANCE, Limits::milliseconds(0, 3_600_000))
+            .default("0")
+            .of_cluster();
+}
+
+impl Config {
+    pub(crate) fn is_leaderless(&self) -> bool {
+        self.workload.flags.get(&LEADERLESS)
+    }
+
+    pub(crate) fn has_shared_storage(&self) -> bool {
+        self.cluster.durability == DurabilityName::Shared
+    }
+}

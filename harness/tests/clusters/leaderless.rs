@@ -1,0 +1,94 @@
+//! Clusters in which any broker serves any partition, and whose disks hold no records.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use test_needs::needs;
+
+use crate::support::{HARNESS, assert_exit, harness, healed_faults, stored, unless_vacuous};
+
+const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/leaderless/target.toml");
+const LIGHT: &str = "--messages 300 --batch 10 --size 100..1000 --rate 100 --producers 3 \
+                     --partitions 2 --trickles 0";
+
+fn command(flags: &str, out: &Path) -> Command {
+    let mut command = harness(&format!("{flags} --target {TARGET} --runtime namespaces"));
+    command.env("HARNESS", HARNESS).arg("--out").arg(out);
+    command
+}
+
+fn run(shape: &str, flags: &str, out: &Path) -> Output {
+    unless_vacuous(command(&format!("{LIGHT} {flags}"), out).env("SHAPE", shape))
+}
+
+#[needs(namespaces, python)]
+#[test]
+fn each_shape_of_metadata_is_valid_and_the_verdict_names_what_did_not_apply() {
+    for (shape, library) in [("all", "own"), ("self", "librdkafka"), ("virtual", "own")] {
+        let out = tempfile::tempdir().expect("temp dir");
+        let flags = format!("--nemesis none --time 2 --no-restart --client-library {library}");
+        assert_exit(
+            &run(shape, &flags, out.path()),
+            0,
+            "declared to be leaderless",
+        );
+        let not_checked = &stored(out.path(), "verdict.json")["not-checked"];
+        assert!(not_checked["dual-leader"].is_string(), "{not_checked}");
+        for anomaly in ["lost-write", "lost-tail", "duplicate", "stale-watermark"] {
+            assert!(not_checked[anomaly].is_null(), "{not_checked}");
+        }
+    }
+}
+
+#[needs(namespaces, python)]
+#[test]
+fn without_the_declaration_a_run_stops_and_suggests_it() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let declared = std::fs::read_to_string(TARGET).expect("the target file");
+    let undeclared = declared
+        .replace("leaderless = true\n", "")
+        .replace("{{ here }}", TARGET.trim_end_matches("/target.toml"));
+    let target = out.path().join("undeclared.toml");
+    std::fs::write(&target, undeclared).expect("written");
+    let mut command = harness(&format!("{LIGHT} --nemesis kill --runtime namespaces"));
+    command.env("HARNESS", HARNESS);
+    command.arg("--target").arg(target);
+    command.arg("--out").arg(out.path());
+    let output = command.output().expect("the harness runs");
+    assert_exit(&output, 5, "`leaderless = true`");
+}
+
+#[needs(namespaces, python)]
+#[test]
+fn all_disks_are_wiped_at_once_and_a_killed_broker_needs_no_election() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let wipe = |node| {
+        format!(
+            "[[chain.fault]]\nkind = 'new-disk'\ntarget = {{ role = 'node', node = {node} }}\n\
+             until = 'last-fault'\nfor-ms = 300\n"
+        )
+    };
+    let faults = format!(
+        "[run]\ntime = 6\n[[fault]]\nat-ms = 500\nfor-ms = 1_000\nkind = 'kill'\n\
+         target = {{ role = 'leader', partition = 0 }}\n[[chain]]\nat-ms = 3_000\n{}",
+        [1, 2, 3].map(wipe).concat()
+    );
+    let schedule = out.path().join("faults.toml");
+    std::fs::write(&schedule, faults).expect("written");
+    let flags = format!("--schedule {} --no-restart", schedule.display());
+    assert_exit(&run("all", &flags, out.path()), 0, "Valid");
+    assert_eq!(
+        healed_faults(out.path()),
+        ["kill", "new-disk", "new-disk", "new-disk"]
+    );
+}
+
+#[needs(namespaces, python)]
+#[test]
+fn a_loss_behind_a_leaderless_front_is_found() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let flags = format!("{LIGHT} --nemesis none --time 3 --no-restart");
+    let mut command = command(&flags, out.path());
+    command.env("STORE_FLAG", "--seeded-bug=segment-boundary");
+    assert_exit(&unless_vacuous(&mut command), 1, "lost");
+}
