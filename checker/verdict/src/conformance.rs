@@ -159,7 +159,8 @@ fn story(group: &[&CaseResult]) -> Vec<String> {
         format!("{}.", first.explanation()),
     ];
     if let Some(baseline) = first.baseline.filter(|_| first.is_worse()) {
-        let (before, now) = (baseline.word(), first.status.word());
+        let before = baseline.word();
+        let now = first.status.word();
         says.push(format!("Its result was `{before}`, and is now `{now}`."));
     }
     if group.len() > 1 {

@@ -27,6 +27,15 @@ pub(crate) fn changes(
     })
 }
 
+/// Whether `min.insync.replicas` was 1, from the start or after a change.
+#[must_use]
+pub fn acknowledges_one_copy(history: &History) -> bool {
+    let mut changes = history.keys().iter().flat_map(|key| changes(history, key));
+    let is_one = |minimum: &String| minimum.trim() == "1";
+    history.min_isr().is_some_and(|minimum| minimum < 2)
+        || changes.any(|(_, settings)| settings.get("min.insync.replicas").is_some_and(is_one))
+}
+
 /// A setting's value as a number. Kafka's protocol has them as text.
 pub(crate) fn number(value: &Json) -> Option<i64> {
     let parsed = || value.as_str()?.trim().parse().ok();

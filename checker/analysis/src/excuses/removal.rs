@@ -20,10 +20,11 @@ use crate::facts::{Dialect, Facts, Message};
 use due::{Due, Sends};
 
 /// The topic settings that change what compaction removes.
-const OF_COMPACTION: [&str; 3] = [
-    "cleanup.policy",
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
+/// Each has a name for a topic, and one for the brokers' default.
+const OF_COMPACTION: [(&str, &str); 3] = [
+    ("cleanup.policy", "log.cleanup.policy"),
+    ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
+    ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms"),
 ];
 
 /// What may delete one partition's records, besides requests that name their offset.
@@ -76,8 +77,8 @@ impl Policy {
             .into_iter()
             .flatten();
         let of_compaction = changes.filter(|(_, settings)| {
-            OF_COMPACTION.iter().any(|&name| {
-                let before = setting(history, name, name);
+            OF_COMPACTION.iter().any(|&(name, of_brokers)| {
+                let before = setting(history, name, of_brokers);
                 let before = before.map(|it| it.as_str().map_or(it.to_string(), str::to_owned));
                 let after = settings.get(name);
                 after.is_some_and(|after| may_remove_more(name, before.as_deref(), after))

@@ -1,5 +1,6 @@
 //! The notes of a verdict: what a reader should know, although it changes no conclusion.
 
+use checker_analysis::acknowledges_one_copy;
 use checker_analysis::excuses::Excuse;
 use checker_analysis::profile::{self, Allowed, AppliedProfile, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
@@ -173,8 +174,7 @@ fn fitting_profile(
             forbidden.any(|(kind, _)| profile.clause(kind).allowed == condition)
         })
     };
-    let may_have_one_copy =
-        history.min_isr().is_some_and(|min_isr| min_isr < 2) && !history.has_shared_storage();
+    let may_have_one_copy = acknowledges_one_copy(history) && !history.has_shared_storage();
     let suggestion = if may_have_one_copy && may_allow_any("one-copy", Allowed::LeaderChanged) {
         "min.insync.replicas is 1, so the lost messages may have been on only one broker. \
          `--profile one-copy` allows losses that a failed disk explains."

@@ -267,7 +267,8 @@ impl Changer {
         let Some(mut conn) = conn.filter(|_| !(self.is_interrupted)()) else {
             return false;
         };
-        let (name, topic) = (self.settings[number].name, self.clients.topic.clone());
+        let name = self.settings[number].name;
+        let topic = self.clients.topic.clone();
         let request = conn.alter(&topic, name, alteration, WITHIN);
         if matches!(alteration, Alteration::Validate(_)) {
             // It is no change. A broker that applies it contradicts the last one.
@@ -291,15 +292,19 @@ impl Changer {
 
     async fn restore(&mut self, limit: Duration) {
         let deadline = Instant::now() + limit;
-        for number in 0..self.settings.len() {
+        // The minimum compaction lag comes last, and must be lowered before the maximum is.
+        for number in (0..self.settings.len()).rev() {
             let setting = &self.settings[number];
-            let (name, first) = (setting.name, setting.first.clone());
+            let name = setting.name;
+            let first = setting.first.clone();
             let was_changed = setting.last.is_some() || setting.is_in_doubt && !setting.is_refused;
             if !setting.is_restored || !was_changed {
                 continue;
             }
+            self.settings[number].is_refused = false;
             while !self.alter(number, Alteration::Set(&first), &first).await {
-                if Instant::now() >= deadline || (self.is_interrupted)() {
+                let is_refused = self.settings[number].is_refused;
+                if is_refused || Instant::now() >= deadline || (self.is_interrupted)() {
                     let note = format!("The topic's {name} could not be set back to {first}.");
                     self.clients.recorder.observe(NOTE, note);
                     break;
