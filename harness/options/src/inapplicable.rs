@@ -191,6 +191,8 @@ impl RunOptions {
                         && !all.has_shared_storage() =>
                 {
                     origin.warn(name, "only the flag declares it for an external cluster");
+                    self.retain(|setting| !setting.is(flag));
+                    continue;
                 }
                 (None, _) => continue,
             }
@@ -202,5 +204,24 @@ impl RunOptions {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Origin, RunOptions};
+
+    #[test]
+    fn only_the_command_line_declares_that_an_external_cluster_syncs() {
+        let is_declared = |origin: Origin| {
+            let words = ["--bootstrap=127.0.0.1:1", "--durability=fsync"];
+            let mut options = RunOptions::parsed(words.map(str::to_owned)).expect("flags");
+            let origin_of = |flag: &str| (flag == "durability").then(|| origin.clone());
+            options.drop_inapplicable(origin_of).expect("applicable");
+            options.declared_durability().is_some()
+        };
+        assert!(is_declared(Origin::Flag));
+        let variable = Origin::Environment("HARNESS_DURABILITY".to_owned());
+        assert!(!is_declared(variable));
     }
 }

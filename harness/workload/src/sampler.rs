@@ -228,7 +228,7 @@ impl Sampler {
     async fn ends(&self) -> BTreeMap<i32, (i32, i64, i64)> {
         let mut best: BTreeMap<i32, (i32, i64, i64)> = BTreeMap::new();
         for id in self.brokers.ids() {
-            let offsets = self.sample(id, WITHIN * 4).await.unwrap_or_default();
+            let offsets = self.sample(id, WITHIN_MAX).await.unwrap_or_default();
             for (partition, response) in offsets {
                 let Some(end) = response.high_watermark else {
                     continue;

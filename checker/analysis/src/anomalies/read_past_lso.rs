@@ -11,6 +11,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::Reached;
 use crate::evidence::read_witnesses::{has_returned, who_read};
 use crate::evidence::uncovered::{End, uncovered, uncovered_reads};
+use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
@@ -62,10 +63,12 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let history = context.facts.history;
     let end: End = |sample| sample.last_stable;
-    let polled = uncovered(context.watermarks, &reached.delivered, end);
+    let delay = VisibilityDelay::between_brokers(history);
+    let polled = uncovered(context.watermarks, &reached.delivered, end, delay);
     let polled = polled.take_while(|_| !history.reads_uncommitted());
     let reads = context.facts.random_reads().of_records();
     let fetched = uncovered_reads(context, reads.filter(|it| it.value.read_committed), end);
+    let fetched = fetched.filter(|response| delay.has_passed(response.known_by, response.sample.op));
     let mut reported = None;
     for response in polled.chain(fetched) {
         let sample = response.sample;

@@ -7,13 +7,13 @@
 //! is excused ([`crate::excuses`]). No time threshold is involved, unless the user has declared
 //! a delay after which records become visible.
 
-use checker_history::declarations::VISIBILITY_DELAY;
 use checker_history::{Acks, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::reach::Reached;
-use crate::evidence::uncovered::{End, uncovered_since};
+use crate::evidence::uncovered::{End, uncovered};
+use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
@@ -82,21 +82,8 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
         return;
     }
     let end: End = |sample| sample.high_watermark;
-    let history = context.facts.history;
-    let delay_ns = history
-        .declared_ms(VISIBILITY_DELAY)
-        .saturating_mul(1_000_000);
-    let is_due = |send, request| {
-        let acknowledged = history.op(send).completed.time;
-        delay_ns == 0
-            || history
-                .op(request)
-                .invoked
-                .time
-                .saturating_sub(acknowledged)
-                > delay_ns
-    };
-    for response in uncovered_since(context.watermarks, &reached.acknowledged, end, is_due) {
+    let delay = VisibilityDelay::of(context.facts.history);
+    for response in uncovered(context.watermarks, &reached.acknowledged, end, delay) {
         findings.add(Kind::StaleWatermark, response.about(context, end), || {
             response.finding(context.facts.history, "writer")
         });

@@ -12,7 +12,8 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::Reached;
 use crate::evidence::read_witnesses::who_read;
-use crate::evidence::uncovered::{End, uncovered, uncovered_reads};
+use crate::evidence::uncovered::{End, uncovered_reads, uncovered};
+use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
@@ -57,12 +58,18 @@ const IN_LOGS: InLogs = InLogs {
 /// Finds records that polls, fetches or searches returned above the high watermark.
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let end: End = |sample| sample.high_watermark;
-    let polled = uncovered(context.watermarks, &reached.delivered, end);
+    let delay = VisibilityDelay::between_brokers(context.facts.history);
+    let polled = uncovered(context.watermarks, &reached.delivered, end, delay);
     let fetched = uncovered_reads(context, context.facts.random_reads().of_records(), end);
+    let fetched = fetched.filter(|response| delay.has_passed(response.known_by, response.sample.op));
+    // A lag within a declared delay is no finding, so it must not hide one.
+    let may_lag = VisibilityDelay::of(context.facts.history).is_declared();
     let mut reported = None;
     for response in polled.chain(fetched) {
         let about = response.about(context, end);
-        if findings.dismisses(Kind::VisibleAboveWatermark, about) || context.ends.lag(about.key) {
+        if findings.dismisses(Kind::VisibleAboveWatermark, about)
+            || !may_lag && context.ends.lag(about.key)
+        {
             continue;
         }
         let is_poll = context

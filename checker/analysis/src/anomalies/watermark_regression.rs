@@ -12,6 +12,7 @@ use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::excuses::{Excuse, Ruling};
 use crate::facts::Facts;
@@ -73,12 +74,18 @@ const FIELDS: [Field; 2] = [
 /// Finds watermarks that went back.
 fn find(context: &Context, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
+    let delay = VisibilityDelay::between_brokers(facts.history);
     for (key, responses) in watermarks.iter() {
         for field in FIELDS {
             let mut highest = Highest::default();
             responses.after_settled(|response, settled| {
-                highest.take_in(settled, field);
+                let due = settled.partition_point(|earlier| {
+                    delay.has_passed(earlier.sample.op, response.sample.op)
+                });
+                let (due, recent) = settled.split_at(due.max(highest.seen));
+                highest.take_in(due, field);
                 let earlier = highest.above(response, field);
+                let earlier = earlier.or_else(|| higher_of_same_broker(recent, response, field));
                 let Some(earlier) = earlier.filter(|_| !response.is_of_follower()) else {
                     return;
                 };
@@ -98,6 +105,18 @@ fn find(context: &Context, findings: &mut Findings) {
             });
         }
     }
+}
+
+/// A declared delay lets a broker lag behind another, but not behind itself.
+fn higher_of_same_broker<'a>(
+    recent: &[&'a ListOffsetsResponse],
+    response: &ListOffsetsResponse,
+    (_, proven, reported): Field,
+) -> Option<&'a ListOffsetsResponse> {
+    let offset = reported(&response.sample)?;
+    recent.iter().copied().rfind(|earlier| {
+        earlier.sample.asked == response.sample.asked && proven(&earlier.sample) > Some(offset)
+    })
 }
 
 /// When the start of an open transaction is deleted, Kafka reports the log start offset as

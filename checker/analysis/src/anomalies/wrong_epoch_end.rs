@@ -16,6 +16,7 @@ use crate::facts::idempotent;
 use crate::findings::{About, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, has, message};
 
@@ -38,6 +39,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_320,
     ),
     exceptions: EXCEPTIONS,
+    needs: &[Need::Leaders],
     counted: Counted::Each(
         "leader epoch had a wrong end offset",
         "leader epochs had a wrong end offset",

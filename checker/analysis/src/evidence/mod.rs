@@ -24,4 +24,5 @@ pub mod terms;
 pub mod timeouts;
 pub mod topics;
 pub(crate) mod uncovered;
+pub(crate) mod visibility_delay;
 pub mod watermarks;

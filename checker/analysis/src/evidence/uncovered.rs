@@ -3,6 +3,7 @@
 use checker_history::{History, OpId, Sample};
 
 use super::random_reads::Read;
+use super::visibility_delay::VisibilityDelay;
 use super::watermarks::{Frontiers, Watermarks};
 use crate::definition::Context;
 use crate::findings::{About, Details, Finding};
@@ -20,29 +21,19 @@ pub(crate) struct Uncovered<'w> {
 /// The end of the log at one isolation level.
 pub(crate) type End = fn(&Sample) -> Option<i64>;
 
-/// Finds all such responses, key by key.
+/// Finds all such responses, key by key. An offset counts once the delay has passed.
 pub(crate) fn uncovered<'w>(
     watermarks: &'w Watermarks,
     known: &Frontiers,
     end: End,
-) -> impl Iterator<Item = Uncovered<'w>> {
-    uncovered_since(watermarks, known, end, |_, _| true)
-}
-
-/// The same for the offsets that were due. `is_due` gets the operation that knew one, and the
-/// request.
-pub(crate) fn uncovered_since<'w>(
-    watermarks: &'w Watermarks,
-    known: &Frontiers,
-    end: End,
-    is_due: impl Fn(OpId, OpId) -> bool + Copy,
+    delay: VisibilityDelay,
 ) -> impl Iterator<Item = Uncovered<'w>> {
     watermarks.iter().flat_map(move |(key, responses)| {
         let all = responses.answers.iter().enumerate();
         all.filter_map(move |(position, response)| {
             let sample = &response.sample;
             let (offset, known_by) =
-                known.before(key, response.invoked, |op| is_due(op, sample.op))?;
+                known.before(key, response.invoked, |op| delay.has_passed(op, sample.op))?;
             (end(sample)? <= offset).then_some(Uncovered {
                 sample,
                 position,

@@ -17,6 +17,8 @@ pub(crate) struct Timeline {
     /// By key, the moves of its replicas.
     moves: Vec<Vec<Fault>>,
     has_one_replica: bool,
+    is_leaderless: bool,
+    has_shared_storage: bool,
     elects_uncleanly: bool,
     syncs_records: bool,
     syncs_all_topics: bool,
@@ -38,6 +40,8 @@ impl Timeline {
             elections: Elections::of(history, watermarks, &faults, recovery_limit),
             moves: history.keys().iter().map(moves).collect(),
             has_one_replica: history.replication_factor() == Some(1),
+            is_leaderless: history.is_leaderless(),
+            has_shared_storage: history.has_shared_storage(),
             elects_uncleanly: elects_uncleanly(history),
             syncs_records: syncs_records(history),
             syncs_all_topics: syncs_all_topics(history),
@@ -47,6 +51,9 @@ impl Timeline {
 
     /// Rules on the loss of a message with acks=1 that no consumer polled.
     pub fn loss_with_acks_1(&self, about: &About) -> Ruling {
+        if self.is_leaderless {
+            return self.crash_of_leader(Excuse::Unsynced, about, Effect::Kill);
+        }
         self.in_election(about, |election| {
             let is_committed = about.offset.is_some_and(|it| it < election.committed());
             // A killed broker keeps what it had committed.
@@ -74,8 +81,11 @@ impl Timeline {
 
     /// Rules on the loss of committed records that only one broker may have had.
     pub fn loss_of_only_copy(&self, about: &About) -> Ruling {
-        if about.is_beyond_truncation {
+        if about.is_beyond_truncation || self.has_shared_storage {
             return Ruling::Forbidden;
+        }
+        if self.is_leaderless {
+            return self.crash_of_leader(Excuse::OnlyCopy, about, Effect::Kill);
         }
         self.in_election(about, |election| {
             if self.elects_uncleanly && !election.keeps_broker {
@@ -87,6 +97,9 @@ impl Timeline {
 
     /// The same for what a coordinator stores. Any broker may be that coordinator.
     pub fn loss_by_coordinator(&self, about: &About) -> Ruling {
+        if self.has_shared_storage {
+            return Ruling::Forbidden;
+        }
         if self.elects_uncleanly {
             return Ruling::Excused(Excuse::UncleanElection.because([]));
         }

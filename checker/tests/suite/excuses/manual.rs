@@ -108,3 +108,29 @@ fn a_search_may_be_early_by_the_declared_tolerance_and_no_more() {
     assert!(!is_reported(15));
     assert!(is_reported(16));
 }
+
+#[test]
+fn without_leaders_only_a_crash_excuses_a_loss_with_acks_1() {
+    let verdict_after = |fault: &str| {
+        let mut sample = example("hard-cases/acks1-one-replica-lost-with-power");
+        let config = sample.config().expect("it has settings");
+        config["leaderless"] = true.into();
+        config["replication-factor"] = 3.into();
+        for event in &mut sample.events {
+            if event["process"] == "nemesis" {
+                event["f"] = fault.into();
+                event["value"]["fault"] = fault.into();
+            }
+        }
+        sample.check().verdict
+    };
+    assert_eq!(verdict_after("kill"), Conclusion::Valid);
+    assert_eq!(verdict_after("pause"), Conclusion::Invalid);
+}
+
+#[test]
+fn with_shared_storage_no_broker_has_the_only_copy() {
+    let mut sample = example("hard-cases/one-copy-lost-with-power");
+    sample.config().expect("it has settings")["durability"] = "shared".into();
+    assert_eq!(sample.check().verdict, Conclusion::Invalid);
+}
