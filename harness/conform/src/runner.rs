@@ -115,10 +115,16 @@ async fn run_selection(
         Vec::from_iter(others.iter().filter(goes_through).copied())
     };
     let alone = run_stages(suite, selected.to_vec(), listener).await;
+    if suite.is_down.get() {
+        return alone;
+    }
     let used = suite.used.take();
     let helpers = those_of(&|version| used.contains(&version));
     let avoided_before = suite.avoided.borrow().clone();
-    run_stages(suite, helpers, listener).await;
+    let helped = run_stages(suite, helpers, listener).await;
+    if report_if_down(suite, &helped, listener).await {
+        return alone;
+    }
     let is_newly_avoided = |version: &(i16, i16)| {
         suite.avoided.borrow().contains(version) && !avoided_before.contains(version)
     };
@@ -133,11 +139,11 @@ async fn run_selection(
     );
     let mut apis = BTreeSet::from_iter(used.iter().map(|(api, _)| *api));
     let mut results = alone;
-    while !suite.is_down.get() && !listener.is_interrupted() {
+    while !listener.is_interrupted() {
         suite.reset().await;
         let helpers = those_of(&|(api, _)| apis.contains(&api));
         let mut repeated = run_stages(suite, [selected, &helpers].concat(), listener).await;
-        if suite.is_down.get() || listener.is_interrupted() {
+        if report_if_down(suite, &repeated, listener).await || listener.is_interrupted() {
             break;
         }
         repeated.retain(|case| names.contains(&case.name));
@@ -150,6 +156,25 @@ async fn run_selection(
         }
     }
     results
+}
+
+/// Reports an outage that these results would explain, if they were recorded.
+async fn report_if_down(
+    suite: &Suite,
+    unrecorded: &[CaseResult],
+    listener: &mut dyn Listener,
+) -> bool {
+    if !suite.is_down.get() {
+        return false;
+    }
+    let mut what = "a broker stopped responding during the cases that --only depends on".to_owned();
+    let failed = unrecorded.iter().filter(|case| case.is_failure());
+    let failed = Vec::from_iter(failed.map(|case| case.name.as_str()));
+    if !failed.is_empty() {
+        what = format!("{what}, of which these failed: {}", failed.join(", "));
+    }
+    listener.report_outage(what).await;
+    true
 }
 
 /// The groups of cases that run at once, in their order.

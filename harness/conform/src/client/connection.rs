@@ -75,7 +75,8 @@ impl Connection {
 
         // Decoded again, it has exactly the fields that were sent.
         let (sent, _) = request.decode(version, &encoded).unwrap_or_default();
-        let (route, address) = (self.route.clone(), self.conn.address());
+        let route = self.route.clone();
+        let address = self.conn.address();
         let recorded = Recorded::new((api, version), sent, route, address);
         let response = Response {
             api,

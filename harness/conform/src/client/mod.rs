@@ -432,7 +432,7 @@ impl Client {
                 && !problem.is_disconnect
                 && problem.harm == Harm::FailedRequest
         };
-        if self.trace.borrow().was_throttled && problem.take_if(is_late).is_some() {
+        if self.trace.borrow().was_held_up() && problem.take_if(is_late).is_some() {
             problem = Some(Problem {
                 may_be_transient: true,
                 ..Problem::new(Status::Skipped, THROTTLED)

@@ -34,6 +34,8 @@ const TRANSCRIPT: Extent = Extent {
 };
 /// Kafka throttles for no longer than its quota window, which is 11 s by default.
 const THROTTLE_MAX: Duration = Duration::from_secs(15);
+/// A tenth of a case's shortest time limit. Shorter waits do not explain a timeout.
+const THROTTLE_THAT_MATTERS: Duration = Duration::from_secs(1);
 
 /// One request, and its response if there was one.
 #[derive(Clone, Debug)]
@@ -87,7 +89,8 @@ pub(super) struct Trace {
     pub difference: Option<Problem>,
     /// The shared topics whose creation it has.
     fixtures: BTreeSet<String>,
-    pub was_throttled: bool,
+    /// The sum of the waits that brokers have asked for.
+    throttled_for: Duration,
     /// The wait that a broker has asked for, and that the client has not yet begun.
     throttle: Duration,
     #[cfg(test)]
@@ -136,8 +139,13 @@ impl Trace {
     }
 
     pub fn throttle(&mut self, milliseconds: u64) {
-        self.was_throttled = true;
         self.throttle = Duration::from_millis(milliseconds).min(THROTTLE_MAX);
+        self.throttled_for += self.throttle;
+    }
+
+    /// Whether a quota can explain that the case ran out of time.
+    pub fn was_held_up(&self) -> bool {
+        self.throttled_for >= THROTTLE_THAT_MATTERS
     }
 
     pub fn take_throttle(&mut self) -> Duration {
@@ -218,5 +226,19 @@ impl Extent {
                 .collect(),
             other => other.clone(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Trace;
+
+    #[test]
+    fn a_short_throttle_explains_no_timeout() {
+        let mut trace = Trace::default();
+        trace.throttle(999);
+        assert!(!trace.was_held_up());
+        trace.throttle(1);
+        assert!(trace.was_held_up());
     }
 }
