@@ -258,7 +258,8 @@ pub fn transcript(case: &CaseResult) -> String {
             response,
             ..
         } = exchange;
-        let (sent, received) = (time(0), time(1));
+        let sent = time(0);
+        let received = time(1);
         format!("{api} request{broker}{sent}: {request}\n{api} response{received}: {response}\n")
     });
     format!(

@@ -260,7 +260,8 @@ def records_of(batch: bytes) -> Iterator[dict[str, Any]]:
         print("This script reads only format 2, plain or with gzip.", file=sys.stderr)
         sys.exit(2)
     ensure(batch[17:21] == crc32c(batch[21:]), "a batch with a wrong checksum")
-    base, first_time = Reader(batch).integer(8), Reader(batch[27:]).integer(8)
+    base = Reader(batch).integer(8)
+    first_time = Reader(batch[27:]).integer(8)
     reader = Reader(gzip.decompress(batch[61:]) if batch[22] & 7 else batch[61:])
     for _ in range(Reader(batch[57:]).integer(4)):
         number()  # The record's length.
@@ -273,16 +274,20 @@ def records_of(batch: bytes) -> Iterator[dict[str, Any]]:
 def consume(partition: Any, offset: int, isolation: int) -> tuple[list[dict[str, Any]], int]:
     """The records that a consumer at `offset` takes from a Fetch response, and its next offset."""
     ensure(error_of(partition) == "NONE", error_of(partition))
-    data, taken, aborting = bytes.fromhex(partition["records"] or ""), [], set()
+    data = bytes.fromhex(partition["records"] or "")
+    taken = []
+    aborting = set()
     ahead = (isolation == 1 and partition.get("aborted_transactions")) or []
     while len(data) > 16 and len(data) >= (size := 12 + Reader(data[8:]).integer(4)) > 16:
-        batch, data = data[:size], data[size:]
+        batch = data[:size]
+        data = data[size:]
         records = list(records_of(batch))
         last = Reader(batch).integer(8) + Reader(batch[23:]).integer(4)
         producer = Reader(batch[43:]).integer(8)
         aborting |= {abort["producer_id"] for abort in ahead if abort["first_offset"] <= last}
         ahead = [abort for abort in ahead if abort["first_offset"] > last]
-        is_transactional, is_control = batch[22] & 16, batch[22] & 32
+        is_transactional = batch[22] & 16
+        is_control = batch[22] & 32
         if is_control and any(marker["key"][2:4] == b"\0\0" for marker in records):
             aborting.discard(producer)
         if not is_control and not (is_transactional and producer in aborting):

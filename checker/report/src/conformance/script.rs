@@ -214,7 +214,8 @@ impl Step {
     }
 
     fn read(&self, from: i64) -> String {
-        let (to, request) = (literal(&self.to), literal(&self.request));
+        let to = literal(&self.to);
+        let request = literal(&self.request);
         format!("read({to}, {}, {request}, {from})", self.version)
     }
 }

@@ -126,7 +126,8 @@ impl Coordinator {
         // Apache Kafka leaves out a partition whose only offset is still in a transaction.
         let is_of_all =
             version >= FETCH_OF_ALL && !self.requires_stable && self.arguments.sometimes(30);
-        let (group, name) = (self.group.clone(), self.topic.clone());
+        let group = self.group.clone();
+        let name = self.topic.clone();
         let request = OffsetFetchRequest::default()
             .with_require_stable(self.requires_stable && version >= STABLE_FETCH_VERSION);
         let request = if version > FETCH_VERSION_MAX {

@@ -63,7 +63,8 @@ impl Coordinator {
         }
         let longest = self.arguments.choose(session, 100, &[session * 3 / 2]);
         let timeout = || self.arguments.choose(session, 30, &[longest]);
-        let (session_timeout, rebalance_timeout) = (timeout(), timeout());
+        let session_timeout = timeout();
+        let rebalance_timeout = timeout();
         let (version, instance) = self
             .version_and_instance::<JoinGroupRequest>(0..=9, JOIN_VERSION_MAX, JOIN_WITH_INSTANCE)
             .await?;

@@ -85,7 +85,8 @@ impl FetchPositions {
 /// Keeps both ends of every truncation, and the first position of every epoch.
 fn add(positions: &mut VecDeque<Position>, new: Position) {
     let mut newest = positions.iter().rev();
-    let (last, before_last) = (newest.next().copied(), newest.next().copied());
+    let last = newest.next().copied();
+    let before_last = newest.next().copied();
     if last.is_some_and(|last| last.offset == new.offset && last.epoch == new.epoch) {
         return;
     }

@@ -178,7 +178,8 @@ impl ClientSettings {
     /// The versions of a client that starts now, if they are drawn.
     pub(crate) fn versions(&self) -> Option<RandomVersions> {
         let seed: u64 = self.tuning_of(RANDOM_VERSIONS)?.parse().ok()?;
-        let (violations, now) = (self.manners.breaches.clone(), broker::clock::unix_millis());
+        let violations = self.manners.breaches.clone();
+        let now = broker::clock::unix_millis();
         let report = move |what| violations.note(MALFORMED_RESPONSE, what);
         Some(RandomVersions::new(seed ^ now.unsigned_abs() << 20, report))
     }
@@ -193,7 +194,8 @@ impl ClientSettings {
         let Some(seed) = seed.and_then(|seed| seed.parse::<u64>().ok()) else {
             return Arguments::default();
         };
-        let (violations, now) = (self.manners.breaches.clone(), broker::clock::unix_millis());
+        let violations = self.manners.breaches.clone();
+        let now = broker::clock::unix_millis();
         let report = move |what| violations.note(WRONG_OFFSET_METADATA, what);
         let client = match self.who.client {
             Some(Client::Producer { number }) => number * 2 + 1,

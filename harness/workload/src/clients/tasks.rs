@@ -231,7 +231,8 @@ mod tests {
     async fn returns_after(fault: ClientFault) -> Option<Duration> {
         let slots = TaskSlots::default();
         let occupants = slots.open(CLIENT);
-        let (task, began) = (occupants.borrow().clone(), Instant::now());
+        let task = occupants.borrow().clone();
+        let began = Instant::now();
         let call = async {
             CURRENT
                 .scope(task.clone(), unless_killed(sleep(CALL)))

@@ -109,7 +109,8 @@ impl Writer {
     /// Some replacements take a new transactional id, as Kafka Streams does after the loss of its
     /// state. Only its timeout then ends the predecessor's transaction, so that must be short.
     fn choose_id(&mut self, clients: &Clients) {
-        let (settings, is_replacement) = (&clients.settings, self.next > 0);
+        let settings = &clients.settings;
+        let is_replacement = self.next > 0;
         let may_wait = settings.transaction_timeout() <= ABANDONED_TIMEOUT_MAX;
         if is_replacement && may_wait && settings.arguments().sometimes(60) {
             self.abandoned_ids += 1;

@@ -87,8 +87,10 @@ impl Processing {
         for number in 0..spec.processors() {
             let writer = spec.producers + spec.trickles + number;
             let plan = Arc::new(Mutex::new(Plan::new(&plans, writer)));
-            let (output, is_overtaken) = (output.clone(), self.is_overtaken.clone());
-            let (seed, version) = (context.seed, context.transaction_version());
+            let output = output.clone();
+            let is_overtaken = self.is_overtaken.clone();
+            let seed = context.seed;
+            let version = context.transaction_version();
             let new_processor = move |input: Clients| Processor {
                 output: output.as_part_of(&input),
                 input,
