@@ -68,7 +68,8 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let polled = polled.take_while(|_| !history.reads_uncommitted());
     let reads = context.facts.random_reads().of_records();
     let fetched = uncovered_reads(context, reads.filter(|it| it.value.read_committed), end);
-    let fetched = fetched.filter(|response| delay.has_passed(response.known_by, response.sample.op));
+    let fetched =
+        fetched.filter(|response| delay.has_passed(response.known_by, response.sample.op));
     let mut reported = None;
     for response in polled.chain(fetched) {
         let sample = response.sample;

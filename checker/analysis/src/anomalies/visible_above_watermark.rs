@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::Reached;
 use crate::evidence::read_witnesses::who_read;
-use crate::evidence::uncovered::{End, uncovered_reads, uncovered};
+use crate::evidence::uncovered::{End, uncovered, uncovered_reads};
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
@@ -61,7 +61,8 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let delay = VisibilityDelay::between_brokers(context.facts.history);
     let polled = uncovered(context.watermarks, &reached.delivered, end, delay);
     let fetched = uncovered_reads(context, context.facts.random_reads().of_records(), end);
-    let fetched = fetched.filter(|response| delay.has_passed(response.known_by, response.sample.op));
+    let fetched =
+        fetched.filter(|response| delay.has_passed(response.known_by, response.sample.op));
     // A lag within a declared delay is no finding, so it must not hide one.
     let may_lag = VisibilityDelay::of(context.facts.history).is_declared();
     let mut reported = None;
