@@ -17,7 +17,8 @@ pub async fn count(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u
     let mut clients = clients.group();
     clients.settings.manners.reset = OffsetReset::Error;
     let library = clients.settings.library;
-    let work = async move { read(&clients, partition, offsets).await };
+    // Without optimisation, every caller would keep several copies of this future on its stack.
+    let work = Box::pin(async move { read(&clients, partition, offsets).await });
     run_concurrently(library, "reread", work).await
 }
 
