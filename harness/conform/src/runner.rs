@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use checker_history::conformance::{CaseResult, Harm, Status};
 use futures_util::{StreamExt as _, stream};
 use kafka_protocol::messages::ApiKey;
 
 use crate::cases::{self, Case};
 use crate::client::{Client, Cluster, Problem, Suite, definition};
-use crate::survey::{self, Creation};
+use crate::listener::Listener;
+use crate::survey;
 
 /// If one of these fails in every version, its API is of no use. Each needs only those before it.
 const BASIC: [&str; 8] = [
@@ -32,32 +32,6 @@ const CASE_WITHIN: Duration = Duration::from_secs(60);
 const UNKNOWN_VERSIONS_LISTED: i16 = 2;
 
 const DOWN: &str = "the broker no longer responds";
-
-/// What the suite needs of the run that it is part of.
-#[async_trait(?Send)]
-pub trait Listener {
-    fn record(&mut self, result: CaseResult);
-
-    /// Starts the brokers again that have exited. Returns whether there were any.
-    async fn restart_exited(&mut self) -> bool;
-
-    /// Records something that a reader of the verdict should know.
-    fn note(&mut self, _sentence: String) {}
-
-    /// Records that a broker no longer responds, and that no single case is to blame.
-    async fn report_outage(&mut self, _what: String) {}
-
-    /// Fails if the user lacks a right without which the cases cannot run or be removed. `topic`
-    /// is the first of their topics.
-    async fn check_rights(&mut self, _topic: &str, _creation: Creation) -> anyhow::Result<()> {
-        Ok(())
-    }
-
-    /// From then on no case begins. Those that have begun still leave their groups.
-    fn is_interrupted(&self) -> bool {
-        false
-    }
-}
 
 /// A case, and the version of its API if it has one.
 type Instance = (&'static Case, Option<i16>);

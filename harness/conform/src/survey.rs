@@ -9,20 +9,11 @@ use checker_history::conformance::Status;
 use kafka_protocol::messages::ApiKey::DescribeConfigs;
 use serde_json::json;
 
-use crate::Listener;
 use crate::client::{Client, Outcome, Suite, To};
+use crate::listener::{Creation, Listener};
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const HOUR_MS: i64 = 3_600_000;
-
-/// What became of the first topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Creation {
-    Succeeded,
-    /// The user lacks the right.
-    Denied,
-}
 
 /// A topic setting on which cases depend.
 struct Need {

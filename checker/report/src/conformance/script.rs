@@ -130,7 +130,8 @@ pub fn script(case: &CaseResult) -> Option<String> {
     };
     Some(format!(
         "#!/usr/bin/env python3\n\
-         # Usage: python3 THIS_FILE HOST:PORT. It needs Python 3.10, and leaves topics named repro-*.\n\
+         # Usage: python3 THIS_FILE HOST:PORT\n\
+         # It needs Python 3.10, and leaves topics named repro-*.\n\
          # Exit codes: 0 the broker passes, 1 it fails, 2 the script cannot tell.\n\
          {imports}RULE = {about}\nSEEN = {seen}\n\n\ndef case() -> None:\n{body}\n\n\
          {client}{records}{}main(case, {expected})\n",

@@ -13,9 +13,10 @@ use kafka_protocol::protocol::Decodable as _;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
+use super::exchanges::Recorded;
 use super::problem::{Outcome, Problem};
 use super::response::Response;
-use super::trace::{Recorded, Trace};
+use super::trace::Trace;
 use super::{RESPONSE_WITHIN, THROTTLED, To, definition};
 
 /// So many bytes of a malformed response are recorded.

@@ -3,6 +3,8 @@
 
 mod connection;
 mod declared;
+mod document;
+mod exchanges;
 mod groups;
 mod log;
 pub mod message_set;
@@ -226,7 +228,7 @@ impl Client {
     }
 
     #[cfg(test)]
-    pub fn alter(&self, alteration: crate::alterations::Alteration) {
+    pub fn alter(&self, alteration: crate::tests::alterations::Alteration) {
         self.trace.borrow_mut().alteration = Some(alteration);
     }
 

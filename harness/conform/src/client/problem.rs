@@ -7,7 +7,7 @@ use checker_history::conformance::{Defect, Harm, Status};
 use kafka_protocol::messages::ApiKey;
 use serde_json::Value as Json;
 
-use super::trace::Evidence;
+use super::exchanges::Evidence;
 
 pub type Outcome<T = ()> = Result<T, Problem>;
 

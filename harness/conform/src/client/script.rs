@@ -10,8 +10,8 @@ use harness_kafka::kafka::{Batch, name_of};
 use kafka_protocol::messages::ApiKey;
 use serde_json::{Map, Value as Json, json};
 
+use super::exchanges::Recorded;
 use super::response::first_error;
-use super::trace::Recorded;
 use super::{NOT_READY, RETRIABLE, Suite, To, definition};
 
 /// The fields whose values a broker issues.

@@ -13,8 +13,8 @@ use harness_kafka::secure::claim::Names;
 use kafka_protocol::messages::ApiKey;
 use tokio::sync::{Mutex, Semaphore};
 
+use super::exchanges::Recorded;
 use super::problem::{Outcome, Problem};
-use super::trace::Recorded;
 use super::{RESPONSE_WITHIN, Topic};
 
 /// A broker on an object store may create one topic after another, and take a second for each.

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Conn, Placement, RequestError};
+use super::{Conn, RequestError};
 
 const DELETE_VERSION_MAX: i16 = 2;
 const REASSIGN_VERSION_MAX: i16 = 0;
@@ -33,17 +33,6 @@ pub(super) fn timeout_ms(within: Duration) -> i32 {
 }
 
 impl Conn {
-    /// Raises the number of a topic's partitions to `count`.
-    pub async fn create_partitions(
-        &mut self,
-        topic: &str,
-        count: i32,
-        within: Duration,
-    ) -> Result<(), RequestError> {
-        self.add_partitions(topic, count, &Placement::default(), within)
-            .await
-    }
-
     /// Deletes the records below the offset `before`, and returns the low watermark.
     pub async fn delete_records(
         &mut self,

@@ -62,6 +62,17 @@ impl Conn {
     }
 
     /// Raises the number of a topic's partitions to `count`.
+    pub async fn create_partitions(
+        &mut self,
+        topic: &str,
+        count: i32,
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        self.add_partitions(topic, count, &Placement::default(), within)
+            .await
+    }
+
+    /// The same with a placement.
     pub async fn add_partitions(
         &mut self,
         topic: &str,

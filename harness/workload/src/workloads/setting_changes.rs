@@ -170,7 +170,8 @@ impl Changer {
         conn.with_versions(versions.as_ref(), WITHIN).await
     }
 
-    /// A setting's value, and whether it is the default of every broker. `Err` says why it is unknown.
+    /// A setting's value, and whether it is the default of every broker. `Err` says why it is
+    /// unknown.
     async fn first_value(&self, name: &str) -> Result<(String, bool), String> {
         let mut reports = Vec::new();
         for (_, address) in self.brokers.addresses() {

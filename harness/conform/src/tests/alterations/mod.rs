@@ -18,7 +18,7 @@ use broker::storage::memory::MemoryStorage;
 use broker::types::BrokerId;
 use checker_history::conformance::{Harm, Status};
 use futures_util::{StreamExt as _, stream};
-use harness_kafka::kafka::Brokers;
+use harness_kafka::kafka::{Brokers, ClusterView};
 
 use crate::cases::{self, Case};
 use crate::client::{Client, Cluster, Suite};
@@ -88,9 +88,16 @@ fn each_case_fails_when_its_rule_is_violated() {
     let _entered = world.enter();
     let wrong: Vec<String> = runtime.block_on(async {
         let broker = start_broker();
-        tokio::time::sleep(Duration::from_secs(5)).await;
         let address = format!("{ADDRESS}:9092");
         let brokers = Arc::new(Brokers::new([(1, address.clone())]));
+        let within = Duration::from_secs(1);
+        let ready = async {
+            let is_registered = |view: ClusterView| !view.brokers.is_empty();
+            while !brokers.view(1, None, within).await.is_ok_and(is_registered) {
+                tokio::time::sleep(within).await; // a poll's pause, in simulated time
+            }
+        };
+        tokio::time::timeout(60 * within, ready).await.unwrap();
         let cluster = Cluster::new((brokers, address), 1, "t-".into(), Box::new(|_| Ok(())));
         let suite = Suite::connect(cluster).await.unwrap();
         let altered = cases::all().filter_map(|case| Some((case, table::of(&case.name())?)));

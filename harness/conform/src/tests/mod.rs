@@ -1,0 +1,3 @@
+//! Tests that need the private parts of the suite.
+
+pub(crate) mod alterations;
