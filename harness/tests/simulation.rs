@@ -15,6 +15,8 @@ mod clients;
 mod command_line;
 #[path = "simulation/compaction.rs"]
 mod compaction;
+#[path = "simulation/diskless.rs"]
+mod diskless;
 #[path = "simulation/disks.rs"]
 mod disks;
 #[path = "simulation/dry_runs.rs"]

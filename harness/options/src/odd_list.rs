@@ -13,13 +13,7 @@ const ALL: &str = "all";
 
 pub const ODDITIES: Names<OddList> = Names {
     parse,
-    all: || {
-        Oddity::ALL
-            .map(Oddity::name)
-            .into_iter()
-            .chain([ALL])
-            .collect()
-    },
+    all: || Oddity::known().map(Oddity::name).chain([ALL]).collect(),
 };
 
 fn parse(text: &str) -> Result<OddList, String> {
@@ -27,7 +21,7 @@ fn parse(text: &str) -> Result<OddList, String> {
         return Ok(OddList(Oddity::ALL.to_vec()));
     }
     let known = |name: &str| {
-        let found = Oddity::ALL.into_iter().find(|odd| odd.name() == name);
+        let found = Oddity::known().find(|odd| odd.name() == name);
         found.ok_or_else(|| match nearest(name, (ODDITIES.all)()) {
             Some(near) => format!("unknown oddity `{name}`; did you mean `{near}`?"),
             None => format!("unknown oddity `{name}`; `harness list oddities` lists them"),

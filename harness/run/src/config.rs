@@ -255,6 +255,11 @@ impl Config {
         self.cluster.target == Target::Broker && !self.is_external()
     }
 
+    pub(crate) fn is_known_to_have_leaders(&self) -> bool {
+        let mut oddities = self.cluster.odd.iter();
+        self.is_reference_broker() && !oddities.any(|oddity| oddity.is_leaderless())
+    }
+
     fn has_fault(&self, kind: FaultKind) -> bool {
         self.nemesis.split(',').any(|it| it == kind.name())
     }
@@ -321,6 +326,7 @@ impl Config {
             who: ClientIdentity::default(),
         };
         settings.manners.uses_any_broker = self.is_leaderless();
+        settings.manners.first_turn = std::sync::Arc::default();
         if self.workload.compacts() {
             let plans = self.workload.plan_spec(self.seed, self.topic.partitions);
             settings = settings.with_record_keys(plans.writers);

@@ -143,8 +143,7 @@ fn entries(what: Listing) -> Vec<(String, String)> {
             let terms = glossary::ANOMALIES.iter();
             terms.map(|term| owned((term.name, term.what))).collect()
         }
-        Listing::Oddities => Oddity::ALL
-            .into_iter()
+        Listing::Oddities => Oddity::known()
             .map(|oddity| (oddity.name().to_owned(), oddity.about()))
             .collect(),
         Listing::SeededBugs => catalogue::entries()

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use test_needs::needs;
 
-use crate::support::{HARNESS, assert_exit, harness, healed_faults, stored, unless_vacuous};
+use crate::support::{HARNESS, assert_exit, harness, healed_faults, unless_vacuous};
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/leaderless/target.toml");
 const LIGHT: &str = "--messages 300 --batch 10 --size 100..1000 --rate 100 --producers 3 \
@@ -17,26 +17,20 @@ fn command(flags: &str, out: &Path) -> Command {
     command
 }
 
-fn run(shape: &str, flags: &str, out: &Path) -> Output {
-    unless_vacuous(command(&format!("{LIGHT} {flags}"), out).env("SHAPE", shape))
+fn run(flags: &str, out: &Path) -> Output {
+    unless_vacuous(&mut command(&format!("{LIGHT} {flags}"), out))
 }
 
-#[needs(namespaces, python)]
 #[test]
-fn each_shape_of_metadata_is_valid_and_the_verdict_names_what_did_not_apply() {
-    for (shape, library) in [("all", "own"), ("self", "librdkafka"), ("virtual", "own")] {
+fn librdkafka_works_with_metadata_that_lists_one_zone_or_virtual_brokers() {
+    for shape in ["one-zone", "virtual-brokers"] {
         let out = tempfile::tempdir().expect("temp dir");
-        let flags = format!("--nemesis none --time 2 --no-restart --client-library {library}");
-        assert_exit(
-            &run(shape, &flags, out.path()),
-            0,
-            "declared to be leaderless",
-        );
-        let not_checked = &stored(out.path(), "verdict.json")["not-checked"];
-        assert!(not_checked["dual-leader"].is_string(), "{not_checked}");
-        for anomaly in ["lost-write", "lost-tail", "duplicate", "stale-watermark"] {
-            assert!(not_checked[anomaly].is_null(), "{not_checked}");
-        }
+        let mut command = harness(&format!(
+            "{LIGHT} --runtime local --odd {shape} --leaderless --nemesis none --time 2 \
+             --no-restart"
+        ));
+        let output = unless_vacuous(command.arg("--out").arg(out.path()));
+        assert_exit(&output, 0, "declared to be leaderless");
     }
 }
 
@@ -76,7 +70,7 @@ fn all_disks_are_wiped_at_once_and_a_killed_broker_needs_no_election() {
     let schedule = out.path().join("faults.toml");
     std::fs::write(&schedule, faults).expect("written");
     let flags = format!("--schedule {} --no-restart", schedule.display());
-    assert_exit(&run("all", &flags, out.path()), 0, "Valid");
+    assert_exit(&run(&flags, out.path()), 0, "Valid");
     assert_eq!(
         healed_faults(out.path()),
         ["kill", "new-disk", "new-disk", "new-disk"]

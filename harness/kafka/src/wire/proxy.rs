@@ -160,10 +160,13 @@ impl ProxyContext {
             () = requests.hung_up(), if connector.is_some() => None,
             broker = opening => broker,
         };
-        let Some(broker) = broker else {
+        let Some(mut broker) = broker else {
             reset(to_client);
             return;
         };
+        if let Some(odd) = &self.odd {
+            broker = odd.upstream(here.port(), broker, self.connector.clone());
+        }
         let addresses = self.addresses.as_ref().and_then(Weak::upgrade);
         let route = Route {
             sender: from.ip(),
@@ -211,8 +214,12 @@ impl KafkaProxies {
             connector: self.connector.clone(),
             ..ProxyContext::default()
         };
-        let proxy = KafkaProxy::with((host, behind.port()), context)?;
+        let port = behind.port();
+        let proxy = KafkaProxy::with((host.clone(), port), context)?;
         let address = proxy.address;
+        if let Some(odd) = &self.odd {
+            odd.add_broker(address.port(), Endpoint { host, port });
+        }
         self.proxies.insert(node, (proxy, behind));
         Ok(address)
     }

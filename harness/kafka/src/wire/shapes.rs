@@ -30,6 +30,7 @@ macro_rules! shaped {
 shaped! {
     AddPartitionsToTxn: AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
     ApiVersions: ApiVersionsRequest, ApiVersionsResponse;
+    CreateTopics: CreateTopicsRequest, CreateTopicsResponse;
     DeleteRecords: DeleteRecordsRequest, DeleteRecordsResponse;
     DescribeCluster: DescribeClusterRequest, DescribeClusterResponse;
     Fetch: FetchRequest, FetchResponse;

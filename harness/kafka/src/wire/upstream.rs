@@ -56,7 +56,7 @@ impl Upstream {
         Some(Self::of(tokio::io::split(secured.stream), secured.session))
     }
 
-    fn of<R, W>((from, to): (R, W), session: Option<Session>) -> Self
+    pub fn of<R, W>((from, to): (R, W), session: Option<Session>) -> Self
     where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,

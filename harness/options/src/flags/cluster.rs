@@ -139,7 +139,7 @@ harness_base::flags! {
     BROKER_BINARY: Optional<PathBuf> = Flag::path("broker-binary", "PATH").of_cluster();
 
     /// Make the brokers respond in unusual but harmless ways, to test for false alarms: names from
-    /// `harness list oddities`, or all.
+    /// `harness list oddities`, or all, which leaves out those of diskless brokers.
     ODD: Optional<OddList> = Flag::text("odd", "LIST", ODDITIES.parse)
         .customized(|arg| ODDITIES.listed(arg))
         .of_cluster();

@@ -117,7 +117,7 @@ impl Session<'_> {
             upgrades: UpgradeReminders::new(self.config.is_external()),
         };
         backend.add_activities(&mut run.activities);
-        if let Err(error) = run.phases(began).await {
+        if let Err(error) = Box::pin(run.phases(began)).await {
             run.summary.settings_refused = error.downcast_ref().map(SettingsRefused::to_string);
             // The cluster responds, but the run could not begin on it.
             let is_up = run.summary.notes.contains_key("ready-seconds");
@@ -249,7 +249,7 @@ impl Run<'_> {
         }
         self.record_replica_fetches().await;
         self.await_cleaning().await;
-        self.final_reads(workload).await?;
+        Box::pin(self.final_reads(workload)).await?;
         let topics = self.topics_to_audit().await;
         self.reach(Stage::Teardown, workload).await?;
         Ok(topics)
@@ -273,7 +273,7 @@ impl Run<'_> {
                 self.topics.push(first.on_topic(topic.name));
                 continue;
             }
-            if !config.is_leaderless() && !config.is_reference_broker() {
+            if !config.is_leaderless() && !config.is_known_to_have_leaders() {
                 let checked = self
                     .testbed
                     .check_for_one_leader(&topic.name, topic.partitions);

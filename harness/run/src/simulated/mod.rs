@@ -95,7 +95,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
         }
         let simulation = Simulation::start(config, schedule, cluster, links)?;
         let began = Instant::now();
-        let work = session.run(&simulation.testbed, &simulation, began);
+        let work = Box::pin(session.run(&simulation.testbed, &simulation, began));
         let mut summary = session.supervise(work, || memory.violation()).await;
         summary.elapsed = began.elapsed();
         summary.elections = simulation.elections.load(Ordering::Relaxed);
@@ -177,6 +177,7 @@ impl<'a> Simulation<'a> {
             testbed = Testbed::at(Brokers::new(advertised));
             testbed.direct = direct;
         }
+        testbed.is_leaderless = config.is_leaderless();
         cluster.set_proxies(proxies);
         cluster.start_all();
         // Members of a group are late whenever it rebalances, and open transactions hold back

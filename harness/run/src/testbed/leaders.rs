@@ -62,8 +62,8 @@ impl Testbed {
 
     async fn shared_partition(&self, topic: &str, partitions: i32) -> Option<Sharing> {
         let mut serving: BTreeMap<_, Vec<i32>> = BTreeMap::new();
-        for id in self.direct.ids() {
-            let offsets = self.direct.offsets(id, topic, partitions, WITHIN).await;
+        for id in self.brokers.ids() {
+            let offsets = self.brokers.offsets(id, topic, partitions, WITHIN).await;
             for (partition, offsets) in offsets.unwrap_or_default() {
                 if offsets.high_watermark.is_some() {
                     serving

@@ -1,6 +1,7 @@
 //! Options of our own clients, where real clients differ from each other, and the protocol
 //! violations that they observe in brokers' responses.
 
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -39,6 +40,9 @@ pub struct ClientOptions {
     /// Each client sends its requests to a broker of its own choice, whichever Metadata names.
     #[serde(default)]
     pub uses_any_broker: bool,
+    /// Counts such clients of one run, so that they begin with different brokers.
+    #[serde(skip)]
+    pub first_turn: Arc<AtomicUsize>,
     /// Where the clients report protocol violations.
     #[serde(skip)]
     pub breaches: ProtocolViolations,
@@ -56,6 +60,7 @@ impl Default for ClientOptions {
             seeks_by_time: false,
             fetch_wait: Duration::from_millis(200),
             uses_any_broker: false,
+            first_turn: Arc::default(),
             breaches: ProtocolViolations::default(),
             records: None,
         }

@@ -8,10 +8,12 @@
 //! * [`ends`]: earliest and latest offsets in ListOffsets
 //! * [`stored`]: duplicates acknowledged without an offset; [`codes`]: misleading error codes
 //! * [`past`]: metadata up to a minute old; [`gaps`]: offset gaps
+//! * [`diskless`]: how brokers without leaders or disks respond
 //!
 //! The seed decides which responses are changed, and how.
 
 mod codes;
+mod diskless;
 mod ends;
 mod gaps;
 mod oddity;
@@ -21,7 +23,9 @@ mod stored;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use broker::meta::image::Endpoint;
 use bytes::Bytes;
+use harness_security::Connector;
 use kafka_protocol::messages::ApiKey;
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
@@ -30,6 +34,8 @@ use tokio::time::Instant;
 use super::frame::RequestHead;
 use super::metadata_cache::{CacheKey, MetadataCache};
 use super::response;
+use super::upstream::Upstream;
+use diskless::{Directory, Gateway, Router, Visibility};
 use harness_base::seed::{self, Use};
 use harness_base::threads::lock;
 
@@ -57,6 +63,8 @@ struct State {
     ends: ends::Ends,
     stored: stored::Stored,
     past: past::Past,
+    visibility: Visibility,
+    directory: Directory,
 }
 
 /// What has to be remembered of a request until its response arrives.
@@ -110,6 +118,8 @@ impl Odd {
             ends: ends::Ends::draw(&mut rng),
             stored: stored::Stored::default(),
             past: past::Past::default(),
+            visibility: Visibility::default(),
+            directory: Directory::default(),
             rng,
         };
         (!ways.is_empty()).then(|| {
@@ -126,6 +136,29 @@ impl Odd {
 
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
+    }
+
+    fn is_leaderless(&self) -> bool {
+        self.ways.iter().any(|way| way.is_leaderless())
+    }
+
+    /// Notes the broker behind a proxy, so that other proxies can reach it.
+    pub(super) fn add_broker(&self, proxy_port: u16, broker: Endpoint) {
+        self.state().directory.add_broker(proxy_port, broker);
+    }
+
+    /// Puts a gateway between a proxy and its broker, if an oddity needs one.
+    pub(super) fn upstream(
+        self: &Arc<Self>,
+        proxy_port: u16,
+        broker: Upstream,
+        connector: Option<Arc<Connector>>,
+    ) -> Upstream {
+        if !Oddity::DISKLESS.into_iter().any(|way| self.is(way)) {
+            return broker;
+        }
+        let router = Router::new(self.clone(), proxy_port, broker, connector);
+        Gateway::start(self.clone(), router)
     }
 
     /// A filler request to send before this one. Its response is discarded.
@@ -208,6 +241,7 @@ impl Odd {
             ends,
             stored,
             past,
+            ..
         } = state;
         let is_read_committed = matches!(info, Some(RequestInfo::StableOffsets(_)));
         let changed = match info {

@@ -26,9 +26,26 @@ pub enum Oddity {
     Gaps,
     /// Some requests take effect, but get an error response that does not say so.
     OtherCodes,
+    /// Every broker serves every partition, and names itself as its leader. Declare --leaderless.
+    Leaderless,
+    /// As `leaderless`, and a broker's Metadata lists no other broker.
+    OneZone,
+    /// As `leaderless`, and a broker's Metadata lists six virtual brokers at its own address.
+    VirtualBrokers,
+    /// A search by time finds the start of a batch. Declare --search-tolerance.
+    BatchSearch,
+    /// Records become visible 300 ms after their acknowledgement. Declare --visibility-delay.
+    LateVisibility,
+    /// A topic gets one replica, however many it asks for.
+    OneReplica,
+    /// Metadata lists every replica as in sync.
+    FullIsr,
+    /// ListOffsets takes 700 ms, like a query of a distant database.
+    SlowOffsets,
 }
 
 impl Oddity {
+    /// Those that `--odd all` stands for. Any run can have them, without a declaration.
     pub const ALL: [Self; 9] = [
         Self::LaggingEnds,
         Self::MovingStart,
@@ -40,6 +57,32 @@ impl Oddity {
         Self::Gaps,
         Self::OtherCodes,
     ];
+
+    /// The shapes of diskless brokers, and of other products that differ from Apache Kafka.
+    pub(super) const DISKLESS: [Self; 8] = [
+        Self::Leaderless,
+        Self::OneZone,
+        Self::VirtualBrokers,
+        Self::BatchSearch,
+        Self::LateVisibility,
+        Self::OneReplica,
+        Self::FullIsr,
+        Self::SlowOffsets,
+    ];
+
+    /// Every oddity that can be named.
+    pub fn known() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain(Self::DISKLESS)
+    }
+
+    /// Whether every broker serves every partition with it.
+    #[must_use]
+    pub fn is_leaderless(self) -> bool {
+        matches!(
+            self,
+            Self::Leaderless | Self::OneZone | Self::VirtualBrokers
+        )
+    }
 
     /// Its name on the command line.
     #[must_use]
@@ -54,6 +97,14 @@ impl Oddity {
             Self::OldMetadata => "old-metadata",
             Self::Gaps => "gaps",
             Self::OtherCodes => "other-codes",
+            Self::Leaderless => "leaderless",
+            Self::OneZone => "one-zone",
+            Self::VirtualBrokers => "virtual-brokers",
+            Self::BatchSearch => "batch-search",
+            Self::LateVisibility => "late-visibility",
+            Self::OneReplica => "one-replica",
+            Self::FullIsr => "full-isr",
+            Self::SlowOffsets => "slow-offsets",
         }
     }
 
@@ -92,8 +143,8 @@ mod tests {
 
     #[test]
     fn names_are_those_of_the_command_line() {
-        assert_eq!(Oddity::value_variants(), Oddity::ALL);
-        for oddity in Oddity::ALL {
+        assert_eq!(Oddity::value_variants(), Vec::from_iter(Oddity::known()));
+        for oddity in Oddity::known() {
             let value = oddity.to_possible_value().expect("none is hidden");
             assert_eq!(value.get_name(), oddity.name());
             assert!(oddity.about().len() > 20, "{oddity:?}");

@@ -1,7 +1,7 @@
 //! A client's cached metadata, and its connections to partition leaders.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use harness_kafka::kafka::{Conn, RandomVersions, describe_cluster};
@@ -14,9 +14,6 @@ pub const METADATA_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// The average with random versions.
 const REQUESTS_PER_CONNECTION: u64 = 32;
-
-/// Clients that may use any broker begin with different ones.
-static FIRST_TURN: AtomicUsize = AtomicUsize::new(0);
 
 /// A partition's last known leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +53,7 @@ impl ClusterMetadata {
             leaders: BTreeMap::new(),
             conns: BTreeMap::new(),
             turn: match uses_any_broker {
-                true => FIRST_TURN.fetch_add(1, Ordering::Relaxed),
+                true => settings.manners.first_turn.fetch_add(1, Ordering::Relaxed),
                 false => 0,
             },
             stale: true,
