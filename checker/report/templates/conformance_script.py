@@ -119,7 +119,7 @@ def exchange(address: tuple[str, int], api: str, version: int, request: Any) -> 
     header = key.to_bytes(2, "big") + version.to_bytes(2, "big") + b"\0\0\0\7\0\7harness"
     frame = header + b"\0" * is_flexible + encode(of_request, request, is_flexible)
     if address not in CONNECTIONS:
-        CONNECTIONS[address] = socket.create_connection(address, timeout=15)
+        CONNECTIONS[address] = socket.create_connection(address, timeout=25)
     try:
         CONNECTIONS[address].sendall(len(frame).to_bytes(4, "big") + frame)
         stream = CONNECTIONS[address].makefile("rb")
@@ -294,6 +294,14 @@ def consume(partition: Any, offset: int, isolation: int) -> tuple[list[dict[str,
             taken += [record for record in records if record["offset"] >= offset]
         offset = max(offset, last + 1)
     return taken, offset
+
+
+def ensure_readable(partition: Any, newest_format: int) -> None:
+    data = bytes.fromhex(partition["records"] or "")
+    found_format = data[16] if len(data) > 16 else 0
+    ensure(found_format <= newest_format, f"message format {found_format}")
+    if data:
+        consume(partition, 0, 0)
 
 
 def read(to: list[Any], version: int, request: Any, offset: int) -> list[dict[str, Any]]:

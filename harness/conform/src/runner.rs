@@ -27,7 +27,7 @@ const BASIC: [&str; 8] = [
 ];
 /// Most of the time goes into waiting for rebalances and long polls.
 const CONCURRENT: usize = 16;
-const CASE_WITHIN: Duration = Duration::from_secs(60);
+const CASE_WITHIN: Duration = Duration::from_secs(90);
 /// A broker may advertise thousands of versions that do not exist.
 const UNKNOWN_VERSIONS_LISTED: i16 = 2;
 

@@ -75,6 +75,16 @@ enum Rule {
     Matches {
         pattern: Json,
     },
+    /// A number in the part lies in this range.
+    Between {
+        field: String,
+        least: i64,
+        most: i64,
+    },
+    /// A consumer that knows no newer message format can decode the partition's records.
+    Readable {
+        newest_format: u8,
+    },
     /// A consumer gets these values, from this response or from the whole log.
     Values {
         from: i64,
@@ -150,8 +160,10 @@ impl Reproduction {
                 _ => false,
             }
         }
-        matches!(self.check.rule, Rule::Values { .. } | Rule::Unchanged)
-            || self.steps.iter().any(|step| has_batch(&step.request))
+        matches!(
+            self.check.rule,
+            Rule::Values { .. } | Rule::Unchanged | Rule::Readable { .. }
+        ) || self.steps.iter().any(|step| has_batch(&step.request))
     }
 
     fn definitions(&self) -> String {
@@ -237,6 +249,13 @@ impl Check {
             Rule::Matches { pattern } => {
                 let check = format!("ensure(matches(part, {}), part)", literal(pattern));
                 vec![part, check]
+            }
+            Rule::Between { field, least, most } => {
+                let got = format!("got = at(part, {})", string(field));
+                vec![part, got, format!("ensure({least} <= got <= {most}, got)")]
+            }
+            Rule::Readable { newest_format } => {
+                vec![part, format!("ensure_readable(part, {newest_format})")]
             }
             Rule::Values {
                 from,

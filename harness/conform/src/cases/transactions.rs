@@ -2,6 +2,22 @@
 
 use super::prelude::*;
 
+/// Fails unless a ListOffsets response has an allowed offset. Kafka returns `usual`.
+#[track_caller]
+fn expect_stable_offset(
+    response: &Response,
+    allowed: std::ops::RangeInclusive<i64>,
+    usual: i64,
+) -> Outcome {
+    let offset = response.number("offset");
+    let what = format!("the last stable offset is {offset}");
+    let rule = json!({
+        "rule": "between", "field": "offset", "least": allowed.start(), "most": allowed.end(),
+    });
+    let checked = response.ensure(allowed.contains(&offset), what, usual);
+    checked.map_err(|problem| problem.checked_by(rule))
+}
+
 /// A producer whose open transaction has written `a` to a new topic.
 async fn begun(client: &Client) -> Outcome<(Producer<'_>, Topic)> {
     let (mut producer, topic) = (client.transactional().await?, client.topic().await?);
@@ -144,12 +160,13 @@ cases!(
         let first = producer.append(&topic, &["a", "b"]).await?;
         let has_passed = async |expected: bool| {
             let response = client.list_offsets(&topic, LATEST, READ_COMMITTED).await?;
-            let offset = response.number("offset");
-            response.ensure(
-                (offset > first) == expected,
-                format!("the last stable offset is {offset}"),
-                first.saturating_add(3 * i64::from(expected)),
-            )
+            match expected {
+                true => {
+                    let allowed = first.saturating_add(1)..=i64::MAX;
+                    expect_stable_offset(&response, allowed, first.saturating_add(3))
+                }
+                false => expect_stable_offset(&response, i64::MIN..=first, first),
+            }
         };
         has_passed(false).await?;
         producer.commit().await?;
@@ -460,12 +477,7 @@ cases!(
         for _ in client.use_each_version(ListOffsets, 2..)? {
             let response = client.list_offsets(&topic, LATEST, READ_COMMITTED).await?;
             response.succeeded()?;
-            let offset = response.number("offset");
-            response.ensure(
-                offset <= first,
-                format!("the last stable offset is {offset}"),
-                first,
-            )?;
+            expect_stable_offset(&response, i64::MIN..=first, first)?;
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use super::exchanges::Recorded;
 use super::problem::{Outcome, Problem};
 use super::response::Response;
 use super::trace::Trace;
-use super::{RESPONSE_WITHIN, THROTTLED, To, definition};
+use super::{JOINED_WITHIN, RESPONSE_WITHIN, THROTTLED, To, definition};
 
 /// So many bytes of a malformed response are recorded.
 const BYTES_KEPT: usize = 600;
@@ -124,14 +124,15 @@ impl Pending {
         &self,
         step: impl Future<Output = Result<T, RequestError>>,
     ) -> Outcome<T> {
-        let (what, is_disconnect) = match timeout(RESPONSE_WITHIN, step).await {
+        let within = match self.response.api {
+            ApiKey::JoinGroup => JOINED_WITHIN,
+            _ => RESPONSE_WITHIN,
+        };
+        let (what, is_disconnect) = match timeout(within, step).await {
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(RequestError::Protocol { why, .. })) => (why, false),
             Ok(Err(_)) => ("the broker closed the connection".to_owned(), true),
-            Err(_) => (
-                format!("no response within {} s", RESPONSE_WITHIN.as_secs()),
-                false,
-            ),
+            Err(_) => (format!("no response within {} s", within.as_secs()), false),
         };
         Err(Problem {
             may_be_transient: true,

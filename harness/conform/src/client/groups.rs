@@ -11,6 +11,10 @@ use super::problem::Outcome;
 use super::response::Response;
 use super::{Client, To, Topic, eventually, with};
 
+/// The usual session timeout, and the rebalance timeout. No client has a rebalance timeout below its
+/// session timeout, so a broker may wait that long for the other members.
+const SESSION_MS: i32 = 20_000;
+
 /// Version 0 of the consumer protocol's subscription or assignment, in hexadecimal.
 fn embedded(topic: &Topic, partitions: Option<&[i32]>) -> String {
     let mut bytes = vec![0, 0, 0, 0, 0, 1];
@@ -62,7 +66,7 @@ impl Client {
             id: String::new(),
             generation: -1,
             instance: None,
-            session_ms: 20_000,
+            session_ms: SESSION_MS,
             protocols: &["range"],
         })
     }
@@ -112,7 +116,7 @@ impl Member<'_> {
             .iter()
             .map(|it| json!({"name": it, "metadata": subscription(&self.topic)}));
         let body = json!({
-            "session_timeout_ms": self.session_ms, "rebalance_timeout_ms": 10_000,
+            "session_timeout_ms": self.session_ms, "rebalance_timeout_ms": SESSION_MS,
             "protocol_type": "consumer", "protocols": Json::from_iter(protocols),
         });
         let response = self.send(JoinGroup, self.identified(body)).await?;

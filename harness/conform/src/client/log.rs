@@ -221,11 +221,12 @@ impl Response {
             harm: Harm::WrongRecords,
             ..self.clone()
         };
+        let newest_magic = (self.version / 2).min(2) as u8;
+        let rule = json!({"rule": "readable", "newest_format": newest_magic});
         let corrupt = || {
-            of_records.failure(
-                "a batch has a wrong checksum, or cannot be decoded",
-                "sound batches",
-            )
+            let what = "a batch has a wrong checksum, or cannot be decoded";
+            let problem = of_records.failure(what, "sound batches");
+            problem.checked_by(rule.clone())
         };
         let (mut rest, mut log) = (
             self.bytes(),
@@ -238,13 +239,13 @@ impl Response {
                 is_whole: false,
             },
         );
-        let newest_magic = (self.version / 2).min(2) as u8;
         let magic = rest.get(MAGIC_AT).copied().unwrap_or(0);
         self.ensure(
             magic <= newest_magic,
             format!("the records have message format {magic}"),
             format!("format {newest_magic}, or an error"),
-        )?;
+        )
+        .map_err(|problem| problem.checked_by(rule.clone()))?;
         for (offset, value) in message_set::take(&mut rest).ok_or_else(corrupt)? {
             log.advance(Fetched {
                 offset,

@@ -41,6 +41,8 @@ pub use suite::{Cluster, Suite};
 use trace::Trace;
 
 const RESPONSE_WITHIN: Duration = Duration::from_secs(15);
+/// Kafka's Java client waits for JoinGroup 5 s longer than its rebalance timeout.
+const JOINED_WITHIN: Duration = Duration::from_secs(25);
 /// A change shows on every broker within this time, and a retriable error passes.
 const SETTLED_WITHIN: Duration = Duration::from_secs(10);
 /// A Fetch request is repeated for this long while a quota empties its responses.

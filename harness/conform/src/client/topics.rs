@@ -101,12 +101,7 @@ impl Client {
     pub async fn topic_with(&self, partitions: usize, settings: &[(&str, &str)]) -> Outcome<Topic> {
         let name = self.topic_name()?;
         if self.version(CreateTopics).is_err() && settings.is_empty() {
-            let auto_create = json!({"topics": [{"name": name}]});
-            let created = self
-                .call(To::Any, Metadata, auto_create)
-                .await
-                .and_then(|it| it.at("topics/0"));
-            let count = created.map_or(0, |topic| topic.each("partitions").len());
+            let count = self.create_on_request(&name).await;
             if count >= partitions {
                 return self.ready(&name, count).await;
             }
@@ -134,6 +129,30 @@ impl Client {
             drop(created.supported()?)
         }
         self.ready(&name, partitions).await
+    }
+
+    /// Asks Metadata for a new topic. Returns its number of partitions, or 0 if it was not created.
+    async fn create_on_request(&self, name: &str) -> usize {
+        // Some brokers give such a topic its leaders only in a periodic round of assignments.
+        const ATTEMPTS: usize = 3;
+        let request = json!({"topics": [{"name": name}]});
+        for _ in 0..ATTEMPTS {
+            match self.call(To::Any, Metadata, request.clone()).await {
+                Ok(response) => {
+                    let topic = response.at("topics/0");
+                    return topic.map_or(0, |topic| topic.each("partitions").len());
+                }
+                Err(_) if self.is_listed(name).await => {}
+                Err(_) => break,
+            }
+        }
+        0
+    }
+
+    async fn is_listed(&self, name: &str) -> bool {
+        let response = self.send(To::Any, Metadata, describe(name)).await;
+        let topic = response.and_then(|response| response.at("topics/0"));
+        topic.is_ok_and(|topic| !topic.each("partitions").is_empty())
     }
 
     /// Waits until every broker knows these partitions, and their leaders serve them.
