@@ -119,7 +119,8 @@ def exchange(address: tuple[str, int], api: str, version: int, request: Any) -> 
     header = key.to_bytes(2, "big") + version.to_bytes(2, "big") + b"\0\0\0\7\0\7harness"
     frame = header + b"\0" * is_flexible + encode(of_request, request, is_flexible)
     if address not in CONNECTIONS:
-        CONNECTIONS[address] = socket.create_connection(address, timeout=25)
+        CONNECTIONS[address] = socket.create_connection(address, timeout=15)
+    CONNECTIONS[address].settimeout(25 if api == "JoinGroup" else 15)
     try:
         CONNECTIONS[address].sendall(len(frame).to_bytes(4, "big") + frame)
         stream = CONNECTIONS[address].makefile("rb")
@@ -172,7 +173,8 @@ def send(to: list[Any], api: str, version: int, request: Any, expected: str = "N
         is_final = error_of(response) == expected or error_of(response) not in RETRIABLE
         if address and (is_final or time.monotonic() > deadline):
             break
-        if time.monotonic() > deadline:
+        # A topic that is created on request may wait longer for its leaders.
+        if time.monotonic() > deadline + 2 * SECONDS:
             raise Failure(f"no broker is the {to[0]}")
         time.sleep(0.1)
     print(f"{api} v{version}: {error_of(response)}")
@@ -262,9 +264,9 @@ def records_of(batch: bytes) -> Iterator[dict[str, Any]]:
     ensure(batch[17:21] == crc32c(batch[21:]), "a batch with a wrong checksum")
     base = Reader(batch).integer(8)
     first_time = Reader(batch[27:]).integer(8)
-    reader = Reader(gzip.decompress(batch[61:]) if batch[22] & 7 else batch[61:])
+    whole = Reader(gzip.decompress(batch[61:]) if batch[22] & 7 else batch[61:])
     for _ in range(Reader(batch[57:]).integer(4)):
-        number()  # The record's length.
+        reader = Reader(whole.take(whole.varint() >> 1, "a record"))
         reader.take(1)  # Its attributes.
         record: dict[str, Any] = {"timestamp": first_time + number(), "offset": base + number()}
         record |= {"key": field(), "value": field()}
@@ -298,10 +300,11 @@ def consume(partition: Any, offset: int, isolation: int) -> tuple[list[dict[str,
 
 def ensure_readable(partition: Any, newest_format: int) -> None:
     data = bytes.fromhex(partition["records"] or "")
-    found_format = data[16] if len(data) > 16 else 0
-    ensure(found_format <= newest_format, f"message format {found_format}")
-    if data:
-        consume(partition, 0, 0)
+    if error_of(partition) != "NONE" and newest_format < 2:
+        return
+    ensure(len(data) > 16, "no records")
+    ensure(data[16] <= newest_format, f"message format {data[16]}")
+    consume(partition, 0, 0)
 
 
 def read(to: list[Any], version: int, request: Any, offset: int) -> list[dict[str, Any]]:

@@ -115,6 +115,7 @@ pub fn odd(wanted: &[Oddity]) -> Vec<Experiment> {
             .iter()
             .chain(&WITHOUT_GROUP)
             .chain(more)
+            .chain(BTreeSet::from_iter(odd.iter().flat_map(|one| one.flags())))
             .map(|&flag| flag.to_owned())
             .collect(),
     };
@@ -203,7 +204,7 @@ mod tests {
     #[test]
     fn every_odd_broker_can_be_run_everywhere() {
         for runtime in [RuntimeName::Sim, RuntimeName::Docker, RuntimeName::Local] {
-            for experiment in odd(&Oddity::ALL) {
+            for experiment in odd(&Vec::from_iter(Oddity::known())) {
                 let args = experiment.run_args(runtime, 7).expect("valid");
                 assert_eq!(args.odd(), experiment.odd);
             }

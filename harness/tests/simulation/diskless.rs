@@ -53,6 +53,11 @@ fn a_leaderless_run_with_faults_is_valid_and_repeats_itself() {
 }
 
 #[test]
+fn a_partition_behind_a_leaderless_front_loses_nothing_with_acks_1() {
+    assert_valid("--odd leaderless --leaderless --acks 1 --nemesis partition");
+}
+
+#[test]
 fn without_the_declaration_a_run_stops_and_suggests_it() {
     let dir = tempfile::tempdir().expect("a folder");
     let line = format!("--runtime sim {LIGHT} --odd leaderless --nemesis kill");

@@ -2,19 +2,22 @@
 
 use super::prelude::*;
 
-/// Fails unless a ListOffsets response has an allowed offset. Kafka returns `usual`.
+/// Fails unless the last stable offset has, or has not, passed the first record of a new topic,
+/// which was acknowledged at `first`.
 #[track_caller]
-fn expect_stable_offset(
-    response: &Response,
-    allowed: std::ops::RangeInclusive<i64>,
-    usual: i64,
-) -> Outcome {
+fn expect_stable_offset(response: &Response, first: i64, has_passed: bool) -> Outcome {
     let offset = response.number("offset");
     let what = format!("the last stable offset is {offset}");
+    let usual = first.saturating_add(3 * i64::from(has_passed));
+    let checked = response.ensure((offset > first) == has_passed, what, usual);
+    if first != 0 {
+        // A script would hold another broker to this one's offsets.
+        return checked;
+    }
+    let allowed = if has_passed { 1..=i64::MAX } else { -1..=0 };
     let rule = json!({
         "rule": "between", "field": "offset", "least": allowed.start(), "most": allowed.end(),
     });
-    let checked = response.ensure(allowed.contains(&offset), what, usual);
     checked.map_err(|problem| problem.checked_by(rule))
 }
 
@@ -160,13 +163,7 @@ cases!(
         let first = producer.append(&topic, &["a", "b"]).await?;
         let has_passed = async |expected: bool| {
             let response = client.list_offsets(&topic, LATEST, READ_COMMITTED).await?;
-            match expected {
-                true => {
-                    let allowed = first.saturating_add(1)..=i64::MAX;
-                    expect_stable_offset(&response, allowed, first.saturating_add(3))
-                }
-                false => expect_stable_offset(&response, i64::MIN..=first, first),
-            }
+            expect_stable_offset(&response, first, expected)
         };
         has_passed(false).await?;
         producer.commit().await?;
@@ -477,7 +474,7 @@ cases!(
         for _ in client.use_each_version(ListOffsets, 2..)? {
             let response = client.list_offsets(&topic, LATEST, READ_COMMITTED).await?;
             response.succeeded()?;
-            expect_stable_offset(&response, i64::MIN..=first, first)?;
+            expect_stable_offset(&response, first, false)?;
         }
         Ok(())
     }

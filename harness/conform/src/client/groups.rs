@@ -11,8 +11,8 @@ use super::problem::Outcome;
 use super::response::Response;
 use super::{Client, To, Topic, eventually, with};
 
-/// The usual session timeout, and the rebalance timeout. No client has a rebalance timeout below its
-/// session timeout, so a broker may wait that long for the other members.
+/// The usual session timeout, and the rebalance timeout. By default, no client's rebalance timeout
+/// is below its session timeout, and some brokers wait that long for the other members.
 const SESSION_MS: i32 = 20_000;
 
 /// Version 0 of the consumer protocol's subscription or assignment, in hexadecimal.

@@ -72,7 +72,7 @@ impl Conn {
             .await
     }
 
-    /// The same with a placement.
+    /// Raises the number of a topic's partitions to `count`, and says where the new ones go.
     pub async fn add_partitions(
         &mut self,
         topic: &str,

@@ -28,9 +28,10 @@ pub enum Oddity {
     OtherCodes,
     /// Every broker serves every partition, and names itself as its leader. Declare --leaderless.
     Leaderless,
-    /// As `leaderless`, and a broker's Metadata lists no other broker.
+    /// Every broker serves every partition, and lists no other broker. Declare --leaderless.
     OneZone,
-    /// As `leaderless`, and a broker's Metadata lists six virtual brokers at its own address.
+    /// Every broker serves every partition, and lists six virtual brokers at its own address.
+    /// Declare --leaderless.
     VirtualBrokers,
     /// A search by time finds the start of a batch. Declare --search-tolerance.
     BatchSearch,
@@ -82,6 +83,17 @@ impl Oddity {
             self,
             Self::Leaderless | Self::OneZone | Self::VirtualBrokers
         )
+    }
+
+    /// The flags with which a run meets it, and declares it.
+    #[must_use]
+    pub fn flags(self) -> &'static [&'static str] {
+        match self {
+            Self::Leaderless | Self::OneZone | Self::VirtualBrokers => &["--leaderless"],
+            Self::BatchSearch => &["--random-reads", "--search-tolerance=1h"],
+            Self::LateVisibility => &["--visibility-delay=350ms"],
+            _ => &[],
+        }
     }
 
     /// Its name on the command line.

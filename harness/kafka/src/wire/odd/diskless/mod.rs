@@ -118,8 +118,13 @@ impl Gateway {
                     .await?;
                 continue;
             }
+            let response = tokio::select! {
+                biased;
+                response = self.respond(&request) => response?,
+                () = requests.hung_up() => return None,
+            };
             let mut bytes = Vec::new();
-            push(&mut bytes, &self.respond(&request).await?);
+            push(&mut bytes, &response);
             to_client.write_all(&bytes).await.ok()?;
         }
     }
@@ -170,7 +175,11 @@ impl Gateway {
     }
 
     async fn produce(&mut self, request: &Received) -> Option<Bytes> {
-        let body: ProduceRequest = request.body()?;
+        let mut body: ProduceRequest = request.body()?;
+        if self.odd.is_leaderless() {
+            // Without leaders, no election may lose what was acknowledged with acks=1.
+            body.acks = -1;
+        }
         let response = self.router.exchange(request, body.clone()).await?;
         if self.odd.is(Oddity::LateVisibility) {
             let visibility = &mut self.odd.state().visibility;

@@ -165,7 +165,7 @@ impl Router {
         Some(parts.into_keys().collect())
     }
 
-    /// Without a leader that can be reached, the proxy's own broker says what is wrong.
+    /// Without a known leader, the proxy's own broker says what is wrong.
     async fn connect_to_leader(&mut self, partition: &PartitionKey) -> Option<u16> {
         if !self.odd.is_leaderless() {
             return Some(self.own_port);
@@ -179,9 +179,8 @@ impl Router {
         if self.connections.contains_key(&port) {
             return Some(port);
         }
-        let Some(connection) = Upstream::open(&leader, self.connector.as_deref()).await else {
-            return Some(self.own_port);
-        };
+        // Another broker must not stand in, since it may be deposed without knowing it.
+        let connection = Upstream::open(&leader, self.connector.as_deref()).await?;
         self.connections.insert(port, connection);
         Some(port)
     }
