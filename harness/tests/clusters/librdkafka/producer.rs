@@ -47,11 +47,10 @@ fn a_pipelining_producer_sends_that_many_requests_before_the_first_response() {
     let cases = libraries.map(|library| [1, 3, 5].map(|depth| (library, depth)));
     run_all(cases.as_flattened(), |&(library, depth)| {
         let broker = Scripted::start(&[Script::Nothing]);
-        // Shorter than the socket timeout, so that no request is a retry.
         let mut settings = settings(&broker.bootstrap, Duration::from_secs(3));
         (settings.library, settings.manners.pipeline) = (library, depth);
         send(&settings, TOPIC, &batch(30, 1, 100));
-        assert_eq!(broker.produced(), depth, "{library:?}");
+        assert_eq!(broker.most_in_flight(), depth, "{library:?}");
     });
 }
 

@@ -48,6 +48,7 @@ struct Cluster {
     brokers: Vec<(u16, Script)>,
     /// Produce requests so far, which is also the number of earlier leaders.
     produced: AtomicUsize,
+    most_in_flight: AtomicUsize,
 }
 
 impl Scripted {
@@ -68,6 +69,7 @@ impl Scripted {
         let cluster = Arc::new(Cluster {
             brokers,
             produced: AtomicUsize::new(0),
+            most_in_flight: AtomicUsize::new(0),
         });
         for (listener, (_, script)) in listeners.into_iter().zip(cluster.brokers.clone()) {
             let cluster = cluster.clone();
@@ -88,10 +90,16 @@ impl Scripted {
     pub fn produced(&self) -> usize {
         self.cluster.produced.load(Ordering::Acquire)
     }
+
+    /// The largest number of requests that one connection has had without a response.
+    pub fn most_in_flight(&self) -> usize {
+        self.cluster.most_in_flight.load(Ordering::Acquire)
+    }
 }
 
 impl Cluster {
     async fn serve(self: Arc<Self>, mut stream: TcpStream, script: Script) {
+        let mut in_flight = 0;
         while let Ok(length) = stream.read_u32().await {
             let mut frame = vec![0; length as usize];
             if stream.read_exact(&mut frame).await.is_err() {
@@ -106,7 +114,11 @@ impl Cluster {
             self.response(api, short(2), script, &mut response);
             if matches!(api, ApiKey::Produce | ApiKey::Fetch) {
                 match script {
-                    Script::Nothing => continue,
+                    Script::Nothing => {
+                        in_flight += 1;
+                        self.most_in_flight.fetch_max(in_flight, Ordering::AcqRel);
+                        continue;
+                    }
                     Script::Half => response.truncate(response.len() / 2),
                     Script::Code(..) => {}
                 }
