@@ -66,7 +66,8 @@ fn find(context: &Context, findings: &mut Findings) {
             continue;
         };
         let (mut previous, mut reported) = (None::<&ListOffsetsResponse>, None);
-        for response in responses.answers.iter().filter(|it| !it.is_of_follower()) {
+        let numbered = responses.answers.iter().enumerate();
+        for (position, response) in numbered.filter(|(_, response)| !response.is_of_follower()) {
             let is_current = previous.is_none_or(|it| it.term <= response.term);
             let Some(start) = response.sample.log_start.filter(|_| is_current) else {
                 continue;
@@ -84,12 +85,7 @@ fn find(context: &Context, findings: &mut Findings) {
             });
             let span = (deletion.op.invoked.seq, response.completed);
             let leader = (broker, response.term);
-            let about = (context.excuses).of_lower_log_start(key, leader, span, had_it);
-            if reported.is_some_and(|(at, worst)| at == start && worst >= about.inexcusable) {
-                continue;
-            }
-            reported = Some((start, about.inexcusable));
-            findings.add(Kind::LogStartRegression, about, || {
+            let details = || {
                 Details::new(history)
                     .key(key)
                     .json("from", deletion.before)
@@ -100,7 +96,20 @@ fn find(context: &Context, findings: &mut Findings) {
                         vec![deletion.op.index, history.op(response.sample.op).index],
                     )
                     .finish()
-            });
+            };
+            let excuses = &context.excuses;
+            let deleted = deletion.op.completed.seq;
+            let of_deposed = excuses.of_deletion_by_successor(key, position, deleted);
+            if let Some(about) = of_deposed.filter(|_| !had_it) {
+                findings.add(Kind::LogStartRegression, about, details);
+                continue;
+            }
+            let about = excuses.of_lower_log_start(key, leader, span, had_it);
+            if reported.is_some_and(|(at, worst)| at == start && worst >= about.inexcusable) {
+                continue;
+            }
+            reported = Some((start, about.inexcusable));
+            findings.add(Kind::LogStartRegression, about, details);
         }
     }
 }

@@ -24,10 +24,7 @@ impl Excuses<'_> {
         if responses.is_from_leader_by(position, offset, end) {
             return about;
         }
-        let elections = self.timeline().elections.of_key(key);
-        let old_term = |it: &Election| it.old.map(|old| old.term);
-        let next = elections.get(elections.partition_point(|it| old_term(it) < response.term));
-        let next = next.filter(|it| response.term.is_some() && old_term(it) == response.term);
+        let next = self.election_after(response);
         let had_no_successor = next.is_some_and(|it| response.invoked <= it.earliest);
         if had_no_successor && responses.claims_latest_term(position) {
             return about;
@@ -35,6 +32,36 @@ impl Excuses<'_> {
         let [_, successor] = next.map_or([None; 2], |it| it.events());
         let reason = Excuse::DeposedLeader.because([Some(response.sample.op.into()), successor]);
         about.dismissed(Some(Ruling::Excused(reason)))
+    }
+
+    /// The election that ended the term of a response.
+    fn election_after(&self, response: &ListOffsetsResponse) -> Option<&Election> {
+        let elections = self.timeline().elections.of_key(response.sample.key);
+        let old_term = |election: &Election| election.old.map(|old| old.term);
+        let position = elections.partition_point(|election| old_term(election) < response.term);
+        let next = elections.get(position);
+        next.filter(|election| response.term.is_some() && old_term(election) == response.term)
+    }
+
+    /// Excuses the log start offset of the response at `position`, if the broker's successor may
+    /// have served the deletion that was acknowledged at the event `deleted`.
+    pub(crate) fn of_deletion_by_successor(
+        &self,
+        key: KeyId,
+        position: usize,
+        deleted: u32,
+    ) -> Option<About> {
+        let responses = self.watermarks.of(key);
+        let response = &responses.answers[position];
+        let election = self.election_after(response)?;
+        let has_led_on = responses.is_from_leader(position, response.sample.high_watermark?);
+        if has_led_on || election.keeps_broker || deleted <= election.earliest {
+            return None;
+        }
+        let [_, successor] = election.events();
+        let reason = Excuse::DeposedLeader.because([Some(response.sample.op.into()), successor]);
+        let about = About::from(key).missed(response.completed);
+        Some(about.dismissed(Some(Ruling::Excused(reason))))
     }
 
     /// About a broker's response with a lower leader epoch than its `earlier` one.
