@@ -66,8 +66,7 @@ fn find(context: &Context, findings: &mut Findings) {
             continue;
         };
         let (mut previous, mut reported) = (None::<&ListOffsetsResponse>, None);
-        let numbered = responses.answers.iter().enumerate();
-        for (position, response) in numbered.filter(|(_, response)| !response.is_of_follower()) {
+        for response in responses.answers.iter().filter(|it| !it.is_of_follower()) {
             let is_current = previous.is_none_or(|it| it.term <= response.term);
             let Some(start) = response.sample.log_start.filter(|_| is_current) else {
                 continue;
@@ -99,7 +98,8 @@ fn find(context: &Context, findings: &mut Findings) {
             };
             let excuses = &context.excuses;
             let deleted = deletion.op.completed.seq;
-            let of_deposed = excuses.of_deletion_by_successor(key, position, deleted);
+            let of_deposed =
+                excuses.of_deletion_by_successor(key, response.term, deleted, response.sample.op);
             if let Some(about) = of_deposed.filter(|_| !had_it) {
                 findings.add(Kind::LogStartRegression, about, details);
                 continue;

@@ -55,6 +55,8 @@ struct Start {
     since: u32,
     /// The broker that served the read has reported it, as the same leader.
     is_own: bool,
+    /// The event at which the deletion was acknowledged, unless a response has shown it.
+    acknowledged: Option<u32>,
 }
 
 fn find(context: &Context, findings: &mut Findings) {
@@ -87,6 +89,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 shown_by: it.id,
                 since: it.op.invoked.seq,
                 is_own: false,
+                acknowledged: Some(it.op.completed.seq),
             })
         };
         let was_requested = context
@@ -99,8 +102,14 @@ fn find(context: &Context, findings: &mut Findings) {
         };
         let leader = (read.value.asked, term);
         let span = (start.since, op.completed.seq);
-        let about = (context.excuses).of_lower_log_start(read.key, leader, span, start.is_own);
-        if !reported.insert((read.key, start.offset, about.inexcusable)) {
+        let excuses = &context.excuses;
+        let of_deposed = start
+            .acknowledged
+            .and_then(|deleted| excuses.of_deletion_by_successor(read.key, term, deleted, read.op));
+        let is_deposed = of_deposed.is_some();
+        let about = of_deposed
+            .unwrap_or_else(|| excuses.of_lower_log_start(read.key, leader, span, start.is_own));
+        if !reported.insert((read.key, start.offset, about.inexcusable, is_deposed)) {
             continue;
         }
         findings.add(Kind::ReadBelowLogStart, about, || {
@@ -130,6 +139,7 @@ fn own_start(context: &Context, read: &Read, term: Option<i64>) -> Option<Start>
         shown_by: response.sample.op,
         since: response.invoked,
         is_own: term.is_some() && response.term == term,
+        acknowledged: None,
     })
 }
 

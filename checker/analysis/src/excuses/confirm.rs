@@ -272,8 +272,9 @@ fn late_end_txn(case: &Case) -> Claim {
 }
 
 fn deposed_leader(case: &Case) -> Claim {
-    let response = case.sample(0).ok_or("it names a response")?;
-    let Some(later) = case.sample(1) else {
+    case.op(0).ok_or("it names a response")?;
+    // The response of a read has no leader epoch of its own.
+    let Some((response, later)) = case.sample(0).zip(case.sample(1)) else {
         return Ok(());
     };
     let is_later = later.epoch > response.epoch || response.epoch.is_none();

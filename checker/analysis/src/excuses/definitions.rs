@@ -166,11 +166,12 @@ excuses! {
     DeposedLeader = Definition {
         name: "deposed-leader",
         is_harmful: false,
-        what: "A high watermark, last stable offset or log start offset is too low.",
+        what: "A high watermark, last stable offset or log start offset is too low, or a read has \
+               deleted records.",
         only_if: "The response came from a follower, or its leader may have been deposed by then: \
                   [an election](#elections) may have begun before the request, and the same \
-                  leader did not cover the offset later. For a log start offset, the election \
-                  may have begun before the deletion was acknowledged, and that leader's high \
+                  leader did not cover the offset later. After a deletion, the election \
+                  may have begun before that was acknowledged, and that leader's high \
                   watermark never rose again.",
         source: "KIP-320",
         because: "the broker may no longer have been the leader",

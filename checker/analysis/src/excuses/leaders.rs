@@ -1,6 +1,6 @@
 //! The responses that Kafka allows from a broker that was deposed, restarted or newly elected.
 
-use checker_history::{KeyId, Sample};
+use checker_history::{KeyId, OpId, Sample};
 
 use super::{Excuse, Excuses, Lack, Ruling};
 use crate::evidence::elections::Election;
@@ -24,7 +24,7 @@ impl Excuses<'_> {
         if responses.is_from_leader_by(position, offset, end) {
             return about;
         }
-        let next = self.election_after(response);
+        let next = self.election_after(key, response.term);
         let had_no_successor = next.is_some_and(|it| response.invoked <= it.earliest);
         if had_no_successor && responses.claims_latest_term(position) {
             return about;
@@ -34,33 +34,47 @@ impl Excuses<'_> {
         about.dismissed(Some(Ruling::Excused(reason)))
     }
 
-    /// The election that ended the term of a response.
-    fn election_after(&self, response: &ListOffsetsResponse) -> Option<&Election> {
-        let elections = self.timeline().elections.of_key(response.sample.key);
+    /// The election that ended a term.
+    fn election_after(&self, key: KeyId, term: Option<i64>) -> Option<&Election> {
+        let elections = self.timeline().elections.of_key(key);
         let old_term = |election: &Election| election.old.map(|old| old.term);
-        let position = elections.partition_point(|election| old_term(election) < response.term);
+        let position = elections.partition_point(|election| old_term(election) < term);
         let next = elections.get(position);
-        next.filter(|election| response.term.is_some() && old_term(election) == response.term)
+        next.filter(|election| term.is_some() && old_term(election) == term)
     }
 
-    /// Excuses the log start offset of the response at `position`, if the broker's successor may
-    /// have served the deletion that was acknowledged at the event `deleted`.
+    /// Excuses the operation `served`, in which the leader of `term` ignored a deletion that was
+    /// acknowledged at the event `deleted`, if its successor may have acknowledged that.
     pub(crate) fn of_deletion_by_successor(
         &self,
         key: KeyId,
-        position: usize,
+        term: Option<i64>,
         deleted: u32,
+        served: OpId,
     ) -> Option<About> {
+        let election = self.election_after(key, term)?;
+        let op = self.facts.history.op(served);
+        let has_successor = election.new.is_some() && !election.keeps_broker;
+        if !has_successor || deleted <= election.earliest || election.latest < op.invoked.seq {
+            return None;
+        }
         let responses = self.watermarks.of(key);
-        let response = &responses.answers[position];
-        let election = self.election_after(response)?;
-        let has_led_on = responses.is_from_leader(position, response.sample.high_watermark?);
-        if has_led_on || election.keeps_broker || deleted <= election.earliest {
+        let answers = &responses.answers;
+        let first = answers.partition_point(|response| response.completed <= deleted);
+        let next_of_term = (first..answers.len()).find(|&position| {
+            let response = &answers[position];
+            response.term == term && response.invoked > deleted && !response.is_of_follower()
+        });
+        let has_led_on = next_of_term.is_some_and(|position| {
+            let high_watermark = answers[position].sample.high_watermark;
+            high_watermark.is_some_and(|offset| responses.is_from_leader(position, offset))
+        });
+        if has_led_on {
             return None;
         }
         let [_, successor] = election.events();
-        let reason = Excuse::DeposedLeader.because([Some(response.sample.op.into()), successor]);
-        let about = About::from(key).missed(response.completed);
+        let reason = Excuse::DeposedLeader.because([Some(served.into()), successor]);
+        let about = About::from(key).missed(op.completed.seq);
         Some(about.dismissed(Some(Ruling::Excused(reason))))
     }
 
