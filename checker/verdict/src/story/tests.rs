@@ -64,6 +64,14 @@ fn the_story_of_a_vanished_message() {
     );
 }
 
+#[test]
+fn a_late_poll_from_the_deposed_leader_does_not_show_that_a_message_still_exists() {
+    let late_poll = "6 ok poll x:1@0,2@1\n0 ok send x=4@1";
+    let stories = stories(&LOST.replace("0 ok send x=4@1", late_poll));
+    let story = stories.iter().find(|story| story.value == json!(2));
+    assert_eq!(story.expect("a story").whereabouts, Whereabouts::Replaced);
+}
+
 fn audit(broker: i64, records: &str) -> String {
     format!(
         r#"{{"process":9,"type":"ok","f":"audit","value":{{"x":{{"broker":{broker},"high-watermark":9,"records":{records}}}}}}}"#

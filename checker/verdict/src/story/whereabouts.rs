@@ -100,18 +100,21 @@ pub(super) fn whereabouts(
         }
         brokers.insert(audit.broker);
     }
+    let is_read = |piece: &&Piece| matches!(&*piece.kind, "fetch" | "drain");
     // A later consumer received it, so it exists and the earlier fetch was served wrongly.
     let first_absent = pieces.iter().position(|piece| piece.present == Some(false));
     let found_again = first_absent.is_some_and(|at| {
-        let later = pieces[at..]
-            .iter()
-            .filter(|piece| matches!(&*piece.kind, "fetch" | "drain"));
-        later.into_iter().any(|piece| piece.present == Some(true))
+        let mut later = pieces[at..].iter().filter(is_read);
+        later.any(|piece| piece.present == Some(true))
     });
-    if found_again {
+    // A deposed leader may still serve a message that it truncates later.
+    let is_replaced = replaced || offset_taken(facts, subject);
+    let last_read = pieces.iter().rfind(is_read);
+    let is_gone_again = is_replaced && last_read.is_some_and(|read| read.present == Some(false));
+    if found_again && !is_gone_again {
         return Whereabouts::ServedElsewhere;
     }
-    if replaced || offset_taken(facts, subject) {
+    if is_replaced {
         return Whereabouts::Replaced;
     }
     if brokers.len() >= replicas(facts, evidence) {
