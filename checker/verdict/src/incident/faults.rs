@@ -327,7 +327,13 @@ impl<'a> Suspect<'a> {
         match &numbers[..] {
             [] if named.is_empty() => "the cluster".to_owned(),
             [] => clip(&named, 60),
-            [one] => format!("broker {one}"),
+            [one] => match self.value["role"].as_str() {
+                Some("group-coordinator") => format!("broker {one} (the group's coordinator)"),
+                Some("transaction-coordinator") => {
+                    format!("broker {one} (a transaction coordinator)")
+                }
+                _ => format!("broker {one}"),
+            },
             [others @ .., last] => format!("brokers {} and {last}", clip(&others.join(", "), 60)),
         }
     }

@@ -42,6 +42,18 @@ fn lost_after_isolation(ms: i64) -> String {
 }
 
 #[test]
+fn a_story_says_which_broker_was_the_coordinator() {
+    let with_role = r#""role":"group-coordinator","targets""#;
+    let history = lost_after_an_election().replace(r#""targets""#, with_role);
+    let verdict = checked(&history, &Options::default());
+    let story = story(&verdict).join("\n");
+    assert!(
+        story.contains("isolated broker 2 (the group's coordinator)"),
+        "{story}"
+    );
+}
+
+#[test]
 fn an_incomplete_read_is_dated_by_that_read() {
     let history = format!(
         r#"0 ok send t-0=1@0
