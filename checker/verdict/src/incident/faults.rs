@@ -285,6 +285,8 @@ impl<'a> Suspect<'a> {
             ("application-kill", _) => "killed the application".to_owned(),
             ("application-pause", _) => "paused the application".to_owned(),
             ("application-stop", _) => "shut the application down".to_owned(),
+            ("client-crash", _) => format!("killed a {}", self.role_of_client()),
+            ("zombie-client", _) => format!("paused a {}", self.role_of_client()),
             ("upgrade", _) if self.value["back"] == true => format!("downgraded {whom}"),
             ("upgrade", _) => format!("upgraded {whom}"),
             ("add-broker", _) => format!(
@@ -300,6 +302,12 @@ impl<'a> Suspect<'a> {
             ("stop", _) => format!("shut {whom} down gracefully"),
             _ => self.requests().unwrap_or_else(|| format!("hit {whom}")),
         }
+    }
+
+    /// A fault's number of a client wraps around, so it may not be the one in the history.
+    fn role_of_client(&self) -> String {
+        let role = self.value["client"]["role"].as_str();
+        clip(role.unwrap_or("client"), 20)
     }
 
     fn links(&self) -> Option<String> {

@@ -98,7 +98,7 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> O
     }
     steps.extend(watermark);
     steps.extend(replacing.map(|it| {
-        let says = format!("Other messages were stored at {}.", range(it.offsets));
+        let says = format!("Other messages were first seen at {}.", range(it.offsets));
         (it.earliest.first, says)
     }));
     steps.push((OUTCOME, outcome(group, &rewrite)));

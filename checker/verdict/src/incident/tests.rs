@@ -54,6 +54,16 @@ fn a_story_says_which_broker_was_the_coordinator() {
 }
 
 #[test]
+fn the_crash_of_a_client_is_not_said_to_hit_the_cluster() {
+    let history = lost_after_an_election()
+        .replace(r#""partition""#, r#""client-crash""#)
+        .replace(r#""shape":"isolate""#, r#""client":{"role":"producer"}"#);
+    let verdict = checked(&history, &Options::default());
+    let story = story(&verdict).join("\n");
+    assert!(story.contains("killed a producer"), "{story}");
+}
+
+#[test]
 fn an_incomplete_read_is_dated_by_that_read() {
     let history = format!(
         r#"0 ok send t-0=1@0
@@ -165,7 +175,7 @@ fn no_leader_change_and_no_fault_is_told_that_the_history_does_not_show() {
     let verdict = checked(text, &Options::default());
     let story = story(&verdict).join(" ");
     assert!(
-        story.contains("Other messages were stored at offset 0."),
+        story.contains("Other messages were first seen at offset 0."),
         "{story}"
     );
     assert!(
