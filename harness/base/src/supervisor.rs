@@ -55,7 +55,7 @@ pub(crate) fn status(pid: u32) -> Option<(char, u32)> {
 }
 
 /// Sends a signal to the descendants of a process, and returns how many there were.
-pub(crate) fn signal_descendants(root: u32, signal: Option<Signal>) -> usize {
+pub fn signal_descendants(root: u32, signal: Option<Signal>) -> usize {
     let all = descendants(root);
     for (pid, _) in &all {
         // It may have exited since.

@@ -75,7 +75,7 @@ fn a_broker_is_killed_before_a_request_reaches_its_object_store() {
     assert!(!logs.contains(path.expect("the object")), "{path:?}");
 }
 
-fn logs_of(out: &Path) -> String {
+pub fn logs_of(out: &Path) -> String {
     let logs = std::fs::read_dir(out.join("latest/brokers")).expect("logs");
     let read = |log: std::fs::DirEntry| std::fs::read_to_string(log.path()).ok();
     logs.flatten().filter_map(read).collect()

@@ -86,3 +86,52 @@ fn a_loss_behind_a_leaderless_front_is_found() {
     command.env("STORE_FLAG", "--seeded-bug=segment-boundary");
     assert_exit(&unless_vacuous(&mut command), 1, "lost");
 }
+
+/// Like PostgreSQL, it works in a child that has a session of its own. The child reports a pause,
+/// and the death of its parent.
+const DATABASE: &str = r#"
+[[service]]
+name = "database"
+port = 8000
+command = ["python3", "-uc", """
+import http.server, os, time
+parent = os.getpid()
+if os.fork():
+    http.server.test(http.server.SimpleHTTPRequestHandler, bind='0.0.0.0')
+os.setsid()
+last = time.monotonic()
+while os.getppid() == parent:
+    time.sleep(0.01)
+    now = time.monotonic()
+    if now - last > 1:
+        print('the child was paused')
+    last = now
+print('the child has survived')
+"""]
+"#;
+
+#[needs(namespaces, python)]
+#[test]
+fn faults_of_a_service_reach_children_that_have_left_its_process_group() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let target = crate::target_file::write(out.path(), Path::new(HARNESS), None);
+    let text = std::fs::read_to_string(&target).expect("a file") + DATABASE;
+    std::fs::write(&target, text).expect("written");
+    let mut faults = "[run]\ntime = 6\n".to_owned();
+    for (at_ms, kind) in [(500, "pause"), (3_500, "kill")] {
+        faults += &format!(
+            "[[fault]]\nat-ms = {at_ms}\nfor-ms = 1_500\nkind = '{kind}'\n\
+             target = {{ role = 'service', name = 'database' }}\n"
+        );
+    }
+    let schedule = out.path().join("faults.toml");
+    std::fs::write(&schedule, faults).expect("written");
+    let mut command = harness(&format!("{LIGHT} --runtime namespaces --no-restart"));
+    command.arg("--target").arg(target);
+    command.arg("--schedule").arg(schedule);
+    command.arg("--out").arg(out.path());
+    assert_exit(&unless_vacuous(&mut command), 0, "Valid");
+    let logs = crate::http_faults::logs_of(out.path());
+    assert!(logs.contains("the child was paused"), "{logs}");
+    assert!(!logs.contains("the child has survived"), "{logs}");
+}

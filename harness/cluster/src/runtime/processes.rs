@@ -32,6 +32,7 @@ use crate::artifacts::Executable;
 use crate::target_file::Task;
 use harness_base::process::{Process, Spawner};
 use harness_base::signals::{freeze, send, state_of};
+use harness_base::supervisor::signal_descendants;
 
 /// The network between the brokers of a [`ProcessCluster`].
 #[async_trait]
@@ -173,6 +174,10 @@ impl<N: Network> ProcessCluster<N> {
     fn signal_children(&self, process: &Process, signal: Signal) {
         if self.program.is_none() {
             signal_group(process, signal);
+            // Some leave the group: each of PostgreSQL's backends has a session of its own.
+            if process.ended().is_none() {
+                signal_descendants(process.pid(), Some(signal));
+            }
         }
     }
 
@@ -191,6 +196,12 @@ impl<N: Network> ProcessCluster<N> {
             return Ok(true);
         };
         let was_running = broker.ended().is_none();
+        if was_running && signal == Signal::SIGKILL && self.program.is_none() {
+            // Descendants can be found only while their parent lives. It is stopped first, so that
+            // it does not replace them.
+            self.signal_children(&broker, Signal::SIGSTOP);
+            signal_descendants(broker.pid(), Some(signal));
+        }
         send(&broker, signal).map_err(|why| refused(format!("{signal} to the broker"), id, why))?;
         let has_ended = timeout(limit, broker.wait()).await.is_ok();
         if was_running && has_ended {
