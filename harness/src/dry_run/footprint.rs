@@ -3,6 +3,7 @@
 use checker_base::text::plural;
 use harness_base::flag::{Definition, Flag};
 use harness_base::threads::block_on;
+use harness_hunt::Service;
 use harness_kafka::secure::claim::{self, Names};
 use harness_kafka::secure::concealed;
 use harness_run::{ComparisonMethod, Config, OpenDriver};
@@ -358,7 +359,16 @@ impl<'a> Footprint<'a> {
 
     /// What a fault of this kind may act on. Roles are resolved only when it begins.
     fn victims(&self, kind: FaultKind) -> String {
-        let mut services = self.args.layout().services;
+        let layout = self.args.layout();
+        let mut services = layout.services;
+        // Unlike a run, a hunt spares a service the faults that it need not survive.
+        if !self.drawn.is_empty() {
+            services.retain(|name| {
+                let has_disk = !layout.without_disk.contains(name);
+                let service = Service::new(name.clone(), has_disk, self.args.is_durable(name));
+                service.survives.contains(&kind)
+            });
+        }
         services.sort();
         services.dedup();
         let services = services.join(", ");

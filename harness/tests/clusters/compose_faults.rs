@@ -161,3 +161,62 @@ async fn a_file_that_is_up_twice_needs_the_name_of_a_project() {
         assert_eq!(printed.matches("-one-1:").count(), 1, "{printed}");
     }
 }
+
+/// A web server, and a second service that downloads from it. No image can be pulled, so
+/// both run the host's Python.
+const WEB_SERVICES: &str = r#"
+services:
+  web:
+    image: ${IMAGE}
+    volumes: [/usr:/usr:ro, /lib:/lib:ro]
+    entrypoint: /usr/bin/python3
+    command: -m http.server 8000
+    networks: [inner]
+    healthcheck:
+      test: [CMD, /usr/bin/python3, -c, "import socket; socket.create_connection(('web', 8000))"]
+      interval: 1s
+      retries: 60
+  one:
+    environment: ["STORE=http://web:8000"]
+  reader:
+    image: ${IMAGE}
+    volumes: [/usr:/usr:ro, /lib:/lib:ro]
+    entrypoint: /usr/bin/python3
+    networks: [inner]
+    command:
+      - -c
+      - |
+        import socket, time, urllib.request
+        # Only a container that listens is a node, whose requests are faulted.
+        listener = socket.create_server(('', 8000))
+        while True:
+            try:
+                urllib.request.urlopen('http://web:8000/').read()
+            except Exception as error:
+                print(repr(error), flush=True)
+            time.sleep(0.05)
+"#;
+
+#[needs(docker, compose, python)]
+#[tokio::test]
+async fn an_http_fault_reaches_a_service_that_a_brokers_settings_name() {
+    let project = ComposeProject::new("").await;
+    let dir = project.dir.path();
+    std::fs::write(dir.join("compose.override.yaml"), WEB_SERVICES).expect("written");
+    project.compose("up --detach --wait");
+    let faults = "[run]\ntime = 4\n[[fault]]\nat-ms = 500\nfor-ms = 2_500\n\
+                  kind = 'http-error'\nstatus = 503\npercent = 100\n";
+    std::fs::write(dir.join("http.toml"), faults).expect("written");
+    let (flags, out) = flags(&project, dir.join("http.toml"));
+    assert_exit(&run(&format!("{flags} --no-restart"), &out), 0, "Valid");
+    assert_eq!(healed_faults(&out), ["http-error"]);
+    assert!(project.compose("logs reader").contains("HTTPError 503"));
+
+    let file = project.file();
+    let hunt = format!("hunt --compose {} --dry-run", file.display());
+    let durable = |name: &str| run(&format!("{hunt} --durable-services {name}"), &out);
+    let kills_web = "`kill` on any broker, or the services web:";
+    assert_exit(&durable("web"), 0, kills_web);
+    assert_exit(&run(&hunt, &out), 0, "`kill` on any broker:");
+    assert_exit(&durable("wbe"), 64, "no service `wbe`");
+}

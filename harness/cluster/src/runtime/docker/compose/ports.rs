@@ -26,6 +26,8 @@ pub struct Surveyed<'a> {
     pub survey: Survey,
     /// The client port inside the container, for a broker.
     pub client: Option<u16>,
+    /// The environment and the arguments, for a broker.
+    pub settings: Vec<String>,
 }
 
 impl Surveyed<'_> {
@@ -60,6 +62,19 @@ impl Surveyed<'_> {
         ports.filter(|port| self.listens_at(*port)).collect()
     }
 
+    /// Its port that the settings of a broker name, as in `http://minio:9000`. An idle broker has
+    /// no connection to its object store.
+    fn port_named_by(&self, brokers: &[&Surveyed<'_>]) -> Option<u16> {
+        let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.:".contains(letter);
+        let settings = brokers.iter().flat_map(|broker| &broker.settings);
+        settings
+            .flat_map(|setting| setting.split(is_separator))
+            .filter_map(|word| word.split_once(':'))
+            .filter(|(host, _)| *host == self.container.service || *host == self.container.name)
+            .filter_map(|(_, port)| port.parse::<u16>().ok())
+            .find(|port| self.listens_at(*port))
+    }
+
     /// The remote addresses of the connections that it has opened.
     pub fn outbound(&self) -> impl Iterator<Item = SocketAddrV4> {
         let connections = self.survey.connections.iter();
@@ -75,7 +90,7 @@ pub struct PortRoles {
     pub ports: Vec<Ports>,
     /// If not, `replication` is only some port that is open.
     pub knows_replication: bool,
-    /// The services that a broker is connected to, and KRaft controllers.
+    /// The services that a broker is connected to or names, and KRaft controllers.
     pub supporting: BTreeSet<String>,
 }
 
@@ -100,8 +115,8 @@ pub fn roles(all: &[Surveyed<'_>]) -> PortRoles {
     let ports = |it: &Surveyed<'_>| {
         let Some(client) = it.client else {
             let first = it.survey.listeners.first().map(|it| it.0);
-            let port = used(it).first().copied().or(it.kraft_port()).or(first);
-            let port = port.unwrap_or(0);
+            let port = used(it).first().copied().or(it.kraft_port());
+            let port = port.or(it.port_named_by(&brokers)).or(first).unwrap_or(0);
             return Ports {
                 client: port,
                 replication: port,
@@ -121,7 +136,11 @@ pub fn roles(all: &[Surveyed<'_>]) -> PortRoles {
     let supporting = all
         .iter()
         .filter(|it| it.client.is_none())
-        .filter(|it| it.kraft_port().is_some() || !used(it).is_empty());
+        .filter(|service| {
+            service.kraft_port().is_some()
+                || !used(service).is_empty()
+                || service.port_named_by(&brokers).is_some()
+        });
     PortRoles {
         supporting: supporting.map(|it| it.container.service.clone()).collect(),
         ports: all.iter().map(ports).collect(),
@@ -169,6 +188,7 @@ mod tests {
                 container: &containers[index],
                 survey: serde_json::from_value(survey).unwrap(),
                 client: *client,
+                settings: Vec::new(),
             });
         }
         let found = roles(&all);
@@ -215,6 +235,7 @@ mod tests {
             ("broker", json!([0, 1]), json!([])),
             ("grafana", json!([]), from(1)),
             ("store", json!([]), from(2)),
+            ("idle", json!([]), json!([])),
             ("controller", json!([1, 52]), json!([])),
         ];
         let containers = Vec::from_iter(project.iter().zip(2u8..).map(|(it, host)| Container {
@@ -229,9 +250,10 @@ mod tests {
                 container,
                 survey: serde_json::from_value(survey).unwrap(),
                 client: (*name == "broker").then_some(80),
+                settings: vec!["URLS=http://idle:80/a,my-grafana:80,grafana:81".to_owned()],
             });
         }
         let supporting = Vec::from_iter(roles(&all).supporting);
-        assert_eq!(supporting, ["controller", "store"]);
+        assert_eq!(supporting, ["controller", "idle", "store"]);
     }
 }

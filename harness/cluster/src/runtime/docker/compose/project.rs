@@ -9,7 +9,7 @@ use harness_kafka::kafka::{Conn, describe_cluster};
 use harness_security::Connector;
 use nemesis_core::{Capability, FaultKind, NodeId, Ports, Service};
 
-use super::containers::Container;
+use super::containers::{self, Container};
 use super::discovery::{Member, REQUEST_TIMEOUT};
 use super::ports::{self, PortRoles, Surveyed};
 use super::sidecar::Launcher;
@@ -195,6 +195,7 @@ impl Project {
             container,
             survey: Default::default(),
             client: None,
+            settings: Vec::new(),
         };
         if container.addresses.is_empty() {
             return Ok(surveyed);
@@ -209,6 +210,10 @@ impl Project {
             return Ok(surveyed);
         };
         surveyed.survey = survey.map_err(|why| format!("container {}: {why}", container.name))?;
+        let inspected = containers::inspect(&launcher.docker, &container.name).await?;
+        let environment = inspected.config.and_then(|config| config.env);
+        surveyed.settings = environment.unwrap_or_default();
+        surveyed.settings.extend(inspected.args.unwrap_or_default());
         let proxy = member.proxy.as_ref().and_then(|name| self.index_of(name));
         let forwarded =
             proxy.and_then(|at| surveyed.ports_used_by([&self.containers[at]]).pop_first());
