@@ -59,11 +59,17 @@ fn a_partition_behind_a_leaderless_front_loses_nothing_with_acks_1() {
 
 #[test]
 fn without_the_declaration_a_run_stops_and_suggests_it() {
-    let dir = tempfile::tempdir().expect("a folder");
-    let line = format!("--runtime sim {LIGHT} --odd leaderless --nemesis kill");
-    let (code, result, errors) = step(dir.path(), &line);
-    assert_eq!(code, 5, "{errors}");
-    assert!(result.to_string().contains("--leaderless"), "{result}");
+    for (shape, advice) in [
+        ("leaderless", "--leaderless"),
+        ("one-zone", "for 10 s (only a cluster that is declared"),
+        ("virtual-brokers", "--leaderless"),
+    ] {
+        let dir = tempfile::tempdir().expect("a folder");
+        let line = format!("--runtime sim {LIGHT} --odd {shape} --nemesis kill");
+        let (code, result, errors) = step(dir.path(), &line);
+        assert_eq!(code, 5, "{errors}");
+        assert!(result.to_string().contains(advice), "{result}");
+    }
 }
 
 #[test]

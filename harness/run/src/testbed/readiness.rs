@@ -17,16 +17,46 @@ const ADMITS_WITHIN: Duration = Duration::from_secs(10);
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(10);
 /// From then on, a silent broker is examined.
 const EXAMINED_AFTER: Duration = Duration::from_secs(3);
+/// Brokers that all serve clients learn of each other within this time, or within this fraction of
+/// the time that their start may take.
+const ACQUAINTED_WITHIN: Duration = Duration::from_secs(10);
+const ACQUAINTED_SHARE: u32 = 12;
 
 type Views = BTreeMap<i32, ClusterView>;
+/// The brokers that each broker lists.
+type Lists = BTreeMap<i32, BTreeSet<i32>>;
+
+/// Whether each broker lists only virtual brokers, or a zone that it belongs to and whose members
+/// agree. A broker of Apache Kafka that is fenced, or has stale metadata, does neither.
+fn seem_partial_by_design(lists: &Lists) -> bool {
+    lists.iter().all(|(id, list)| {
+        let is_virtual = !list.is_empty() && list.iter().all(|other| !lists.contains_key(other));
+        let is_zone = list.contains(id) && list.iter().all(|other| lists.get(other) == Some(list));
+        is_virtual || is_zone
+    })
+}
 
 impl Testbed {
     /// Waits until every broker responds, and knows all other brokers and a controller. On a
     /// timeout, the error describes the last state seen.
     pub async fn ready(&self, limit: Duration) -> Result<(), NotReady> {
+        self.until_ready(limit, Duration::MAX).await
+    }
+
+    /// The same before a run's first fault. If the brokers seem healthy, and still do not
+    /// list each other, that is probably their design.
+    pub(super) async fn formed(&self, limit: Duration) -> Result<(), NotReady> {
+        let patience = ACQUAINTED_WITHIN.max(limit / ACQUAINTED_SHARE);
+        self.until_ready(limit, patience).await
+    }
+
+    /// `patience` limits the time for which only the lists of brokers are wrong, and do not change.
+    async fn until_ready(&self, limit: Duration, patience: Duration) -> Result<(), NotReady> {
         let all: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
         let is_foreign = self.claim.is_some() || self.runtime.is_some() && self.admin.is_empty();
         let began = Instant::now();
+        let mut last_lists = Lists::new();
+        let mut settled_at = began;
         loop {
             let views = self.brokers.views(None, WITHIN).await;
             let known = |view: &ClusterView| BTreeSet::from_iter(view.brokers.iter().map(|b| b.id));
@@ -38,7 +68,18 @@ impl Testbed {
                 .find(|(_, view)| !is_whole(view) || (view.controller.is_none() && !optional));
             let silent = self.silent(&views);
             let silent = self.brokers.addresses().find(|(id, _)| silent.contains(id));
-            let seconds = limit.as_secs();
+            let lists = Lists::from_iter(views.iter().map(|(id, view)| (*id, known(view))));
+            let is_forming = silent.is_some()
+                || lists != last_lists
+                || !seem_partial_by_design(&lists)
+                || views.values().any(|view| view.controller.is_none());
+            if is_forming {
+                settled_at = Instant::now();
+            }
+            last_lists = lists;
+            let has_settled = settled_at.elapsed() > patience;
+            let waited = if has_settled { patience } else { limit };
+            let seconds = waited.as_secs();
             let mut what = match (silent, lacking) {
                 (None, None) => return Ok(()),
                 (Some((id, at)), _) => {
@@ -49,11 +90,12 @@ impl Testbed {
                 }
                 (None, Some((id, view))) => format!(
                     "broker {id} listed only brokers {:?} of {all:?} for {seconds} s (only a \
-                     cluster that is declared --leaderless may do so)",
+                     cluster that is declared --leaderless may do so; a target file says \
+                     `leaderless = true`, or raises `start-timeout-seconds` for a slow cluster)",
                     known(view)
                 ),
             };
-            let mut is_over = began.elapsed() > limit;
+            let mut is_over = has_settled || began.elapsed() > limit;
             self.check_admission(began, limit).await?;
             let silent = silent
                 .map(|it| it.0)
@@ -172,5 +214,24 @@ impl Testbed {
             admission::check(&addresses, connector).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_by_design(lists: [&[i32]; 3]) -> bool {
+        let sets = lists.map(|list| BTreeSet::from_iter(list.iter().copied()));
+        seem_partial_by_design(&(1..).zip(sets).collect())
+    }
+
+    #[test]
+    fn a_fenced_broker_is_not_taken_for_a_zone() {
+        assert!(is_by_design([&[1, 2], &[1, 2], &[3]]));
+        assert!(is_by_design([&[101], &[101], &[102]]));
+        assert!(!is_by_design([&[1, 2], &[1, 2], &[1, 2]]));
+        assert!(!is_by_design([&[1, 2], &[1, 2], &[1, 2, 3]]));
+        assert!(!is_by_design([&[1, 2], &[1, 2], &[]]));
     }
 }

@@ -18,7 +18,7 @@ impl Testbed {
     pub(crate) async fn started(&self, is_interrupted: impl Fn() -> bool) -> anyhow::Result<()> {
         let managed = self.runtime.as_deref();
         let Some(cluster) = managed.filter(|it| it.kind() != RuntimeKind::External) else {
-            return Ok(self.ready(UP_WITHIN).await?);
+            return Ok(self.formed(UP_WITHIN).await?);
         };
         // Only the reference broker has an admin port.
         let is_target = self.admin.is_empty();
@@ -28,7 +28,7 @@ impl Testbed {
             false => UP_WITHIN,
         };
         let ready = tokio::select! {
-            ready = self.ready(limit) => ready,
+            ready = self.formed(limit) => ready,
             error = runtime::startup_failure(cluster, is_target) => return Err(error.into()),
             error = self.watch_metadata(is_interrupted) => return error,
         };
@@ -86,7 +86,8 @@ impl Testbed {
                 bail!(
                     "the cluster lists broker {id} at {address}, which is neither the id nor the \
                      address of a broker that was started; pass `{{{{ advertised }}}}` or \
-                     `{{{{ id }}}}` to the broker in the target file"
+                     `{{{{ id }}}}` to the broker in the target file, or declare \
+                     `leaderless = true` if Metadata lists virtual brokers"
                 );
             }
             let all_respond = views.len() == expected.len();
