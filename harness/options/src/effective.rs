@@ -47,6 +47,9 @@ impl RunOptions {
         if differences.is_leaderless && !self.is_given(&flags::LEADERLESS) {
             self.derive(&flags::LEADERLESS, true);
         }
+        if differences.has_coordinators_on_disk && !self.is_given(&flags::COORDINATORS_ON_DISK) {
+            self.derive(&flags::COORDINATORS_ON_DISK, true);
+        }
         for (flag, bound) in [
             (&flags::VISIBILITY_DELAY, differences.visibility_delay),
             (&flags::SEARCH_TOLERANCE, differences.search_tolerance),

@@ -16,6 +16,10 @@ harness_base::flags! {
     /// leader (docs/diskless-brokers.md).
     LEADERLESS: Flag<bool> = Flag::switch(declarations::LEADERLESS).of_cluster();
 
+    /// Declare that, despite --durability shared, the brokers' disks hold the state of groups and
+    /// transactions. A hunt then spares the disks in runs that use those.
+    COORDINATORS_ON_DISK: Flag<bool> = Flag::switch("coordinators-on-disk").of_cluster();
+
     /// Declare that a record may become visible up to this long after its acknowledgement.
     VISIBILITY_DELAY: Flag<Duration> =
         Flag::duration(declarations::VISIBILITY_DELAY, Limits::milliseconds(0, 60_000))

@@ -52,7 +52,7 @@ pub use config::{
     AcceptedCases, Branch, CONFORM, ClientConfig, ClusterConfig, Config, IGNORE_ACKED_OFFSETS,
     MAX_VERSIONS, MIN_ISR, NO_RESTART, TopicConfig, UPGRADE_IMAGE,
 };
-pub use declarations::{LEADERLESS, SEARCH_TOLERANCE, VISIBILITY_DELAY};
+pub use declarations::{COORDINATORS_ON_DISK, LEADERLESS, SEARCH_TOLERANCE, VISIBILITY_DELAY};
 pub use driver::OpenDriver;
 pub use event::{Event, Observer, sink_for};
 pub use leftovers::{journal_dir, report_leftovers_in};

@@ -49,6 +49,8 @@ pub struct TargetFile {
 pub struct Differences {
     /// Any broker serves any partition.
     pub is_leaderless: bool,
+    /// Shared storage holds only records, and not the state of groups and transactions.
+    pub has_coordinators_on_disk: bool,
     /// An acknowledged record is visible after this time.
     pub visibility_delay: Option<Duration>,
     /// A search by time may find a record that is this much too old.

@@ -54,7 +54,7 @@ const PROCESS_KEYS: [&str; 9] = [
     "data",
     "user",
 ];
-const CLUSTER_KEYS: [&str; 17] = [
+const CLUSTER_KEYS: [&str; 18] = [
     "name",
     "ports",
     "brokers",
@@ -63,6 +63,7 @@ const CLUSTER_KEYS: [&str; 17] = [
     "durability",
     "keeps-data",
     "leaderless",
+    "coordinators-on-disk",
     "differences",
     "start-timeout-seconds",
     "restart-delay-seconds",
@@ -75,8 +76,9 @@ const CLUSTER_KEYS: [&str; 17] = [
 ];
 const SERVICE_KEYS: [&str; 5] = ["name", "count", "port", "proxy", "durable"];
 /// Files from before these keys may have a variable or a file of such a name.
-const NEWER_KEYS: [&str; 8] = [
+const NEWER_KEYS: [&str; 9] = [
     "leaderless",
+    "coordinators-on-disk",
     "differences",
     "aging",
     "ready",
@@ -224,7 +226,9 @@ impl<'a> Table<'a> {
             Ok(milliseconds.map(|milliseconds| Duration::from_millis(milliseconds.into())))
         };
         let is_leaderless = self.get("leaderless", |value| self.switch(value))?;
+        let on_disk = self.get("coordinators-on-disk", |value| self.switch(value))?;
         Ok(Differences {
+            has_coordinators_on_disk: on_disk.unwrap_or(false),
             is_leaderless: is_leaderless.unwrap_or(false),
             visibility_delay: bound(DELAY, 60_000)?,
             search_tolerance: bound(TOLERANCE, 3_600_000)?,
