@@ -21,6 +21,10 @@ RETRIABLE: set[str] = set()
 # What follows is the same in every script: a small client. Bytes are hexadecimal strings.
 
 SECONDS = 10
+UNSUPPORTED_VERSION = (35).to_bytes(2, "big")
+API_RANGE = {"api_key": "int16", "min_version": "int16", "max_version": "int16"}
+API_VERSIONS_V0 = {"error_code": "int16", "api_keys": [API_RANGE]}
+LAYOUTS["ApiVersions", 0] = (18, False, {}, API_VERSIONS_V0)
 CONNECTIONS: dict[tuple[str, int], socket.socket] = {}
 WRITTEN: list[str] = []
 
@@ -127,12 +131,27 @@ def exchange(address: tuple[str, int], api: str, version: int, request: Any) -> 
         response = Reader(stream.read(Reader(stream.read(4)).integer(4)))
     except (OSError, Failure) as error:
         del CONNECTIONS[address]
+        if api != "ApiVersions" and is_unadvertised(address, key, version):
+            print(f"This broker does not advertise {api} v{version}.", file=sys.stderr)
+            sys.exit(2)
         raise Failure(f"{api} v{version} gets no response") from error
     if response.integer(4) != 7:
         raise Failure("the response has another correlation id than its request")
     if is_flexible and api != "ApiVersions":
         response.skip_tags({})
+    if api == "ApiVersions" and response.getvalue()[4:6] == UNSUPPORTED_VERSION:
+        # A client must be able to read this refusal, so it always has version 0 (KIP-511).
+        return response.decode(API_VERSIONS_V0, False)
     return response.decode(of_response, is_flexible)
+
+
+def is_unadvertised(address: tuple[str, int], key: int, version: int) -> bool:
+    try:
+        response = exchange(address, "ApiVersions", 0, {})
+    except (OSError, Failure):
+        return False  # The request may have brought the broker down.
+    due = {"api_key": key, "min_version": {"$most": version}, "max_version": {"$least": version}}
+    return matches(response, {"error_code": "NONE", "api_keys": {"$not": {"$has": [due]}}})
 
 
 def error_of(part: Any) -> str:
@@ -194,8 +213,19 @@ def at(part: Any, *path: Any) -> Any:
     return part
 
 
+OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
+    "$least": lambda got, bound: got >= bound,
+    "$most": lambda got, bound: got <= bound,
+    "$not": lambda got, pattern: not matches(got, pattern),
+    "$each": lambda got, pattern: all(matches(element, pattern) for element in got),
+    "$has": lambda got, patterns: all(any(matches(one, due) for one in got) for due in patterns),
+}
+
+
 def matches(got: Any, pattern: Any) -> bool:
     """A pattern has only some fields, and may have those of other versions."""
+    if isinstance(pattern, dict) and pattern.keys() & OPERATORS.keys():
+        return got is not None and all(OPERATORS[name](got, pattern[name]) for name in pattern)
     if isinstance(got, dict) and isinstance(pattern, dict):
         return all(matches(got[name], pattern[name]) for name in pattern if name in got)
     if isinstance(got, list) and isinstance(pattern, list):
@@ -234,6 +264,9 @@ def main(case: Callable[[], None], expected: str) -> None:
 
 
 # RECORDS
+CODECS: dict[int, Callable[[bytes], bytes]] = {0: bytes, 1: gzip.decompress}
+
+
 def crc32c(data: bytes) -> bytes:
     crc = 0xFFFFFFFF
     for byte in data:
@@ -250,6 +283,37 @@ def of_producer(producer_id: int, batch: str) -> str:
     return data.hex()
 
 
+def decompress(attributes: int, data: bytes) -> bytes:
+    if attributes & 7 not in CODECS:
+        print(f"This script cannot read the codec {attributes & 7}.", file=sys.stderr)
+        sys.exit(2)
+    try:
+        return CODECS[attributes & 7](data)
+    except (OSError, EOFError, IndexError, zlib.error) as error:
+        raise Failure("a batch cannot be decompressed") from error
+
+
+def batches_of(data: bytes) -> Iterator[bytes]:
+    while len(data) > 16 and len(data) >= (size := 12 + Reader(data[8:]).integer(4)) > 16:
+        yield data[:size]
+        data = data[size:]
+
+
+def messages_of(entry: bytes) -> list[dict[str, Any]]:
+    """The records of a message in format 0 or 1."""
+    ensure(entry[12:16] == zlib.crc32(entry[16:]).to_bytes(4, "big"), "a wrong checksum")
+    offset = Reader(entry).integer(8)
+    reader = Reader(entry[18 + 8 * entry[16] :])
+    reader.take(max(reader.integer(4), 0))  # Its key.
+    value = reader.take(max(reader.integer(4), 0))
+    if entry[17] & 7 == 0:
+        return [{"offset": offset, "value": value}]
+    inner = [one for part in batches_of(decompress(entry[17], value)) for one in messages_of(part)]
+    # In format 1, inner offsets are relative, and the outer one is the last (KIP-31).
+    base = offset - at(inner, -1, "offset") if entry[16] else 0
+    return [message | {"offset": base + message["offset"]} for message in inner]
+
+
 def records_of(batch: bytes) -> Iterator[dict[str, Any]]:
     def number() -> int:
         zigzag = reader.varint()
@@ -258,13 +322,10 @@ def records_of(batch: bytes) -> Iterator[dict[str, Any]]:
     def field() -> bytes | None:
         return None if (count := number()) < 0 else reader.take(count)
 
-    if batch[16] != 2 or batch[22] & 7 > 1:
-        print("This script reads only format 2, plain or with gzip.", file=sys.stderr)
-        sys.exit(2)
     ensure(batch[17:21] == crc32c(batch[21:]), "a batch with a wrong checksum")
     base = Reader(batch).integer(8)
     first_time = Reader(batch[27:]).integer(8)
-    whole = Reader(gzip.decompress(batch[61:]) if batch[22] & 7 else batch[61:])
+    whole = Reader(decompress(batch[22], batch[61:]))
     for _ in range(Reader(batch[57:]).integer(4)):
         reader = Reader(whole.take(whole.varint() >> 1, "a record"))
         reader.take(1)  # Its attributes.
@@ -280,9 +341,11 @@ def consume(partition: Any, offset: int, isolation: int) -> tuple[list[dict[str,
     taken = []
     aborting = set()
     ahead = (isolation == 1 and partition.get("aborted_transactions")) or []
-    while len(data) > 16 and len(data) >= (size := 12 + Reader(data[8:]).integer(4)) > 16:
-        batch = data[:size]
-        data = data[size:]
+    for batch in batches_of(data):
+        if batch[16] < 2:
+            taken += [message for message in messages_of(batch) if message["offset"] >= offset]
+            offset = max(offset, Reader(batch).integer(8) + 1)
+            continue
         records = list(records_of(batch))
         last = Reader(batch).integer(8) + Reader(batch[23:]).integer(4)
         producer = Reader(batch[43:]).integer(8)
@@ -327,7 +390,68 @@ def values_of(records: list[dict[str, Any]]) -> list[str]:
 
 def ensure_unchanged(records: list[dict[str, Any]]) -> None:
     """Fails unless these are the records that the script has written."""
-    written = [record for batch in WRITTEN for record in records_of(bytes.fromhex(batch))]
+    batches = batches_of(bytes.fromhex("".join(WRITTEN)))
+    written = [record for batch in batches for record in records_of(batch)]
     ensure(len(records) == len(written), f"{len(records)} of {len(written)} records")
     for got, sent in zip(records, written):
         ensure(got == sent | {"offset": got["offset"]}, got)
+
+
+# CODECS
+def little_endian(reader: Reader, size: int) -> int:
+    return int.from_bytes(reader.take(size), "little")
+
+
+def repeat(plain: bytearray, distance: int, count: int) -> None:
+    for _ in range(count):
+        plain.append(plain[-distance])
+
+
+def snappy(data: bytes) -> bytes:
+    reader = Reader(data)
+    plain = bytearray()
+    if data.startswith(b"\x82SNAPPY"):
+        reader.take(16)  # The header of the Java client's framing.
+        while reader.tell() < len(data):
+            plain += snappy(reader.take(reader.integer(4)))
+        return bytes(plain)
+    size = reader.varint()
+    while len(plain) < size:
+        count, kind = divmod(little_endian(reader, 1), 4)
+        if kind == 0:
+            plain += reader.take(1 + (count if count < 60 else little_endian(reader, count - 59)))
+        elif kind == 1:
+            repeat(plain, count >> 3 << 8 | little_endian(reader, 1), 4 + count % 8)
+        else:
+            repeat(plain, little_endian(reader, 2 if kind == 2 else 4), 1 + count)
+    return bytes(plain)
+
+
+def lz4(data: bytes) -> bytes:
+    def extended(count: int) -> int:
+        goes_on = count == 15
+        while goes_on:
+            byte = little_endian(block, 1)
+            count += byte
+            goes_on = byte == 255
+        return count
+
+    has_size = data[4] & 8
+    has_checksums = data[4] & 16
+    frame = Reader(data[15 if has_size else 7 :])
+    plain = bytearray()
+    while header := little_endian(frame, 4):
+        is_plain, size = divmod(header, 1 << 31)
+        block = Reader(frame.take(size))
+        frame.take(4 if has_checksums else 0)
+        if is_plain:
+            plain += block.read()
+        while block.tell() < size:
+            literals, repeated = divmod(little_endian(block, 1), 16)
+            plain += block.take(extended(literals))
+            if block.tell() < size:
+                repeat(plain, little_endian(block, 2), 4 + extended(repeated))
+    return bytes(plain)
+
+
+CODECS.update({2: snappy, 3: lz4})

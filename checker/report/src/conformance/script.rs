@@ -14,9 +14,10 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 const LIBRARY: &str = include_str!("../../templates/conformance_script.py");
-/// The lines of the library at which the case goes, and at which the code for records begins.
+/// The lines of the library at which the case goes, and at which its optional parts begin.
 const CASE_MARK: &str = "# CASE\n";
 const RECORDS_MARK: &str = "# RECORDS\n";
+const CODECS_MARK: &str = "# CODECS\n";
 /// Longer strings are compressed.
 const PLAIN_CHARACTERS_MAX: usize = 600;
 
@@ -29,6 +30,9 @@ struct Reproduction {
     layouts: Vec<Layout>,
     steps: Vec<Step>,
     check: Check,
+    /// Whether it reads batches in Snappy or LZ4.
+    #[serde(default)]
+    codecs: bool,
 }
 
 #[derive(Deserialize)]
@@ -49,7 +53,7 @@ struct Step {
     request: Json,
     /// The error after which it is not repeated.
     error: Option<String>,
-    /// Whether sending it again changes nothing.
+    /// Whether it may be sent again until its response passes the check.
     #[serde(default)]
     reads: bool,
 }
@@ -72,14 +76,13 @@ enum Rule {
         code: String,
     },
     AnyError,
+    /// The pattern may have the library's `OPERATORS`.
     Matches {
         pattern: Json,
     },
-    /// A number in the part lies in this range.
-    Between {
-        field: String,
-        least: i64,
-        most: i64,
+    /// The partition has a batch that ends at this offset or later.
+    Reaches {
+        offset: i64,
     },
     /// A consumer that knows no newer message format can decode the partition's records.
     Readable {
@@ -95,7 +98,7 @@ enum Rule {
     },
     /// The log has the records that were written, with all their fields.
     Unchanged,
-    /// The script only prints the part.
+    /// A rule of another release. The script only prints the part.
     #[serde(other)]
     Unknown,
 }
@@ -126,11 +129,12 @@ pub fn script(case: &CaseResult) -> Option<String> {
     let reproduction = Reproduction::deserialize(&case.reproduction).ok()?;
     let (imports, client) = LIBRARY.split_once(CASE_MARK)?;
     let (client, records) = client.split_once(RECORDS_MARK)?;
+    let (records, codecs) = records.split_once(CODECS_MARK)?;
     let body = reproduction.body()?;
-    let records = if reproduction.has_records() {
-        format!("{records}\n\n")
-    } else {
-        String::new()
+    let records = match (reproduction.has_records(), reproduction.codecs) {
+        (true, true) => format!("{records}{codecs}"),
+        (true, false) => records.to_owned(),
+        (false, _) => String::new(),
     };
     let about = string(&format!("{}: {} ({})", case.name, case.about, case.source));
     let seen = string(&case.explanation());
@@ -162,7 +166,7 @@ impl Reproduction {
         }
         matches!(
             self.check.rule,
-            Rule::Values { .. } | Rule::Unchanged | Rule::Readable { .. }
+            Rule::Values { .. } | Rule::Unchanged | Rule::Readable { .. } | Rule::Reaches { .. }
         ) || self.steps.iter().any(|step| has_batch(&step.request))
     }
 
@@ -250,9 +254,10 @@ impl Check {
                 let check = format!("ensure(matches(part, {}), part)", literal(pattern));
                 vec![part, check]
             }
-            Rule::Between { field, least, most } => {
-                let got = format!("got = at(part, {})", string(field));
-                vec![part, got, format!("ensure({least} <= got <= {most}, got)")]
+            Rule::Reaches { offset } => {
+                let end = format!("end = consume(part, {offset}, 0)[1]");
+                let check = format!("ensure(end > {offset}, \"no batch with that offset\")");
+                vec![part, end, check]
             }
             Rule::Readable { newest_format } => {
                 vec![part, format!("ensure_readable(part, {newest_format})")]
