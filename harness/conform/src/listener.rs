@@ -32,6 +32,11 @@ pub trait Listener {
         Ok(())
     }
 
+    /// Whether the topics have to be deleted at the end, because the cluster outlives the run.
+    fn removes_topics(&self) -> bool {
+        false
+    }
+
     /// From then on no case begins. Those that have begun still leave their groups.
     fn is_interrupted(&self) -> bool {
         false

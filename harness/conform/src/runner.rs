@@ -102,7 +102,11 @@ async fn run_selection(
     let is_newly_avoided = |version: &(i16, i16)| {
         suite.avoided.borrow().contains(version) && !avoided_before.contains(version)
     };
-    if !used.iter().any(is_newly_avoided) {
+    // A full run skips a case that fails in the same way as an earlier one.
+    let is_affected = |case: &CaseResult| matches!(case.status, Status::Fails | Status::Skipped);
+    let may_share_failure =
+        alone.iter().any(CaseResult::is_failure) && helped.iter().any(is_affected);
+    if !used.iter().any(is_newly_avoided) && !may_share_failure {
         return alone;
     }
 

@@ -6,10 +6,9 @@ use std::rc::Rc;
 
 use anyhow::bail;
 use checker_history::conformance::Status;
-use kafka_protocol::messages::ApiKey::DescribeConfigs;
 use serde_json::json;
 
-use crate::client::{Client, Outcome, Suite, To};
+use crate::client::{Client, Outcome, Suite};
 use crate::listener::{Creation, Listener};
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -86,7 +85,17 @@ pub(crate) async fn run(suite: &Rc<Suite>, listener: &mut dyn Listener) -> anyho
     listener.check_rights(&name, Creation::Succeeded).await?;
 
     let mut settings = BTreeMap::from_iter(given);
-    settings.extend(reported(&client, &name).await.unwrap_or_default());
+    let reported = client.topic_settings(&name).await;
+    if listener.removes_topics() {
+        check_deletion(&client, &name).await?;
+    }
+    match reported {
+        Ok(reported) => settings.extend(reported),
+        Err(problem) if problem.is_denial => {
+            replace_unseen(&client, suite, &settings, listener).await
+        }
+        Err(_) => {}
+    }
     let is_unfit = |need: &&Need| {
         let value = settings.get(need.name);
         value.is_some_and(|value| (need.is_unfit)(value))
@@ -98,24 +107,55 @@ pub(crate) async fn run(suite: &Rc<Suite>, listener: &mut dyn Listener) -> anyho
     Ok(())
 }
 
-async fn reported(client: &Client, topic: &str) -> Outcome<BTreeMap<String, String>> {
-    const TOPIC: i8 = 2;
-    let resource =
-        json!({"resource_type": TOPIC, "resource_name": topic, "configuration_keys": null});
-    let request = json!({"resources": [resource]});
-    let response = client.call(To::Any, DescribeConfigs, request).await?;
-    let configs = response.at("results/0")?.each("configs");
-    let known = configs
+/// No list of rights shows `delete.topic.enable=false`, so this deletes the first topic.
+async fn check_deletion(client: &Client, topic: &str) -> anyhow::Result<()> {
+    let response = client.request_deletion(topic).await;
+    if response.is_ok_and(|response| response.error() == Some("TOPIC_DELETION_DISABLED")) {
+        bail!(
+            "the cluster deletes no topics (TOPIC_DELETION_DISABLED), so the cases would leave \
+             hundreds behind; set delete.topic.enable=true, accept that with --keep, or give a \
+             hunt --no-conform"
+        );
+    }
+    Ok(())
+}
+
+/// Without the right to see the defaults, any of them may be unfit. Each setting is tried alone,
+/// since not every release of Kafka has them all.
+async fn replace_unseen(
+    client: &Client,
+    suite: &Suite,
+    given: &BTreeMap<String, String>,
+    listener: &mut dyn Listener,
+) {
+    let mut replaced = Vec::new();
+    for need in NEEDS.iter().filter(|need| !given.contains_key(need.name)) {
+        if adopt(client, suite, &[need]).await.is_ok() {
+            replaced.push(need.name);
+        }
+    }
+    if !replaced.is_empty() {
+        listener.note(format!(
+            "This user may not see the settings of topics, so those of the cases have Apache \
+             Kafka's defaults for {}.",
+            replaced.join(", ")
+        ));
+    }
+}
+
+/// Gives all further topics these values, if the cluster accepts a topic with them.
+async fn adopt(client: &Client, suite: &Suite, needs: &[&Need]) -> Outcome {
+    let configs = needs
         .iter()
-        .filter(|setting| !setting.text("value").is_empty());
-    Ok(known
-        .map(|setting| {
-            (
-                setting.text("name").to_owned(),
-                setting.text("value").to_owned(),
-            )
-        })
-        .collect())
+        .map(|need| json!({"name": need.name, "value": need.value}));
+    let changes = json!({"configs": Vec::from_iter(configs)});
+    let created = client.create(&client.topic_name()?, changes).await?;
+    created.succeeded()?;
+    let values = needs
+        .iter()
+        .map(|need| (need.name.to_owned(), need.value.to_owned()));
+    suite.cluster.topic_settings.borrow_mut().extend(values);
+    Ok(())
 }
 
 /// Gives all further topics the values that the cases need, if the cluster accepts them.
@@ -134,22 +174,8 @@ async fn replace(
     };
     let old = listed(&|need| settings[need.name].clone());
     let new = listed(&|need| need.value.to_owned());
-    let configs = unfit
-        .iter()
-        .map(|need| json!({"name": need.name, "value": need.value}));
-    let changes = json!({"configs": Vec::from_iter(configs)});
-    let tried = async {
-        client
-            .create(&client.topic_name()?, changes)
-            .await?
-            .succeeded()
-    };
-    match tried.await {
+    match adopt(client, suite, unfit).await {
         Ok(()) => {
-            let values = unfit
-                .iter()
-                .map(|need| (need.name.to_owned(), need.value.to_owned()));
-            suite.cluster.topic_settings.borrow_mut().extend(values);
             listener.note(format!(
                 "The cases cannot work with {old}, so their topics have {new}."
             ));

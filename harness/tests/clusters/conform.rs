@@ -3,11 +3,12 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Output};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI16, AtomicU32, Ordering};
 
 use harness_kafka::schema::Message;
 use harness_kafka::wire::KafkaProxy;
 use harness_kafka::wire::gross::{Gross, Script};
+use kafka_protocol::ResponseError::{InvalidRequest, TopicDeletionDisabled, UnknownLeaderEpoch};
 use kafka_protocol::messages::ApiKey::{self, *};
 use serde_json::{Value as Json, json};
 use test_needs::needs;
@@ -430,4 +431,50 @@ fn a_user_without_rights_is_told_so_before_any_case() {
     assert_exit(&without_delete.run("conform"), 5, "--keep needs no Delete");
     let kept = without_delete.run("conform --only records/keys --keep");
     assert_exit(&kept, 0, "1 passes");
+}
+
+#[test]
+fn a_cluster_that_deletes_no_topics_needs_keep() {
+    let broker = Scripted::start(|api, _, _, response| {
+        if api == DeleteTopics {
+            set(response, "error_code", &json!(TopicDeletionDisabled.code()));
+        }
+        None
+    });
+    assert_exit(&broker.run("conform"), 5, "TOPIC_DELETION_DISABLED");
+    let kept = broker.run("conform --only records/keys --keep");
+    assert_exit(&kept, 0, "1 passes");
+}
+
+#[test]
+fn only_the_refusal_of_a_made_up_leader_epoch_is_harmless() {
+    static ERROR: AtomicI16 = AtomicI16::new(0);
+    let broker = Scripted::start(|api, _, request, response| {
+        let partition = &request["topics"][0]["partitions"][0];
+        if api == OffsetCommit && partition["committed_leader_epoch"] == 3 {
+            set(
+                response,
+                "error_code",
+                &json!(ERROR.load(Ordering::Relaxed)),
+            );
+        }
+        None
+    });
+    for (error, status) in [(UnknownLeaderEpoch, "differs"), (InvalidRequest, "fails")] {
+        ERROR.store(error.code(), Ordering::Relaxed);
+        broker.run("conform --only offsets/leader-epoch");
+        assert_eq!(broker.case("offsets/leader-epoch")["status"], status);
+    }
+}
+
+#[test]
+fn a_case_that_fails_like_an_earlier_one_is_skipped_alone_too() {
+    let broker = Scripted::start(|api, _, request, response| {
+        if api == Fetch && request["isolation_level"] == 1 {
+            set(response, "error_code", &json!(InvalidRequest.code()));
+        }
+        None
+    });
+    broker.run("conform --only transactions/abort");
+    assert_eq!(broker.case("transactions/abort")["status"], "skipped");
 }

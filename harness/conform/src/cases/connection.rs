@@ -40,12 +40,7 @@ cases!(
             .unwrap_or(0)
             .saturating_add(1);
         let body = json!({"client_software_name": "harness", "client_software_version": "1"});
-        match client
-            .connect(&To::Any)
-            .await?
-            .exchange(ApiVersions, version, &body)
-            .await
-        {
+        match client.send_in_version(ApiVersions, version, &body).await {
             Ok(response) => response.compare_error("UNSUPPORTED_VERSION"),
             // No client sends such a version yet.
             Err(problem) if version > definition(ApiVersions)[0].last_version => {

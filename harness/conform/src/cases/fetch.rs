@@ -46,9 +46,13 @@ async fn each_gets_its_own(client: &Client, both: [Topic; 2]) -> Outcome {
         let own = named
             .flat_map(|it| it.each("partitions"))
             .find(|it| *it.get("partition_index") == topic.partition);
-        let log = own
-            .ok_or_else(|| response.failure("a partition is missing", value(topic)))?
-            .consume(0, READ_UNCOMMITTED)?;
+        let missing = || {
+            let partitions = json!({"$has": [{"partition_index": topic.partition}]});
+            let due = json!({"topic": topic.name, "topic_id": topic.id, "partitions": partitions});
+            let problem = response.failure("a partition is missing", value(topic));
+            problem.unless_it_matches(json!({"responses": {"$has": [due]}}))
+        };
+        let log = own.ok_or_else(missing)?.consume(0, READ_UNCOMMITTED)?;
         // A consumer would get an empty partition's records with its next request.
         match log.expect(&[&value(topic)]) {
             checked if log.records.is_empty() => response.tolerate(checked),
@@ -61,8 +65,8 @@ async fn each_gets_its_own(client: &Client, both: [Topic; 2]) -> Outcome {
 fn has_records_field(partition: &Response) -> Outcome {
     let is_null = partition.get("records").is_null();
     let checked = partition.ensure(!is_null, "records is null", "a length of 0");
-    let rule = json!({"rule": "matches", "pattern": {"records": ""}});
-    checked.map_err(|problem| problem.checked_by(rule).of_failed_request())
+    let pattern = json!({"records": ""});
+    checked.map_err(|problem| problem.unless_it_matches(pattern).of_failed_request())
 }
 
 cases!(

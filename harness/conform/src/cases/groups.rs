@@ -205,11 +205,14 @@ cases!(
         ] {
             for entry in response.each("api_keys") {
                 let oldest = entry.number("min_version");
-                response.ensure(
+                let checked = response.ensure(
                     entry.number("api_key") != api as i64 || oldest <= newest,
                     format!("{api:?} begins at version {oldest}, so librdkafka cannot join"),
                     "version 0",
-                )?;
+                );
+                let due = json!({"api_key": api as i16, "min_version": {"$most": newest}});
+                let pattern = json!({"api_keys": {"$has": [due]}});
+                checked.map_err(|problem| problem.unless_it_matches(pattern))?;
             }
         }
         Ok(())

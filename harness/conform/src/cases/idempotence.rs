@@ -42,11 +42,13 @@ cases!(
         let mut producer = client.idempotent().await?;
         let response = producer.init(json!({})).await?;
         response.compare(json!({"producer_epoch": 0}));
-        response.ensure(
+        let checked = response.ensure(
             producer.id >= 0 && producer.epoch >= 0,
             "the id or the epoch is negative",
             "numbers from 0",
-        )
+        );
+        let pattern = json!({"producer_id": {"$least": 0}, "producer_epoch": {"$least": 0}});
+        checked.map_err(|problem| problem.unless_it_matches(pattern))
     }
 
     /// Two producers have sequence numbers of their own.

@@ -2,6 +2,18 @@
 
 use super::prelude::*;
 
+/// The topic's entry in a response. Without one, it fails with the message `what`.
+#[track_caller]
+fn listed(response: &Response, topic: &Topic, what: &str) -> Outcome<Response> {
+    let Some(entry) = response.find("topics", "name", &topic.name) else {
+        let pattern = json!({"topics": {"$has": [{"name": topic.name}]}});
+        return Err(response
+            .failure(what, &topic.name)
+            .unless_it_matches(pattern));
+    };
+    Ok(entry)
+}
+
 cases!(
     /// Metadata lists the brokers with their addresses.
     #[case("Protocol guide: Metadata", each = Metadata)]
@@ -11,11 +23,14 @@ cases!(
         let is_sound = |it: &Response| {
             !it.text("host").is_empty() && (1..=65_535).contains(&it.number("port"))
         };
-        response.ensure(
+        let checked = response.ensure(
             !brokers.is_empty() && brokers.iter().all(is_sound),
             "no broker, or one without an address",
             "each broker's host and port",
-        )
+        );
+        let sound = json!({"host": {"$not": ""}, "port": {"$least": 1, "$most": 65_535}});
+        let pattern = json!({"brokers": {"$not": [], "$each": sound}});
+        checked.map_err(|problem| problem.unless_it_matches(pattern))
     }
 
     /// Metadata lists each partition of a topic, with a leader that is in its ISR.
@@ -47,11 +62,7 @@ cases!(
         let response = client
             .send(To::Any, Metadata, json!({"topics": null}))
             .await?;
-        response.ensure(
-            response.find("topics", "name", &topic.name).is_some(),
-            "an existing topic is not listed",
-            &topic.name,
-        )
+        listed(&response, &topic, "an existing topic is not listed").map(drop)
     }
 
     /// An empty list of topics asks for none.
@@ -85,10 +96,7 @@ cases!(
         let topic = client.empty_topic().await?;
         let body = json!({"topics": [{"name": client.topic_name()?}, {"name": topic.name}], "allow_auto_topic_creation": false});
         let response = client.send(To::Any, Metadata, body).await?;
-        response
-            .find("topics", "name", &topic.name)
-            .ok_or_else(|| response.failure("the known topic is not listed", &topic.name))?
-            .succeeded()
+        listed(&response, &topic, "the known topic is not listed")?.succeeded()
     }
 
     /// A topic can be asked for by its id.
@@ -181,10 +189,12 @@ cases!(
             .at("topics/0/partitions/0")?;
         response.compare(json!({"end_offset": log.end, "leader_epoch": epoch}));
         let end = response.number("end_offset");
-        response.ensure(
+        let checked = response.ensure(
             end >= log.end,
             format!("the epoch ends at offset {end}"),
             log.end,
-        )
+        );
+        let pattern = json!({"end_offset": {"$least": log.end}});
+        checked.map_err(|problem| problem.unless_it_matches(pattern))
     }
 );

@@ -58,7 +58,8 @@ async fn plain(client: &Client, settings: &[(&str, &str)]) -> Outcome<(Topic, Lo
         .read(&topic, (0, READ_UNCOMMITTED), values.len())
         .await?;
     log.response
-        .equal("a consumer gets the values", names(&log.records), values)?;
+        .equal("a consumer gets the values", names(&log.records), values)
+        .map_err(Problem::unless_unchanged)?;
     Ok((topic, log))
 }
 
@@ -120,7 +121,10 @@ async fn fetches(
     let got = eventually(async || {
         let got = client.fetch(topic, offset, changes.clone()).await?.consume(offset, isolation)?;
         let what = format!("a fetch at offset {offset} with a limit of {limit} bytes returns no batch that reaches it");
-        got.response.ensure(got.end > offset, what, "the batch with that offset").map(|()| got)
+        let checked = got.response.ensure(got.end > offset, what, "the batch with that offset");
+        let rule = json!({"rule": "reaches", "offset": offset});
+        checked.map_err(|problem| problem.checked_by(rule))?;
+        Ok(got)
     })
     .await?;
     let mut due = log.records.clone();
@@ -134,7 +138,11 @@ async fn fetches(
         let rest = log.records.iter().filter(|record| record.offset >= offset);
         let rest = Vec::from_iter(rest.map(Fetched::value));
         let rest = Vec::from_iter(rest.iter().map(String::as_str));
-        problem.checked_by(got.rule(Extent::StartOrNone, &rest))
+        let extent = match due.is_empty() {
+            true => Extent::StartOrNone,
+            false => Extent::Start,
+        };
+        problem.checked_by(got.rule(extent, &rest))
     })
 }
 
@@ -179,9 +187,10 @@ async fn starts_everywhere(client: &Client, written: &(Topic, Log), isolation: i
                 .list_offsets(topic, EARLIEST, READ_UNCOMMITTED)
                 .await?;
             let (got, what) = (response.number("offset"), "the earliest offset is");
-            response
-                .equal(what, got, got.clamp(start, next))
-                .map(|()| got)
+            let checked = response.equal(what, got, got.clamp(start, next));
+            let pattern = json!({"offset": {"$least": start, "$most": next}});
+            checked.map_err(|problem| problem.unless_it_matches(pattern))?;
+            Ok(got)
         })
         .await?;
         for limit in [LIMITS[0], LIMITS[3]] {

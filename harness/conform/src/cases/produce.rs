@@ -39,6 +39,18 @@ pub(super) async fn refuses_or_stores(
     let log = client.read(topic, (0, READ_UNCOMMITTED), count).await?;
     log.response
         .equal("the number of records is", log.records.len(), count)
+        .map_err(Problem::unless_unchanged)
+}
+
+/// Fails unless the log has these values, which depend on what the broker has accepted.
+async fn expect_accepted(client: &Client, topic: &Topic, values: &[&str]) -> Outcome {
+    let log = client
+        .read(topic, (0, READ_UNCOMMITTED), values.len())
+        .await?;
+    log.expect(values).map_err(|problem| Problem {
+        expected: "exactly the records that it has acknowledged".to_owned(),
+        ..problem.unless_unchanged()
+    })
 }
 
 /// A damaged batch must reach no consumer, which could not get past it.
@@ -79,7 +91,9 @@ cases!(
             .iter()
             .flat_map(|it| it.each("partition_responses"))
             .count();
-        response.equal("the number of acknowledged partitions is", acknowledged, 2)?;
+        let checked = response.equal("the number of acknowledged partitions is", acknowledged, 2);
+        let pattern = json!({"responses": [{"partition_responses": [{}, {}]}]});
+        checked.map_err(|problem| problem.unless_it_matches(pattern))?;
         client.expect_values(&first, &["a", "b"]).await?;
         client.expect_values(&second, &["c", "d"]).await?;
         Ok(())
@@ -241,12 +255,18 @@ cases!(
             )
             .await?;
         response.compare_error("UNKNOWN_TOPIC_OR_PARTITION");
-        if response.error().is_none() {
-            client
-                .expect_values(&client.ready(&topic.name, 1).await?, &["a"])
-                .await?;
+        if response.error().is_some() {
+            return Ok(());
         }
-        Ok(())
+        let read = async {
+            let created = client.ready(&topic.name, 1).await?;
+            client.expect_values(&created, &["a"]).await.map(drop)
+        };
+        // Refusing the write is a fix too, after which a script's read would still fail.
+        read.await.map_err(|problem| Problem {
+            check: Json::Null,
+            ..problem
+        })
     }
 
     /// A producer's own base offset does not become that of the batch.
@@ -258,17 +278,10 @@ cases!(
             .await?;
         response.compare_error("INVALID_RECORD");
         client.append(&topic, batch(&["c"])).await?;
-        client
-            .expect_values(
-                &topic,
-                if response.error().is_some() {
-                    &["a", "c"]
-                } else {
-                    &["a", "b", "c"]
-                },
-            )
-            .await?;
-        Ok(())
+        match response.error() {
+            Some(_) => expect_accepted(client, &topic, &["a", "c"]).await,
+            None => expect_accepted(client, &topic, &["a", "b", "c"]).await,
+        }
     }
 
     /// Two batches for one partition in one request are refused, or else both are stored.
@@ -280,17 +293,10 @@ cases!(
             .await?;
         response.compare_error("INVALID_RECORD");
         client.append(&topic, batch(&["c"])).await?;
-        client
-            .expect_values(
-                &topic,
-                if response.error().is_some() {
-                    &["c"]
-                } else {
-                    &["a", "b", "c"]
-                },
-            )
-            .await?;
-        Ok(())
+        match response.error() {
+            Some(_) => expect_accepted(client, &topic, &["c"]).await,
+            None => expect_accepted(client, &topic, &["a", "b", "c"]).await,
+        }
     }
 
     /// A batch that was damaged on its way is refused.

@@ -34,7 +34,7 @@ pub(super) async fn expect_records(client: &Client, topic: &Topic, sent: &[Recor
     let log = client
         .read(topic, (0, READ_UNCOMMITTED), sent.len())
         .await?;
-    are_unchanged(&log, sent).map_err(|problem| problem.checked_by(json!({"rule": "unchanged"})))
+    are_unchanged(&log, sent).map_err(Problem::unless_unchanged)
 }
 
 fn are_unchanged(log: &Log, sent: &[Record]) -> Outcome {

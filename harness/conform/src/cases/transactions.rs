@@ -15,10 +15,8 @@ fn expect_stable_offset(response: &Response, first: i64, has_passed: bool) -> Ou
         return checked;
     }
     let allowed = if has_passed { 1..=i64::MAX } else { -1..=0 };
-    let rule = json!({
-        "rule": "between", "field": "offset", "least": allowed.start(), "most": allowed.end(),
-    });
-    checked.map_err(|problem| problem.checked_by(rule))
+    let pattern = json!({"offset": {"$least": allowed.start(), "$most": allowed.end()}});
+    checked.map_err(|problem| problem.unless_it_matches(pattern))
 }
 
 /// A producer whose open transaction has written `a` to a new topic.
@@ -112,11 +110,14 @@ cases!(
         let response = new.init(json!({})).await?;
         response.succeeded()?;
         response.compare(json!({"producer_id": old.id, "producer_epoch": old.epoch + 1}));
-        response.ensure(
+        let checked = response.ensure(
             new.id != old.id || new.epoch > old.epoch,
             "the epoch has not risen",
             old.epoch + 1,
-        )
+        );
+        let stale = json!({"producer_id": old.id, "producer_epoch": {"$most": old.epoch}});
+        let pattern = json!({"$not": stale});
+        checked.map_err(|problem| problem.unless_it_matches(pattern))
     }
 
     /// The records of an aborted transaction do not reach read_committed consumers.

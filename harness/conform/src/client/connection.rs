@@ -107,7 +107,9 @@ impl Connection {
 
     /// Reads the next response, which must be that to `request`.
     pub async fn receive(&mut self, request: Pending) -> Outcome<Response> {
-        let frame = request.within_timeout(self.conn.receive()).await?;
+        let received = request.within_timeout(self.conn.receive()).await;
+        self.trace.borrow().end_wait(request.response.number);
+        let frame = received?;
         #[cfg(test)]
         let frame = request.altered(frame);
         request.decode(frame)?.unless_throttled()
@@ -212,8 +214,7 @@ impl Pending {
             Some("TRANSACTIONAL_ID_AUTHORIZATION_FAILED") if has_its_id => Ok(response),
             Some(code) if code.ends_with(LACKING_RIGHT) => Err(Problem {
                 is_denial: true,
-                status: Status::Skipped,
-                ..response.failure(format!("this user lacks a right ({code})"), "")
+                ..Problem::new(Status::Skipped, format!("this user lacks a right ({code})"))
             }),
             _ => Ok(response),
         }

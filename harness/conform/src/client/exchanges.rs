@@ -19,7 +19,7 @@ pub struct Recorded {
     pub response: Json,
     /// `None` if the case has used a connection of its own.
     pub route: Option<To>,
-    /// An earlier request was still waiting for its response.
+    /// Another request was in flight at the same time.
     pub overlaps: bool,
     pub(super) address: String,
     pub(super) sent: Instant,

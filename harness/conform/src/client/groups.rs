@@ -1,19 +1,24 @@
 //! A group's offsets, and its members in the classic protocol.
 
 use bytes::BufMut as _;
+use checker_history::conformance::Status;
 use harness_kafka::secure::claim::Names;
 use kafka_protocol::messages::ApiKey::{
     self, Heartbeat, JoinGroup, LeaveGroup, OffsetCommit, OffsetFetch, SyncGroup,
 };
 use serde_json::{Value as Json, json};
 
-use super::problem::Outcome;
+use super::problem::{Outcome, Problem};
 use super::response::Response;
 use super::{Client, To, Topic, eventually, with};
 
 /// The usual session timeout, and the rebalance timeout. By default, no client's rebalance timeout
 /// is below its session timeout, and some brokers wait that long for the other members.
 const SESSION_MS: i32 = 20_000;
+/// For a cluster whose bounds exclude that: the default of Kafka's clients, and that before 3.0.
+const OTHER_SESSIONS_MS: [i32; 2] = [45_000, 10_000];
+pub(super) const SESSION_REFUSED: &str = "INVALID_SESSION_TIMEOUT";
+const INITIAL_DELAY: &str = "group.initial.rebalance.delay.ms";
 
 /// Version 0 of the consumer protocol's subscription or assignment, in hexadecimal.
 fn embedded(topic: &Topic, partitions: Option<&[i32]>) -> String {
@@ -109,17 +114,41 @@ impl Member<'_> {
         )
     }
 
-    /// One JoinGroup request. It adopts the id and the generation of the response.
-    pub async fn join_once(&mut self) -> Outcome<Response> {
+    async fn request_join(&self, session_ms: i32) -> Outcome<Response> {
         let protocols = self
             .protocols
             .iter()
             .map(|it| json!({"name": it, "metadata": subscription(&self.topic)}));
         let body = json!({
-            "session_timeout_ms": self.session_ms, "rebalance_timeout_ms": SESSION_MS,
+            "session_timeout_ms": session_ms, "rebalance_timeout_ms": SESSION_MS,
             "protocol_type": "consumer", "protocols": Json::from_iter(protocols),
         });
-        let response = self.send(JoinGroup, self.identified(body)).await?;
+        match self.send(JoinGroup, self.identified(body)).await {
+            Err(problem) if problem.may_be_transient && !problem.is_disconnect => {
+                Err(self.configured_delay().await.unwrap_or(problem))
+            }
+            sent => sent,
+        }
+    }
+
+    /// Skips the case if the coordinator is set to hold a new group's JoinGroup for longer than the
+    /// rebalance timeout (KIP-134).
+    async fn configured_delay(&self) -> Option<Problem> {
+        let other = Client::new(&self.client.suite, None);
+        let settings = other.coordinator_settings(&self.group).await.ok()?;
+        let delay_ms: i32 = settings.get(INITIAL_DELAY)?.parse().ok()?;
+        let why = format!("{INITIAL_DELAY}={delay_ms} is longer than a case waits");
+        (delay_ms > SESSION_MS).then(|| Problem::new(Status::Skipped, why))
+    }
+
+    /// One step of joining. It adopts the id and the generation of the response.
+    pub async fn join_once(&mut self) -> Outcome<Response> {
+        let mut response = self.request_join(self.session_ms).await?;
+        for session_ms in OTHER_SESSIONS_MS {
+            if self.session_ms == SESSION_MS && response.error() == Some(SESSION_REFUSED) {
+                response = self.request_join(session_ms).await?;
+            }
+        }
         if self.id.is_empty() && !response.text("member_id").is_empty() {
             response.text("member_id").clone_into(&mut self.id);
             self.client
@@ -151,7 +180,7 @@ impl Member<'_> {
 
     pub async fn join(&mut self) -> Outcome<Response> {
         let response = self.try_join().await?;
-        if response.error() == Some("INVALID_SESSION_TIMEOUT") {
+        if response.error() == Some(SESSION_REFUSED) {
             return response.supported();
         }
         response.succeeded().map(|()| response)
@@ -278,13 +307,18 @@ impl Member<'_> {
     /// none is the subject of another case.
     pub async fn expect_forgotten(&self, offset: i64) -> Outcome {
         let response = self.fetch_offsets(Some(&[0]), false).await?;
-        response.at("topics/0/partitions/0").map_or(Ok(()), |it| {
-            it.ensure(
-                it.number("committed_offset") != offset,
-                format!("committed_offset is still {offset}"),
-                -1,
-            )
-        })
+        let Ok(partition) = response.at("topics/0/partitions/0") else {
+            return Ok(());
+        };
+        let is_forgotten = partition.number("committed_offset") != offset;
+        let checked = response.ensure(
+            is_forgotten,
+            format!("committed_offset is still {offset}"),
+            -1,
+        );
+        let kept = json!({"partitions": [{"committed_offset": offset}]});
+        let pattern = json!({"topics": {"$not": [kept]}});
+        checked.map_err(|problem| problem.unless_it_matches(pattern))
     }
 
     /// Fails unless this is the committed offset of partition 0. Returns that partition's part.

@@ -462,8 +462,8 @@ impl Client {
                 .as_i64()
                 .unwrap_or(response.number("offset"));
             let pattern = json!({"offset": offset, "old_style_offsets": [offset]});
-            let rule = json!({"rule": "matches", "pattern": pattern});
-            match (response.equal(what, got, offset)).map_err(|problem| problem.checked_by(rule)) {
+            let checked = response.equal(what, got, offset);
+            match checked.map_err(|problem| problem.unless_it_matches(pattern)) {
                 Ok(()) => Ok(response),
                 Err(problem) if timestamp == LATEST => {
                     Err(problem.showing(Defect::WrongLatestOffset))

@@ -12,6 +12,7 @@ mod problem;
 mod producer;
 mod response;
 mod script;
+mod settings;
 mod suite;
 mod topics;
 mod trace;
@@ -37,6 +38,8 @@ pub use log::*;
 pub use problem::{Outcome, Problem};
 pub use producer::Producer;
 pub use response::Response;
+#[cfg(test)]
+pub use script::NO_RULE;
 pub use suite::{Cluster, Suite};
 use trace::Trace;
 
@@ -243,6 +246,18 @@ impl Client {
     /// Sends a request whose error code the caller judges.
     pub async fn send(&self, to: To, api: ApiKey, body: Json) -> Outcome<Response> {
         self.request(to, api, body, &[]).await
+    }
+
+    /// Sends a request once, in a version that the broker need not advertise.
+    pub async fn send_in_version(
+        &self,
+        api: ApiKey,
+        version: i16,
+        body: &Json,
+    ) -> Outcome<Response> {
+        let mut connection = self.connect(&To::Any).await?;
+        connection.route = Some(To::Any);
+        connection.exchange(api, version, body).await
     }
 
     fn request(

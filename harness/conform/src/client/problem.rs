@@ -5,7 +5,7 @@ use std::panic::Location;
 use checker_base::text::{clip, visible};
 use checker_history::conformance::{Defect, Harm, Status};
 use kafka_protocol::messages::ApiKey;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::exchanges::Evidence;
 
@@ -84,6 +84,17 @@ impl Problem {
             check: super::with(self.check, rule),
             ..self
         }
+    }
+
+    /// Makes a script check the response against a pattern. In place of a value, that may have
+    /// `$least`, `$most` or `$not`, and in place of an array `$each`, or `$has` with some elements.
+    pub fn unless_it_matches(self, pattern: Json) -> Self {
+        self.checked_by(json!({"rule": "matches", "pattern": pattern}))
+    }
+
+    /// Makes a script check that the log has exactly the batches that were acknowledged.
+    pub fn unless_unchanged(self) -> Self {
+        self.checked_by(json!({"rule": "unchanged"}))
     }
 
     /// Keeps it apart from problems in whose place another error was due.

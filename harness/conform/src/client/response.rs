@@ -128,7 +128,7 @@ impl Response {
             api: Some(self.api),
             version: self.version,
             evidence: Some(self.trace.borrow().evidence_up_to(self.number)),
-            check: json!({"path": self.path, "rule": "unknown"}),
+            check: json!({"path": self.path}),
             harm: self.harm,
             ..Problem::new(
                 Status::Fails,
@@ -137,7 +137,7 @@ impl Response {
         }
     }
 
-    /// Fails unless the condition holds.
+    /// Fails unless the condition holds. The failure has a script only if it is given a rule.
     #[track_caller]
     pub fn ensure(&self, holds: bool, what: impl Display, expected: impl Display) -> Outcome {
         if holds {
@@ -228,7 +228,7 @@ impl Response {
         match self.mismatch("", &self.value, &pattern) {
             Some((what, expected)) => {
                 let problem = self.failure(what.trim_start_matches('.'), expected);
-                Err(problem.checked_by(json!({"rule": "matches", "pattern": pattern})))
+                Err(problem.unless_it_matches(pattern))
             }
             None => Ok(()),
         }

@@ -6,18 +6,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use harness_kafka::kafka::{Batch, name_of};
+use harness_kafka::kafka::{Batch, Codec, name_of};
 use kafka_protocol::messages::ApiKey;
 use serde_json::{Map, Value as Json, json};
 
 use super::exchanges::Recorded;
+use super::groups::SESSION_REFUSED;
+use super::message_set::MAGIC_AT;
 use super::response::first_error;
 use super::{NOT_READY, RETRIABLE, Suite, To, definition};
 
+/// Why a check that states no rule has no script.
+pub const NO_RULE: &str = "its check is not a fixed rule for one response";
 /// The fields whose values a broker issues.
 const ISSUED: [&str; 4] = ["topic_id", "member_id", "producer_id", "session_id"];
 /// A script waits for no deletion, so a topic may still exist when it is created again.
 const STILL_EXISTS: &str = "TOPIC_ALREADY_EXISTS";
+/// The rules for which a script decodes batches.
+const RULES_OF_RECORDS: [&str; 4] = ["reaches", "readable", "unchanged", "values"];
 /// Kafka has no error code beyond these.
 const ERROR_CODES: std::ops::Range<i16> = -1..200;
 
@@ -50,6 +56,15 @@ pub(super) fn reproduction(
     }
     if exchanges.iter().any(|exchange| exchange.route.is_none()) {
         return Err("the case controls the bytes of a connection");
+    }
+    let Some(rule) = check["rule"].as_str() else {
+        return Err(NO_RULE);
+    };
+    let reads = |codec| {
+        RULES_OF_RECORDS.contains(&rule) && exchanges.iter().any(|exchange| stores(exchange, codec))
+    };
+    if reads(Codec::Zstd) {
+        return Err("Python's standard library cannot read zstd");
     }
     let last = exchanges.len() - 1;
     let mut variables = Variables {
@@ -90,7 +105,7 @@ pub(super) fn reproduction(
             "version": exchange.version,
             "request": variables.replace("", &exchange.request, number),
             "error": error.filter(|code| *code != "NONE"),
-            "reads": only_reads(exchange),
+            "reads": only_reads(exchange) && may_lag(exchange, exchanges),
         }));
         messages.insert((exchange.api as i16, exchange.version));
     }
@@ -119,8 +134,23 @@ pub(super) fn reproduction(
     Ok(json!({
         "errors": errors, "retriable": retriable, "lookups": lookups,
         "layouts": Json::from_iter(messages.into_iter().filter_map(layout)),
-        "steps": steps, "check": check,
+        "steps": steps, "check": check, "codecs": reads(Codec::Snappy) || reads(Codec::Lz4),
     }))
+}
+
+/// Whether the request writes a batch in this codec, or creates a topic that has it.
+fn stores(exchange: &Recorded, codec: Codec) -> bool {
+    const CODEC_AT: usize = 22;
+    let records = &exchange.request["topic_data"][0]["partition_data"][0]["records"];
+    let batch = hex::decode(records.as_str().unwrap_or_default()).unwrap_or_default();
+    let is_of_batch = batch.get(MAGIC_AT) == Some(&2)
+        && batch
+            .get(CODEC_AT)
+            .is_some_and(|attributes| attributes & 7 == codec as u8);
+    let name = format!("{codec:?}").to_lowercase();
+    let setting = json!({"name": "compression.type", "value": name});
+    let settings = exchange.request["topics"][0]["configs"].as_array();
+    is_of_batch || settings.is_some_and(|settings| settings.contains(&setting))
 }
 
 fn layout((key, version): (i16, i16)) -> Option<Json> {
@@ -159,6 +189,14 @@ fn only_reads(exchange: &Recorded) -> bool {
     }
 }
 
+/// Whether a correct broker may need some time until it gives the due response to a read. A plain
+/// commit shows at once, so a script that waited for one would miss a stale offset.
+fn may_lag(read: &Recorded, exchanges: &[Recorded]) -> bool {
+    let acts_later =
+        |exchange: &Recorded| matches!(exchange.api, ApiKey::EndTxn | ApiKey::DeleteTopics);
+    read.api != ApiKey::OffsetFetch || exchanges.iter().any(acts_later)
+}
+
 /// The exchanges that a script needs for their effects, and the last one.
 fn essential(exchanges: &[Recorded]) -> BTreeSet<usize> {
     let mut topics = BTreeSet::new();
@@ -174,7 +212,9 @@ fn essential(exchanges: &[Recorded]) -> BTreeSet<usize> {
             |later: &Recorded| later.api == exchange.api && later.request == exchange.request;
         let was_retried = (is_retriable || exchange.api == ApiKey::Heartbeat)
             && exchanges[number + 1..].iter().any(is_repeated);
-        if may_create || !only_reads(exchange) && !was_retried {
+        // Another cluster may accept this member, and would then wait for it.
+        let is_void = first_error(&exchange.response) == Some(SESSION_REFUSED);
+        if may_create || !only_reads(exchange) && !was_retried && !is_void {
             essential.insert(number);
         }
     }

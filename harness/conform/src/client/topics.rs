@@ -173,13 +173,14 @@ impl Client {
                     .iter()
                     .filter(|it| it.number("leader_id") >= 0)
                     .count();
-                described
-                    .ensure(
-                        led >= partitions,
-                        format!("{led} partitions have a leader"),
-                        partitions,
-                    )
-                    .map(|()| described)
+                let what = format!("{led} partitions have a leader");
+                let checked = described.ensure(led >= partitions, what, partitions);
+                let with_leader =
+                    |index| json!({"partition_index": index, "leader_id": {"$least": 0}});
+                let due = Json::from_iter((0..partitions).map(with_leader));
+                let pattern = json!({"partitions": {"$has": due}});
+                checked.map_err(|problem| problem.unless_it_matches(pattern))?;
+                Ok(described)
             });
             topic.id = Some(described.await?.text("topic_id"))
                 .filter(|it| it.contains(|c| c != '0'))
@@ -326,11 +327,13 @@ impl Client {
                 let all = self
                     .send(broker.clone(), Metadata, json!({"topics": null}))
                     .await?;
-                all.ensure(
+                let checked = all.ensure(
                     all.find("topics", "name", &topic.name).is_none(),
                     "the deleted topic is still listed",
                     "the other topics only",
-                )
+                );
+                let pattern = json!({"topics": {"$not": {"$has": [{"name": topic.name}]}}});
+                checked.map_err(|problem| problem.unless_it_matches(pattern))
             })
             .await?;
         }

@@ -40,6 +40,14 @@ impl Trace {
         all.len() - 1
     }
 
+    /// Notes whether further requests were sent while this one was waiting, as its response may
+    /// depend on them.
+    pub fn end_wait(&self, number: usize) {
+        let mut all = self.exchanges.all.borrow_mut();
+        let is_followed = number + 1 < all.len();
+        all[number].overlaps |= is_followed;
+    }
+
     pub fn complete(&self, number: usize, response: Json) {
         let exchange = &mut self.exchanges.all.borrow_mut()[number];
         exchange.response = response;
@@ -89,7 +97,21 @@ impl Trace {
 
 #[cfg(test)]
 mod tests {
-    use super::Trace;
+    use kafka_protocol::messages::ApiKey::{Heartbeat, JoinGroup};
+
+    use super::{Json, Recorded, Trace};
+
+    #[test]
+    fn a_request_overlaps_one_that_is_sent_while_it_waits() {
+        let trace = Trace::default();
+        let send = |api| trace.add(Recorded::new((api, 0), Json::Null, None, ""));
+        let join = send(JoinGroup);
+        trace.end_wait(join);
+        assert!(!trace.all()[join].overlaps);
+        send(Heartbeat);
+        trace.end_wait(join);
+        assert!(trace.all()[join].overlaps);
+    }
 
     #[test]
     fn a_short_throttle_explains_no_timeout() {

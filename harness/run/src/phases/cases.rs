@@ -105,6 +105,10 @@ impl Listener for Run<'_> {
         Ok(())
     }
 
+    fn removes_topics(&self) -> bool {
+        self.config.is_external() && !self.config.keep
+    }
+
     fn is_interrupted(&self) -> bool {
         self.session.shutdown.is_requested()
     }

@@ -21,7 +21,7 @@ use futures_util::{StreamExt as _, stream};
 use harness_kafka::kafka::{Brokers, ClusterView};
 
 use crate::cases::{self, Case};
-use crate::client::{Client, Cluster, Suite};
+use crate::client::{Client, Cluster, NO_RULE, Suite};
 pub use edits::Alteration;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
@@ -75,6 +75,14 @@ async fn try_case(suite: &Rc<Suite>, case: &Case, alteration: Alteration) -> Opt
     let Some(problem) = client.finish(ended).await else {
         return Some(format!("{name} passes"));
     };
+    let mut result = case.result(None);
+    suite.document(&problem, &mut result);
+    let lacks_rule = result.why_no_script == NO_RULE;
+    if lacks_rule != table::COMPARE_RESPONSES.contains(&name.as_str()) {
+        return Some(format!(
+            "{name} needs either a rule for its script or to be listed"
+        ));
+    }
     let is_by_its_rule = may_fail_a_request || problem.harm != Harm::FailedRequest;
     let is_as_due = problem.status == Status::Fails && is_by_its_rule;
     (!is_as_due).then(|| format!("{name}: {:?}: {}", problem.status, problem.message))

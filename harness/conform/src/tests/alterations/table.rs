@@ -32,6 +32,14 @@ pub const ONLY_DIFFER: &[&str] = &[
 /// The cases that the reference broker does not support.
 pub const UNSUPPORTED: &[&str] = &["produce/compressed-message-set", "topics/fetch-by-old-id"];
 
+/// The cases that get a transcript only because no single response shows their failure.
+pub const COMPARE_RESPONSES: &[&str] = &[
+    "connection/api-versions",
+    "fetch-sessions/partition-without-room",
+    "idempotence/ids-of-all-brokers",
+    "produce/unknown-topic",
+];
+
 pub fn of(name: &str) -> Option<Alteration> {
     let (area, case) = name.split_once('/')?;
     match area {
