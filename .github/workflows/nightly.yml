@@ -166,7 +166,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [models, checker, simulation, gross, java, upgrade, installed, conform, applications]
+        part: [models, checker, simulation, gross, java, upgrade, installed, conform,
+          conform-settings, applications]
     steps:
       - uses: actions/checkout@v6
         with:
