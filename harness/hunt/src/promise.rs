@@ -23,6 +23,8 @@ pub struct Facts {
     pub syncs: bool,
     /// Whether no broker's disk holds anything that must survive.
     pub has_shared_storage: bool,
+    /// The exception to that: the run uses coordinators that keep their state on those disks.
+    pub needs_coordinators_disks: bool,
     /// Whether any broker serves any partition.
     pub is_leaderless: bool,
     /// Whether the cluster compares its logs after unclean restarts, as the reference broker does.
@@ -42,11 +44,14 @@ impl Facts {
     /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them. With unclean
     /// recovery, only those that lose writes count.
     pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
-        if self.has_shared_storage {
-            return true;
-        }
         // A service gets only the faults that it survives.
         let actions = actions.filter(|it| !matches!(it.target(), Some(Target::Service { .. })));
+        if self.has_shared_storage {
+            // Nothing tells how many copies the coordinators' state has, or when they are whole.
+            let loses_data = |kind: FaultKind| kind == FaultKind::NewDisk || kind.loses_unsynced();
+            let mut kinds = actions.map(|action| action.kind());
+            return !self.needs_coordinators_disks || !kinds.any(loses_data);
+        }
         let unclean_restarts =
             |action: &Action| match self.recovers_uncleanly && !action.kind().loses_unsynced() {
                 true => 0,
@@ -93,7 +98,7 @@ impl Facts {
     /// promises that only for a minimum of 2 (KIP-966).
     pub(crate) fn can_lose_a_replica(&self) -> bool {
         match self.recovers_uncleanly {
-            _ if self.has_shared_storage => true,
+            _ if self.has_shared_storage => !self.needs_coordinators_disks,
             true => self.replicas >= 2,
             false => self.replicas >= 3 && self.min_isr >= 2,
         }

@@ -183,6 +183,18 @@ const OF_REASSIGNMENTS: [(&str, Test); 4] = [
     }),
 ];
 
+const OF_SHARED_STORAGE: [(&str, Test); 2] = [
+    ("a broker lost its disk", |run| run.most_disks_lost() > 0),
+    ("all brokers lost their disks at once", |run| {
+        run.most_disks_lost() >= run.brokers
+    }),
+];
+
+/// The names of the further situations of a cluster with shared storage.
+pub fn of_shared_storage() -> impl Iterator<Item = &'static str> {
+    OF_SHARED_STORAGE.iter().map(|(name, _)| *name)
+}
+
 /// The names of all situations of a cluster.
 pub fn all(has_services: bool, has_reassignments: bool) -> impl Iterator<Item = &'static str> {
     let of_services = OF_SERVICES.iter().filter(move |_| has_services);
@@ -211,6 +223,11 @@ pub fn reached(
         .iter()
         .chain(&OF_REASSIGNMENTS)
         .chain(&OF_SERVICES)
+        .chain(
+            OF_SHARED_STORAGE
+                .iter()
+                .filter(|_| facts.has_shared_storage),
+        )
         .filter(|(_, test)| test(&run));
     reached.map(|(name, _)| *name).collect()
 }
@@ -261,6 +278,13 @@ impl Run<'_> {
     fn brokers_down_at(&self, ms: u64) -> usize {
         let down = self.targets_at(ms, FaultKind::stops_brokers).into_iter();
         BTreeSet::from_iter(down.filter(|it| !is_service(it))).len()
+    }
+
+    /// The most brokers that were without their disks at one time.
+    fn most_disks_lost(&self) -> usize {
+        let is_wipe = |kind: FaultKind| kind == FaultKind::NewDisk;
+        let lost_with = |wipe: &ExecutedFault| self.targets_at(start(wipe), is_wipe).len();
+        self.of_kind(is_wipe).map(lost_with).max().unwrap_or(0)
     }
 
     fn hit_service(&self, wanted: fn(FaultKind) -> bool) -> bool {

@@ -116,6 +116,9 @@ impl Subject {
             || args.get(&flags::TRANSACTIONS)
             || args.get(&flags::IDLE_CLIENTS)
             || args.get(&flags::ADMINISTER);
+        let needs_coordinators_disks = uses_coordinators
+            && args.has_shared_storage()
+            && args.get(&flags::COORDINATORS_ON_DISK);
         let has_agents = match &self.driver {
             Some(open) => open.driver.has_agents(),
             None => false,
@@ -144,12 +147,14 @@ impl Subject {
             // The reference broker's internal topics require a majority of three replicas.
             internal_min_isr: (args.is_our_broker() && uses_coordinators).then_some(2),
             syncs: (is_started_here || args.declared_durability().is_some())
-                && args.durability() != DurabilityName::Replicated,
+                && args.durability() != DurabilityName::Replicated
+                && !needs_coordinators_disks,
+            needs_coordinators_disks,
             has_shared_storage: args.has_shared_storage(),
             is_leaderless: args.get(&flags::LEADERLESS),
             recovers_uncleanly: args.is_our_broker(),
             is_started_here,
-            has_group: args.has_group(),
+            has_group: args.has_group() || args.protocols().processors() > 0,
             transactions: args.get(&flags::TRANSACTIONS),
             requests,
         }

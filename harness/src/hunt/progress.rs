@@ -8,6 +8,7 @@ use checker_verdict::{Conclusion, Verdict};
 use harness_base::threads::lock;
 use harness_hunt::draw::Capabilities;
 use harness_hunt::{Estimate, Event, Observer, Progress};
+use harness_options::flags::COORDINATORS_ON_DISK;
 
 use super::machine;
 use crate::runs::console;
@@ -150,6 +151,12 @@ impl Terminal {
             "hunting for up to {} from seed {first_seed}, {faults}",
             shown_time(self.hunt_time.unwrap_or_default()),
         ));
+        if capabilities.has_shared_storage && capabilities.given.get(&COORDINATORS_ON_DISK) {
+            self.say(
+                "no broker loses its disk or its power in runs with groups or transactions \
+                 (--coordinators-on-disk)",
+            );
+        }
         if self.is_simulated
             && !self.has_application
             && let Some(warning) = machine::unoptimised()

@@ -59,7 +59,8 @@ impl fmt::Display for Text<'_> {
 fn write_situations(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
     writeln!(f, "Situations, and the runs that reached them:")?;
     let with_count = |name| Some((name, *summary.situations.get(name)?));
-    write_counts(f, situations::all(true, true).filter_map(with_count))
+    let names = situations::of_shared_storage().chain(situations::all(true, true));
+    write_counts(f, names.filter_map(with_count))
 }
 
 fn write_faults(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {

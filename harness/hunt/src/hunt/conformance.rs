@@ -119,6 +119,14 @@ impl Hunt {
                 self.work_around(failed, &why);
             }
         }
+        // ApiVersions cannot tell that a cluster refuses transactions for its kind of topics.
+        let is_commit = |case: &&CaseResult| case.case() == "transactions/commit";
+        let commits = Vec::from_iter(cases.iter().filter(is_commit));
+        let is_unsupported = |case: &&CaseResult| case.status == Status::Unsupported;
+        if !commits.is_empty() && commits.iter().all(is_unsupported) {
+            let why = "the conformance case transactions/commit is unsupported";
+            self.exclude(Exclusion::of_flag(&TRANSACTIONS), why);
+        }
         if !newest_versions.is_empty() {
             let limits = (newest_versions.iter()).map(|(api, version)| format!("{api}={version}"));
             let setting = MAX_VERSIONS.setting(&Vec::from_iter(limits).join(","));

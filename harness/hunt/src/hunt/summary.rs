@@ -91,7 +91,8 @@ impl Summary {
     pub(super) fn new(seed: u64, accepted: &Accepted, cluster: &Capabilities) -> Self {
         let has_services = !cluster.services.is_empty();
         let has_reassignments = cluster.kinds.contains(&FaultKind::Reassign);
-        let situations = situations::all(has_services, has_reassignments);
+        let of_storage = situations::of_shared_storage().filter(|_| cluster.has_shared_storage);
+        let situations = situations::all(has_services, has_reassignments).chain(of_storage);
         let held_to = match cluster.given.get(&flags::GUARANTEE) {
             Some(guarantee) => format!("The application was held to {guarantee} delivery."),
             None => "Only the command's exit code counted: the application's records were not \

@@ -10,11 +10,11 @@ use crate::Step;
 
 impl Chains<'_> {
     pub fn around_lost_disk(&mut self) -> Vec<Step> {
-        if self.facts.has_shared_storage {
-            return self.wiped_disks();
-        }
         if !self.facts.can_lose_a_replica() {
             return self.around_replication();
+        }
+        if self.facts.has_shared_storage {
+            return self.wiped_disks();
         }
         let followers = [Replica::FirstFollower, Replica::LastFollower];
         let followers = followers.map(|which| Target::Replica { which });
