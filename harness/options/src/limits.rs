@@ -28,7 +28,7 @@ impl RunOptions {
 
     #[must_use]
     pub fn limits(&self) -> Limits {
-        let no_group = (!self.has_group())
+        let no_group = (!self.has_group() && self.protocols().processors() == 0)
             .then_some("this run has no consumer group; add --members 2 or --sub-via subscribe");
         let no_transactions = (!self.get(&flags::TRANSACTIONS))
             .then_some("this run has no transactions; add --transactions");

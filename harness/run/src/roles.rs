@@ -20,8 +20,9 @@ const WITHIN: Duration = Duration::from_millis(1000);
 pub struct MetadataRoles {
     brokers: Arc<Brokers>,
     topic: Arc<str>,
-    /// What the names of the group and the transactional ids begin with.
+    /// What the transactional ids begin with.
     stem: Arc<str>,
+    group: String,
     /// The topic's partitions, if they are known.
     partitions: Option<u32>,
     /// The driver of an external cluster, which takes precedence over the metadata.
@@ -43,6 +44,7 @@ impl MetadataRoles {
         Self {
             brokers,
             stem: topic.clone(),
+            group: members::group_of(&topic),
             partitions: None,
             topic,
             driven: None,
@@ -84,6 +86,10 @@ impl MetadataRoles {
     /// Lets faults change the topic.
     pub(crate) fn administered_by(self, admin: Option<Box<dyn Admin>>) -> Self {
         Self { admin, ..self }
+    }
+
+    pub(crate) fn with_group(self, group: String) -> Self {
+        Self { group, ..self }
     }
 
     pub(crate) fn with_aliases(self, aliases: BTreeMap<String, String>) -> Self {
@@ -179,6 +185,7 @@ impl Roles for MetadataRoles {
         others.insert(self.topic.clone());
         Some(Arc::new(Self {
             stem: self.stem.clone(),
+            group: self.group.clone(),
             driven: self.driven.clone(),
             watched: self.watched.clone(),
             others,
@@ -252,8 +259,7 @@ impl Roles for MetadataRoles {
     }
 
     async fn group_coordinator(&self) -> Option<NodeId> {
-        let group = members::group_of(&self.stem);
-        let whose = CoordinatorKey::Group(&group);
+        let whose = CoordinatorKey::Group(&self.group);
         node(self.brokers.coordinator(whose, WITHIN).await?)
     }
 

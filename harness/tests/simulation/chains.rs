@@ -170,3 +170,18 @@ fn writes_survive_a_power_loss_of_the_leader_while_its_followers_crash() {
         assert_eq!(code, expected, "{flags}: {errors}");
     }
 }
+
+#[test]
+fn the_group_coordinator_of_a_run_without_members_is_that_of_its_processors() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let kill = "[[chain]]\nat-ms = 1000\n[[chain.fault]]\nkind = \"kill\"\nfor-ms = 500\n\
+                target = { role = \"group-coordinator\" }\n";
+    let (code, errors) = run(dir, kill, "--transactions");
+    assert_eq!(code, 64, "{errors}");
+    run(dir, kill, "--transactions --processors 1");
+    let schedule = read(dir, "out/latest/schedule.json");
+    let schedule: Json = serde_json::from_str(&schedule).expect("JSON");
+    let role = &schedule["executed"][0]["measured"]["about"]["role"];
+    assert_eq!(role, "group-coordinator");
+}

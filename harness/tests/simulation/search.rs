@@ -51,6 +51,18 @@ fn a_wrong_log_start_in_a_final_read_is_not_taken_for_unseen_records() {
     assert_eq!(ok(dir.path(), hunt, 0)["groups"], json!([]));
 }
 
+/// These bugs need a leader that the controller does not fence, which short timers rule out.
+#[test]
+fn a_hunt_lets_a_leader_miss_the_confirmation_of_an_isr_expansion() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let hunt = "hunt --runtime sim --seed 12 --runs 1 --no-shrink --no-conform \
+                --nemesis pause,kill,one-way,port-partition";
+    ok(dir.path(), hunt, 0);
+    for bug in ["expand-after-commit", "rollback-on-unknown"] {
+        ok(dir.path(), &format!("{hunt} --seeded-bug {bug}"), 1);
+    }
+}
+
 #[test]
 fn the_index_has_the_groups_of_its_hunt() {
     let dir = tempfile::tempdir().expect("a folder");

@@ -59,6 +59,12 @@ pub enum Theme {
     Holds,
     /// Elections through the administrative API, beside faults that restart no broker.
     Elections,
+    /// ISR changes of a leader that is cut off from the controller, and is not fenced yet.
+    StaleLeader,
+    /// Failovers of group and transaction coordinators.
+    Coordinators,
+    /// Many crashes of brokers whose disks are all that is left of the data.
+    CrashRecovery,
 }
 
 /// A numeric broker setting, and the values to draw from.
@@ -70,6 +76,8 @@ pub struct Timer {
     pub is_range: bool,
     /// The most that it is in a simulation with short timers, if it decides how long a plan takes.
     pub most_if_short: Option<u64>,
+    /// Whether it is the time after which the controller fences a silent broker.
+    pub is_session_timeout: bool,
 }
 
 impl Timer {
@@ -80,6 +88,7 @@ impl Timer {
             range,
             is_range: false,
             most_if_short: None,
+            is_session_timeout: false,
         }
     }
 
@@ -173,7 +182,7 @@ impl Draw<'_> {
     #[must_use]
     pub fn share_of_disk_work(&self, usual_percent: u32) -> u32 {
         match self.theme {
-            Theme::DiskPoints => usual_percent.max(40),
+            Theme::DiskPoints | Theme::CrashRecovery => usual_percent.max(40),
             _ => usual_percent,
         }
     }

@@ -4,6 +4,8 @@
 //! of the partition. Every draw uses up random numbers, so their order decides what a seed means.
 
 mod clients;
+mod coordinators;
+mod crash_recovery;
 mod elections;
 mod holds;
 mod lost_disk;
@@ -11,14 +13,15 @@ mod moves;
 mod one_broker;
 mod points;
 mod replication;
+mod stale_leader;
 
 pub(super) use points::{CHAINS_WITH_CRASHES, ROUNDS};
 
 use harness_base::flag::Speed;
 use harness_base::rng::Rng;
 use nemesis_core::Trigger::{
-    Acknowledgement, BrokerBack, IsrExpanded, IsrShrunk, LastFault, NewController, NewLeader,
-    NextFault, PreviousFault, PreviousHealed,
+    Acknowledgement, BrokerBack, IsrExpanded, IsrShrunk, LastFault, NewLeader, NextFault,
+    PreviousFault, PreviousHealed,
 };
 use nemesis_core::{
     Action, Capability, FaultKind, Listener, NodeId, Replica, Shape, Target, Trigger,
@@ -275,34 +278,6 @@ impl<'a> Chains<'a> {
         all
     }
 
-    /// Deposes controllers or a coordinator, several times.
-    pub fn coordination(&mut self) -> Vec<Step> {
-        let target = self.rng.weighted(&[
-            (1, Target::Controller),
-            (
-                8 * u32::from(self.facts.has_group),
-                Target::GroupCoordinator,
-            ),
-            (
-                8 * u32::from(self.facts.transactions),
-                Target::TransactionCoordinator,
-            ),
-        ]);
-        let mut steps = Vec::new();
-        let mut when = PreviousFault;
-        for _ in 0..self.rng.0.random_range(1..=3) {
-            let wait_ms = self.long_delay_ms();
-            let for_ms = self.long_delay_ms() + self.speed.failover_ms;
-            if let Some(fault) = self.depose(&target) {
-                steps.push(Step::new(fault, for_ms).when(when, wait_ms));
-            }
-            let is_controller = u32::from(target == Target::Controller);
-            let triggers = [(2, PreviousHealed), (is_controller, NewController)];
-            when = self.rng.weighted(&triggers);
-        }
-        steps
-    }
-
     /// Two to five faults with any targets and triggers.
     pub fn random(&mut self) -> Vec<Step> {
         let mut kinds = self.kinds.clone();
@@ -369,6 +344,7 @@ impl<'a> Chains<'a> {
         let leader = self.leader();
         let follower = self.follower();
         let cut = self.usually(60, self.cut_replication(&follower));
+        let cut = cut.filter(|_| self.capabilities.has_followers());
         let target = self.rng.pick(&[leader, follower]);
         let action = cut.or_else(|| self.aimed(FaultKind::Kill, &target));
         Vec::from_iter(action.map(|it| Step::new(it, for_ms)))

@@ -19,6 +19,8 @@ const REQUEST_FAULTS: usize = 8;
 /// fraction of the time.
 const CHAINS_WITHOUT_RESTART: usize = 4;
 const CHAINS_WITH_HOLDS: usize = 10;
+/// Transactions and groups make each second of a plan twice as expensive.
+const CHAINS_WITH_COORDINATORS: usize = 2;
 /// A real run takes long to start and to end, so it has this many chains of request faults.
 const REAL_CHAINS_WITH_REQUESTS: usize = 4;
 /// The share of the other plans whose chains have elections beside them.
@@ -67,7 +69,7 @@ pub(super) fn draw(
         }
         _ => false,
     };
-    let has_client_faults = theme != Theme::Outage
+    let has_client_faults = !matches!(theme, Theme::Outage | Theme::StaleLeader)
         && chains.rng.percent(match capabilities.is_simulated {
             true => SIMULATED_CLIENT_FAULTS_PERCENT,
             false => CLIENT_FAULTS_PERCENT,
@@ -91,6 +93,9 @@ pub(super) fn draw(
         Theme::Elections => draft.add_elections(),
         Theme::Reassignment => draft.add_chains(Chains::around_reassignment),
         Theme::LostDisk => draft.add_chains(Chains::around_lost_disk),
+        Theme::StaleLeader => draft.add_chains(Chains::around_stale_leader),
+        Theme::Coordinators => draft.add_coordinator_faults(),
+        Theme::CrashRecovery => draft.add_chains(Chains::repeated_crashes),
         Theme::Requests => draft.add_request_faults(),
         Theme::Mixed => draft.add_mixed_faults(),
         Theme::Services => draft.add_service_faults(),
@@ -209,12 +214,12 @@ impl<'a> Draft<'a> {
     }
 
     fn add_request_faults(&mut self) {
-        let steps = request_faults(&mut self.chains);
+        let steps = request_faults(&mut self.chains, |_| true);
         let first = steps.first().cloned();
         self.add_chain(steps);
         if !self.capabilities.is_simulated {
             for _ in 1..REAL_CHAINS_WITH_REQUESTS {
-                let steps = request_faults(&mut self.chains);
+                let steps = request_faults(&mut self.chains, |_| true);
                 self.add_chain(steps);
             }
         }
@@ -228,6 +233,19 @@ impl<'a> Draft<'a> {
         steps.extend(self.chains.failovers());
         self.add_chain(steps);
         if self.chains.has_coordinator() {
+            let steps = self.chains.coordination();
+            self.add_chain(steps);
+        }
+    }
+
+    fn add_coordinator_faults(&mut self) {
+        if self.chains.facts.transactions {
+            let steps = request_faults(&mut self.chains, |request| {
+                request == Request::WriteTxnMarkers
+            });
+            self.add_chain(steps);
+        }
+        for _ in 0..CHAINS_WITH_COORDINATORS {
             let steps = self.chains.coordination();
             self.add_chain(steps);
         }
@@ -286,7 +304,7 @@ impl<'a> Draft<'a> {
 
 /// Overlapping faults of a few kinds. Requests that change something come first, since only those
 /// can do damage when they are lost, late or repeated.
-fn request_faults(chains: &mut Chains<'_>) -> Vec<Step> {
+fn request_faults(chains: &mut Chains<'_>, is_wanted: fn(Request) -> bool) -> Vec<Step> {
     let mut kinds = chains.offered.clone();
     kinds.retain(|kind| kind.is_of_the_wire() && kind.can_affect(Request::Produce));
     let kinds = chains.rng.some(&kinds, 3..=4);
@@ -295,7 +313,7 @@ fn request_faults(chains: &mut Chains<'_>) -> Vec<Step> {
     let mut on_reads = Vec::new();
     for kind in kinds {
         for &request in &facts.requests {
-            if !kind.can_affect(request) {
+            if !kind.can_affect(request) || !is_wanted(request) {
                 continue;
             }
             let mut action = chains.action(kind);
@@ -323,9 +341,11 @@ fn request_faults(chains: &mut Chains<'_>) -> Vec<Step> {
 }
 
 fn is_write(request: Request) -> bool {
-    use Request::{AlterPartition, EndTxn, OffsetCommit, Produce, TxnOffsetCommit};
+    use Request::{
+        AlterPartition, EndTxn, OffsetCommit, Produce, TxnOffsetCommit, WriteTxnMarkers,
+    };
     let commits = matches!(request, EndTxn | OffsetCommit | TxnOffsetCommit);
-    commits || matches!(request, Produce | AlterPartition)
+    commits || matches!(request, Produce | AlterPartition | WriteTxnMarkers)
 }
 
 /// The fault without a target. An error code comes once before the broker sees the request, and

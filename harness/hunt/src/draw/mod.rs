@@ -31,6 +31,8 @@ const REASSIGNMENT_STREAM: u32 = 18;
 /// The same for the plans in which a disk is lost during an outage.
 const LOST_DISK_PERCENT: u32 = 7;
 const LOST_DISK_STREAM: u32 = 19;
+/// The stream that decides whether a narrower theme replaces a general one.
+const NARROW_THEME_STREAM: u32 = 40;
 /// 2^64 divided by the golden ratio.
 const GOLDEN_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
 
@@ -289,8 +291,16 @@ fn draw_plan(
     validator: &dyn Validator,
     streams: &mut Streams,
 ) -> Result<Plan, String> {
-    let drawn = draw_settings(of_cluster, cluster, Per::Run, streams);
-    let facts = validator.facts(&drawn.plan)?;
+    let mut drawn = draw_settings(of_cluster, cluster, Per::Run, streams);
+    let mut facts = validator.facts(&drawn.plan)?;
+    // Settings that forbid wipes would waste the plan. The user's flags may leave no others.
+    for _ in 0..ATTEMPTS_PER_CLUSTER {
+        if drawn.theme != Theme::LostDisk || !facts.needs_coordinators_disks {
+            break;
+        }
+        drawn = draw_settings(of_cluster, cluster, Per::Run, streams);
+        facts = validator.facts(&drawn.plan)?;
+    }
     let without_faults = Plan {
         settings: drawn.plan,
         ..Plan::default()
@@ -309,6 +319,9 @@ fn draw_plan(
 
 /// Draws what a plan is mainly about.
 fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
+    if let Some(theme) = theme_of_shared_storage(cluster, streams.seed) {
+        return theme;
+    }
     let offers =
         |wanted: fn(FaultKind) -> bool| u32::from(cluster.kinds.iter().any(|kind| wanted(*kind)));
     // A real run is too expensive for the themes that rarely find anything, and far cheaper if it
@@ -325,14 +338,6 @@ fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
         (12 * offers(|_| true), Theme::Mixed),
         (rare * offers(FaultKind::stops_brokers), Theme::Outage),
     ];
-    if cluster.has_shared_storage {
-        // That is the main promise of such a cluster. Its failover matters more, too.
-        themes.push((
-            50 * offers(|kind| kind == FaultKind::NewDisk),
-            Theme::LostDisk,
-        ));
-        themes.push((15 * offers(FaultKind::stops_brokers), Theme::Outage));
-    }
     if services::can_be_hit(&cluster.services, &cluster.kinds) {
         // As many plans aim at them as at the brokers.
         let all: u32 = themes.iter().map(|(weight, _)| weight).sum();
@@ -361,18 +366,47 @@ fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
     if cluster.is_simulated && draws(FaultKind::NewDisk, LOST_DISK_PERCENT, LOST_DISK_STREAM) {
         return Theme::LostDisk;
     }
-    theme
+    if !cluster.is_simulated || !matches!(theme, Theme::Replication | Theme::Mixed) {
+        return theme;
+    }
+    // These themes choose the brokers' settings, which on a real cluster serve many plans.
+    let stops = offers(FaultKind::stops_brokers);
+    let cuts = offers(|kind| kind == FaultKind::PortPartition);
+    streams.get(NARROW_THEME_STREAM).weighted(&[
+        (6, theme),
+        (stops * cuts, Theme::StaleLeader),
+        (stops, Theme::Coordinators),
+        (offers(FaultKind::is_power_loss), Theme::CrashRecovery),
+    ])
+}
+
+/// A number from 0 to 1. Those of any few seeds in a row are spread evenly.
+fn golden_position(seed: u64) -> f64 {
+    seed.wrapping_mul(GOLDEN_STEP) as f64 / u64::MAX as f64
+}
+
+/// Disposable disks and a quick failover are the main promises of shared storage, so even a short
+/// hunt tests them. They take the high positions, since aimed themes take the low ones.
+fn theme_of_shared_storage(cluster: &Capabilities, seed: u64) -> Option<Theme> {
+    let (theme, kind) = match golden_position(seed) {
+        0.75.. => (Theme::LostDisk, FaultKind::NewDisk),
+        0.67.. => (Theme::Outage, FaultKind::Kill),
+        _ => return None,
+    };
+    (cluster.has_shared_storage && cluster.kinds.contains(&kind)).then_some(theme)
 }
 
 /// The aimed theme of a seed, if it has one. A real hunt has only a few plans, so independent draws
 /// could miss a theme. Multiples of the golden ratio give each its share of any few seeds in a row.
 fn aimed_theme(cluster: &Capabilities, seed: u64) -> Option<Theme> {
     let offered = &cluster.kinds;
-    let position = seed.wrapping_mul(GOLDEN_STEP) as f64 / u64::MAX as f64;
+    let position = golden_position(seed);
     let mut taken = 0.0;
     for aimed in AIMED_THEMES {
         let least_percent = match cluster.is_simulated {
             true => aimed.simulated_percent,
+            // These long plans aim at disks and followers, which then hold no records.
+            false if cluster.has_shared_storage => aimed.real_percent / 3,
             false => aimed.real_percent,
         };
         let kinds = offered.iter().filter(|kind| (aimed.needs)(**kind)).count();

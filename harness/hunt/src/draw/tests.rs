@@ -470,3 +470,42 @@ fn some_clients_fail_just_before_a_broker() {
     }
     assert!(count > 300, "{count}");
 }
+
+/// A cluster with shared storage, whose groups live on the brokers' disks.
+struct Diskless;
+
+impl Validator for Diskless {
+    fn facts(&self, settings: &Settings) -> Result<Facts, String> {
+        let has_group = settings.get(&MEMBERS) > Some(0);
+        Ok(Facts {
+            has_shared_storage: true,
+            needs_coordinators_disks: has_group,
+            syncs: !has_group,
+            ..facts(settings)
+        })
+    }
+
+    fn validate(&self, _plan: &Plan) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+#[test]
+fn with_shared_storage_disks_are_often_wiped_but_never_under_a_coordinator_that_needs_them() {
+    let cluster = Capabilities {
+        kinds: vec![FaultKind::Kill, FaultKind::PowerLoss, FaultKind::NewDisk],
+        has_shared_storage: true,
+        is_simulated: false,
+        ..simulated()
+    };
+    let mut wipes = 0;
+    for seed in 0..200 {
+        let plan = draw(seed, &cluster, &Diskless).expect("a plan");
+        let kinds = plan.kinds();
+        wipes += u32::from(kinds.contains(&FaultKind::NewDisk));
+        let only_kills = kinds.iter().all(|kind| *kind == FaultKind::Kill);
+        let has_group = plan.settings.get(&MEMBERS) > Some(0);
+        assert!(only_kills || !has_group, "{plan:?}");
+    }
+    assert!(wipes >= 45, "{wipes}");
+}

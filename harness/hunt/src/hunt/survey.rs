@@ -83,9 +83,11 @@ fn reference_timers(is_simulated: bool) -> Vec<Timer> {
     ];
     let mut election = Timer::new("raft-election-timeout-ms", 400..=700);
     election.is_range = true;
+    let mut session = Timer::new("broker-session-timeout-ms", 600..=6_000);
+    session.is_session_timeout = true;
     timers.extend(match is_simulated {
         true => vec![
-            Timer::new("broker-session-timeout-ms", 600..=6_000).short_up_to(1_200),
+            session.short_up_to(1_200),
             Timer::new("replica-lag-time-max-ms", 300..=3_000).short_up_to(1_200),
             election.short_up_to(500),
             // Each fault changes the ISR of every partition, and so writes metadata for it.

@@ -38,7 +38,7 @@ harness_base::flags! {
         .in_hunts(InHunts::Anywhere)
         .needs(&[Need::ReferenceBroker])
         .drawn_per_cluster("fsync or replicated", |draw, rng| {
-            if rng.percent(50) {
+            if rng.percent(50) && draw.theme != Theme::CrashRecovery {
                 draw.set(&DURABILITY, DurabilityName::Replicated);
             }
         });
@@ -51,7 +51,10 @@ harness_base::flags! {
         .drawn_per_cluster("1 to 5, in a simulation", |draw, rng| {
             if draw.is_simulated && draw.theme == Theme::Reassignment {
                 draw.set(&BROKERS, rng.pick(&[3, 4, 4, 5]));
-            } else if draw.is_simulated && rng.percent(16) {
+            } else if draw.theme == Theme::CrashRecovery {
+                // One broker costs a third, and no other replica repairs what it loses.
+                draw.set(&BROKERS, rng.pick(&[1, 1, 1, 3]));
+            } else if draw.is_simulated && draw.theme != Theme::StaleLeader && rng.percent(16) {
                 draw.set(&BROKERS, rng.pick(&[1, 2, 2, 4, 5]));
             }
         });
@@ -74,7 +77,8 @@ harness_base::flags! {
         .needs(&[Need::CreateTopics, Need::OwnTopic])
         .drawn("1 to 3", |draw, rng| {
             let unusual = u32::from(draw.theme != Theme::Outage);
-            let needs_followers = matches!(draw.theme, Theme::Holds | Theme::Elections);
+            let needs_followers =
+                matches!(draw.theme, Theme::Holds | Theme::Elections | Theme::StaleLeader);
             let alone = unusual * u32::from(!needs_followers);
             let syncs = draw.is_simulated && !draw.plan.is_given(&DURABILITY);
             let brokers = draw.plan.is_given(&BROKERS).then(|| draw.plan.get(&BROKERS));
@@ -93,6 +97,7 @@ harness_base::flags! {
             // The lower the minimum, the less the controller remembers of the other replicas.
             let with_copies = [(4, (3, 1)), (2, (2, 1)), (3, (3, 2)), (1, (2, 2)), (1, (3, 3))];
             let (replicas, min_isr) = match draw.theme {
+                Theme::CrashRecovery if brokers == 1 => (1, 1),
                 Theme::LostDisk => rng.weighted(&with_copies),
                 _ => rng.weighted(&usual),
             };

@@ -1,6 +1,6 @@
 //! Draws the brokers' timers, and with them the pace of a plan.
 
-use harness_base::flag::{Draw, Speed, Timer};
+use harness_base::flag::{Draw, Speed, Theme, Timer};
 use harness_base::rng::Rng;
 
 use super::BROKER_CONFIG;
@@ -22,7 +22,10 @@ pub(super) fn draw(draw: &mut Draw<'_>, rng: &mut Rng) {
     let mut longest_ms = 0;
     for timer in draw.timers {
         let least = *timer.range.start();
-        if let Some(most) = timer.most_if_short.filter(|_| are_short) {
+        if timer.is_session_timeout && draw.theme == Theme::StaleLeader {
+            // The leader must outlast all other timers. Its chains never wait until it is fenced.
+            set(draw, timer, *timer.range.end());
+        } else if let Some(most) = timer.most_if_short.filter(|_| are_short) {
             let value = rng.log_uniform(least, most);
             longest_ms = longest_ms.max(set(draw, timer, value));
         } else if rng.percent(DRAWN_PERCENT) {

@@ -78,7 +78,7 @@ pub(super) fn draw(draw: &Draw<'_>, rng: &mut Rng) -> Vec<(&'static str, String)
 pub(super) fn draw_changes(draw: &mut Draw<'_>, rng: &mut Rng, topic: Changeable) {
     let suits_minimum = match draw.theme {
         // These need a fixed minimum: to check a failover, or to know which copies may be lost.
-        Theme::Outage | Theme::LostDisk => false,
+        Theme::Outage | Theme::LostDisk | Theme::StaleLeader => false,
         Theme::Requests | Theme::Elections => true,
         // On another broker than ours, the plan would have to do without most of its faults.
         _ => draw.is_simulated,

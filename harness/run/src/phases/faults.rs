@@ -135,6 +135,7 @@ impl Run<'_> {
                     .chain(of_application.into_iter().map(Arc::from))
                     .collect(),
             )
+            .with_group(spec.targeted_group(clients.stem()))
             .with_aliases(aliases.collect())
             .declared_by(self.config)
             .of(clients, testbed.client_access.access.connector.clone());

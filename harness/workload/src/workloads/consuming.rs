@@ -7,9 +7,10 @@ use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
 
 use super::producing::waits_for_all;
 use super::spec::one_of;
-use super::transactional::{PROCESSORS, has_own_client};
+use super::transactional::{PROCESSORS, TRANSACTIONS, has_own_client};
 use super::{SubVia, WorkloadSpec};
 use crate::clients::OffsetReset;
+use crate::traffic::{members, processors};
 
 const FETCH_WAITS: Limits = Limits::milliseconds(1, 60_000).plausible_from_milliseconds(10);
 
@@ -26,7 +27,10 @@ harness_base::flags! {
     MEMBERS: Optional<u32> = Flag::number("members", "N", 0, 256)
         .needs(&[Need::Groups])
         .shrunk(Shrink::To("0"))
-        .drawn("0 or 2", |draw, rng| draw.set(&MEMBERS, if rng.percent(18) { 2 } else { 0 }));
+        .drawn("0 or 2", |draw, rng| {
+            let needs_group = draw.theme == Theme::Coordinators && !draw.is_on(&TRANSACTIONS);
+            draw.set(&MEMBERS, if rng.percent(18) || needs_group { 2 } else { 0 });
+        });
 
     /// The members' group.protocol: classic, or consumer (KIP-848) [default: classic].
     GROUP_PROTOCOL: Optional<String> =
@@ -89,6 +93,15 @@ harness_base::flags! {
 }
 
 impl WorkloadSpec {
+    /// The group at whose coordinator faults aim: that of the consumers, or else of the processors.
+    #[must_use]
+    pub fn targeted_group(&self, stem: &str) -> String {
+        match !self.has_group() && self.processors() > 0 {
+            true => processors::group_of(stem),
+            false => members::group_of(stem),
+        }
+    }
+
     /// Whether there are members, and they use the consumer protocol (KIP-848).
     #[must_use]
     pub fn uses_consumer_protocol(&self) -> bool {

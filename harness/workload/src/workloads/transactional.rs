@@ -27,6 +27,8 @@ harness_base::flags! {
             let share = match draw.theme {
                 Theme::Requests | Theme::Holds | Theme::Elections => 50,
                 Theme::DiskPoints => 60,
+                Theme::Coordinators => 75,
+                Theme::CrashRecovery => 35,
                 _ => 20,
             };
             let is_on = draw.is_free(&TRANSACTIONS) && !is_timed && rng.percent(share);
@@ -87,7 +89,8 @@ harness_base::flags! {
         .default("0")
         .needs(&[Need::Groups, Need::OwnTopic])
         .drawn("0 to 3", |draw, rng| {
-            if draw.is_on(&TRANSACTIONS) && rng.percent(40) {
+            let share = if draw.theme == Theme::Coordinators { 60 } else { 40 };
+            if draw.is_on(&TRANSACTIONS) && rng.percent(share) {
                 draw.set(&PROCESSORS, rng.pick(&[1, 2, 2, 3]));
             }
         });

@@ -4,7 +4,9 @@
 use nemesis_core::Reassignment::{
     AddReplica, AwayAndBack, Cancel, MoveFollower, MoveLeader, RemoveReplica,
 };
-use nemesis_core::Trigger::{IsrExpanded, IsrShrunk, NextFault, PreviousFault, PreviousHealed};
+use nemesis_core::Trigger::{
+    IsrExpanded, IsrShrunk, LastFault, LeaderAlone, NextFault, PreviousFault, PreviousHealed,
+};
 use nemesis_core::{Action, FaultKind, NodeId, Reassignment, Replica, Target};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
@@ -16,10 +18,11 @@ impl<'a> Chains<'a> {
     pub fn around_reassignment(&mut self) -> Vec<Step> {
         let has_spare = u32::from(self.facts.brokers > self.facts.replicas);
         let has_followers = u32::from(self.facts.replicas > 1);
-        let draws: [(u32, Draw<'a>); 5] = [
+        let draws: [(u32, Draw<'a>); 6] = [
             (10, Self::plain_move),
             (40 * has_spare, Self::held_move),
             (25 * has_followers, Self::move_of_absent_replica),
+            (40 * has_followers, Self::move_and_last_replica),
             (20, Self::move_and_failure),
             (10, Self::move_and_any),
         ];
@@ -89,6 +92,31 @@ impl<'a> Chains<'a> {
         steps.extend(step.map(|it| it.when(when, wait_ms)));
         let wait_ms = self.long_delay_ms();
         steps.extend(self.election(PreviousHealed, wait_ms));
+        steps
+    }
+
+    /// One follower is removed while the other is out of sync, or just before that. Then the leader
+    /// crashes, and the controller must know which of the remaining replicas are complete.
+    fn move_and_last_replica(&mut self) -> Vec<Step> {
+        let leader = self.leader();
+        let removal = self.reassignment(&[RemoveReplica, RemoveReplica, MoveFollower]);
+        let removal = removal.map(|step| step.until(LastFault));
+        let which = Replica::FirstFollower;
+        let away = self.stop_replicating(&Target::Replica { which });
+        let away = self.throughout(away);
+
+        let mut steps = Vec::new();
+        let is_away_first = self.rng.percent(50);
+        if is_away_first {
+            steps.extend(away);
+            steps.extend(removal.map(|step| step.when(IsrShrunk, self.long_delay_ms())));
+        } else {
+            steps.extend(removal);
+            steps.extend(away.map(|step| step.when(IsrShrunk, self.short_delay_ms())));
+        }
+        let crash = self.crash(&leader);
+        let for_ms = self.long_delay_ms();
+        steps.extend(crash.map(|crash| Step::new(crash, for_ms).when(LeaderAlone, 0)));
         steps
     }
 
