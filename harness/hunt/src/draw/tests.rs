@@ -493,7 +493,7 @@ impl Validator for Diskless {
 #[test]
 fn with_shared_storage_disks_are_often_wiped_but_never_under_a_coordinator_that_needs_them() {
     let cluster = Capabilities {
-        kinds: vec![FaultKind::Kill, FaultKind::PowerLoss, FaultKind::NewDisk],
+        kinds: vec![FaultKind::Kill, FaultKind::LoseUnsynced, FaultKind::NewDisk],
         has_shared_storage: true,
         is_simulated: false,
         ..simulated()
