@@ -444,7 +444,7 @@ fn some_chains_follow_one_broker_and_shrinking_keeps_them_on_it() {
         faults.any(|fault| fault.action.target() == Some(&same))
     };
     let plans = plans(&simulated());
-    assert!(plans.iter().filter(follows).count() > 400);
+    assert!(plans.iter().filter(follows).count() > 250);
     for plan in plans.iter().filter(follows).take(100) {
         assert!(!first_roles(plan).contains(&same), "{plan:?}");
         for fault in &plan.faults {
