@@ -37,6 +37,12 @@ pub trait Listener {
         false
     }
 
+    /// Whether a selection of cases must end as in a full run. That takes further cases, and
+    /// nothing is recorded before the last of them.
+    fn needs_results_of_full_run(&self) -> bool {
+        true
+    }
+
     /// From then on no case begins. Those that have begun still leave their groups.
     fn is_interrupted(&self) -> bool {
         false

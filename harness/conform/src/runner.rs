@@ -61,7 +61,7 @@ pub async fn run(
     };
     let all = cases::all().flat_map(|case| instances(&suite, case));
     let (selected, others): (Vec<_>, Vec<_>) = all.partition(is_selected);
-    if !others.is_empty() {
+    if !others.is_empty() && listener.needs_results_of_full_run() {
         let results = run_selection(&suite, &selected, &others, listener).await;
         results.into_iter().for_each(|case| listener.record(case));
         return Ok(());

@@ -60,6 +60,11 @@ struct Examiner<'a>(&'a Session<'a>);
 
 #[async_trait(?Send)]
 impl Listener for Examiner<'_> {
+    /// Its time is limited, so it must get each result at once.
+    fn needs_results_of_full_run(&self) -> bool {
+        false
+    }
+
     /// A fault may still explain any other failure.
     fn record(&mut self, case: CaseResult) {
         if case.defect == Some(Defect::MalformedResponse) {
