@@ -6,6 +6,7 @@ extern crate harness_base;
 
 pub mod artifacts;
 mod compat;
+pub mod kubernetes;
 pub mod runtime;
 pub mod target;
 pub mod target_file;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use broker::chaos::seeded_bug::SeededBug;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Repeated, Theme};
+use harness_cluster::kubernetes::{DEFAULT_IMAGE, Namespace};
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::target::{DurabilityName, Setting};
 use harness_workload::workloads::has_retention;
@@ -180,6 +181,20 @@ harness_base::flags! {
     /// The services of --compose that keep what they have acknowledged through a kill. Only those
     /// does a hunt kill.
     DURABLE_SERVICES: Optional<String> = Flag::parsed("durable-services", "NAME,..").of_cluster();
+
+    /// The Kubernetes namespace to work in, with its context from `kubectl config get-contexts`
+    /// (docs/kubernetes.md). The current context is never assumed.
+    KUBERNETES: Optional<Namespace> = Flag::parsed("kubernetes", "CONTEXT/NAMESPACE")
+        .customized(|arg| arg.conflicts_with_all([BOOTSTRAP.name, COMPOSE.name, DRIVER.name]))
+        .of_cluster();
+
+    /// Test the cluster in the pods of --kubernetes that have these labels, as in `kubectl get pods
+    /// -l`. Include its dedicated controllers. Implies --runtime external.
+    SELECTOR: Optional<String> = Flag::parsed("selector", "LABELS").of_cluster();
+
+    /// The image of this harness, by the name under which the nodes of --kubernetes can pull it.
+    HARNESS_IMAGE: Flag<String> =
+        Flag::parsed("harness-image", "NAME").default(DEFAULT_IMAGE).of_cluster();
 
     /// Test an external cluster whose brokers are started, stopped, killed and paused by the
     /// commands in this `driver.toml` (docs/drivers.md). Implies --runtime external.

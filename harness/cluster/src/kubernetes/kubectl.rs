@@ -1,0 +1,146 @@
+//! Runs `kubectl` in one namespace, with a time limit and typed errors.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use tokio::io::AsyncWriteExt;
+
+use super::Namespace;
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why a call of `kubectl` failed. Each message is a whole sentence.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum KubectlError {
+    #[error("--kubernetes needs `kubectl`, which is not on the PATH; install it")]
+    NotInstalled,
+    /// The API server has no such object.
+    #[error("{0}")]
+    NotFound(String),
+    /// A right is missing, or an admission controller such as Pod Security refused.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The object has changed since it was read, or exists already.
+    #[error("{0}")]
+    Conflict(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<KubectlError> for String {
+    fn from(error: KubectlError) -> Self {
+        error.to_string()
+    }
+}
+
+/// `kubectl`, bound to a context and a namespace.
+#[derive(Clone, Debug)]
+pub struct Kubectl {
+    namespace: Namespace,
+    timeout: Duration,
+}
+
+impl Kubectl {
+    #[must_use]
+    pub fn new(namespace: Namespace) -> Self {
+        Self {
+            namespace,
+            timeout: DEFAULT_TIMEOUT,
+        }
+    }
+
+    /// A copy whose calls may take this long.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        let namespace = self.namespace.clone();
+        Self { namespace, timeout }
+    }
+
+    #[must_use]
+    pub fn namespace(&self) -> &Namespace {
+        &self.namespace
+    }
+
+    /// The command, for a caller that streams its input or output. It has a process group of its
+    /// own, so that Ctrl-C does not end a call that the cleanup needs.
+    #[must_use]
+    pub fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new("kubectl");
+        command.arg(format!("--context={}", self.namespace.context));
+        command.arg(format!("--namespace={}", self.namespace.name));
+        command.args(arguments).process_group(0);
+        command
+    }
+
+    /// Runs a command, and returns its standard output.
+    pub async fn run(&self, arguments: &[&str]) -> Result<Vec<u8>, KubectlError> {
+        self.run_with_input(arguments, &[]).await
+    }
+
+    /// Runs a command with `--output=json`, and parses what it prints.
+    pub async fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T, KubectlError> {
+        let output = self.run(&[arguments, &["--output=json"]].concat()).await?;
+        serde_json::from_slice(&output)
+            .map_err(|error| self.error(arguments, &format!("its output is unexpected: {error}")))
+    }
+
+    /// [`Kubectl::run`] with a standard input, as for `create --filename=-`.
+    pub async fn run_with_input(
+        &self,
+        arguments: &[&str],
+        input: &[u8],
+    ) -> Result<Vec<u8>, KubectlError> {
+        let mut command = tokio::process::Command::from(self.command(arguments));
+        command.stdin(Stdio::piped()).kill_on_drop(true);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => KubectlError::NotInstalled,
+            _ => self.error(arguments, &error.to_string()),
+        })?;
+        let mut pipe = child.stdin.take().expect("it is piped");
+        let write = async move {
+            // If kubectl ends before it has read everything, its own message says why.
+            let _ = pipe.write_all(input).await;
+        };
+        let call = async { tokio::join!(write, child.wait_with_output()).1 };
+        let Ok(output) = tokio::time::timeout(self.timeout, call).await else {
+            let why = format!("there was no response within {} s", self.timeout.as_secs());
+            return Err(self.error(arguments, &why));
+        };
+        let output = output.map_err(|error| self.error(arguments, &error.to_string()))?;
+        if output.status.success() {
+            return Ok(output.stdout);
+        }
+        Err(self.error(arguments, &String::from_utf8_lossy(&output.stderr)))
+    }
+
+    /// Classifies what kubectl wrote to its standard error.
+    fn error(&self, arguments: &[&str], printed: &str) -> KubectlError {
+        let context = &self.namespace.context;
+        if printed.contains("context was not found")
+            || printed.contains(&format!("context \"{context}\" does not exist"))
+        {
+            return KubectlError::Failed(format!(
+                "kubectl has no context `{context}`; `kubectl config get-contexts` lists the \
+                 contexts, and KUBECONFIG names their file"
+            ));
+        }
+        // Warnings and the log of retries come before the reason.
+        let reason = printed.trim().lines().last().unwrap_or("it gave no reason");
+        let verb = arguments.first().copied().unwrap_or_default();
+        let message = format!("`kubectl {verb}` failed in {}: {reason}", self.namespace);
+        if printed.contains("(NotFound)") {
+            KubectlError::NotFound(message)
+        } else if printed.contains("(Forbidden)") {
+            KubectlError::Forbidden(message)
+        } else if printed.contains("(Conflict)") || printed.contains("(AlreadyExists)") {
+            KubectlError::Conflict(message)
+        } else {
+            KubectlError::Failed(message)
+        }
+    }
+}
