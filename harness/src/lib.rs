@@ -4,6 +4,7 @@
 //! * `commands`: parsing and dispatch, with the flags of [`harness_options`]
 //! * `runs`: `run`, `replay` and `power-loss`; [`mod@bench`] and [`matrix`]: those commands
 //! * `hunt`: the flags and the output of `hunt`, `shrink` and `cause`, which [`harness_hunt`] runs
+//! * `pods`: commands that run in pods of Kubernetes, and the image for those
 //! * `dry_run`: what a command may do, in words
 //! * `compat`: the other released paths, which nothing else here uses
 
@@ -17,6 +18,7 @@ mod compat;
 mod dry_run;
 mod hunt;
 pub mod matrix;
+mod pods;
 mod runs;
 mod terminal;
 

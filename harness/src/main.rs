@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use harness_base::exit::Exit;
 use harness_base::{interrupt, supervisor, to_stderr};
 use harness_cluster::artifacts::Role;
+use harness_cluster::runtime::in_image;
 
 fn main() -> ExitCode {
     let role = std::env::args_os().nth(1).and_then(|word| Role::of(&word));
@@ -22,6 +23,11 @@ fn main() -> ExitCode {
             .is_some_and(|it| it == supervisor::ROLE) =>
         {
             return supervisor::main(arguments.skip(1));
+        }
+        None if std::env::args_os().nth(1) == Some(in_image::ROLE.into()) => {
+            let Err(error) = in_image::become_node(&Vec::from_iter(arguments.skip(1)));
+            to_stderr!("error: the node cannot start: {error}");
+            return ExitCode::from(Exit::Infrastructure.code());
         }
         Some(Role::Broker) => return broker::process::main(arguments),
         Some(Role::Agent) => {

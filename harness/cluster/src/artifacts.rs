@@ -6,7 +6,9 @@
 //! ignored.
 
 pub mod executable;
+pub mod image;
 pub mod libraries;
+pub mod portable;
 
 use std::fmt;
 use std::io;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use harness_base::source::SourceError;
 use harness_base::threads::block_on;
-use harness_cluster::runtime::{RuntimeKind, missing_programs};
+use harness_cluster::runtime::{RuntimeKind, in_image, missing_programs};
 use harness_cluster::target_file::TargetFile;
 use nemesis_core::{FaultKind, Platform};
 
@@ -48,6 +48,11 @@ impl RunOptions {
     pub(super) fn target_platform(&self) -> Option<Platform> {
         let (file, image) = (self.target_file()?, self.get(&flags::IMAGE));
         Some(RuntimeKind::of_target(&file, self.get(&flags::RUNTIME), image.as_deref()).platform())
+    }
+
+    /// Whether the nodes see the files of an image, and not those of this machine.
+    fn runs_image(&self) -> bool {
+        self.platform() == Platform::Docker || in_image::is_inside()
     }
 
     /// Why the target file rules out a kind of fault, if it does.
@@ -128,7 +133,7 @@ impl RunOptions {
                 return Err(format!("--nemesis {kind}: {why}"));
             }
         }
-        let in_container = self.platform() == Platform::Docker;
+        let in_container = self.runs_image();
         if self.get(&flags::KEEP) && !in_container {
             return Err(
                 "--keep needs containers: namespaces are removed when the harness exits".to_owned(),
@@ -142,7 +147,7 @@ impl RunOptions {
 
     /// Renders the templates of every node, to find mistakes before anything starts.
     pub(super) fn check_templates(&self) -> Result<(), String> {
-        let in_container = self.platform() == Platform::Docker;
+        let in_container = self.runs_image();
         let cluster = self.resolve(0).target();
         let Some(mut cluster) = cluster.map_err(|error| error.to_string())? else {
             return Ok(());

@@ -16,6 +16,7 @@ use crate::bundle::BundleArgs;
 use crate::dry_run::DryRun;
 use crate::hunt::{self, HuntArgs, HuntFlags, OnRunArgs};
 use crate::matrix::MatrixArgs;
+use crate::pods::image::ImageArgs;
 use crate::runs::replay::MovedFiles;
 use crate::runs::{PowerLossArgs, ReplayArgs, Sparing};
 use harness_base::exit;
@@ -156,6 +157,11 @@ pub enum Command {
         #[command(flatten)]
         cluster: ClusterFlags,
     },
+    /// Build the container image of this harness, which --kubernetes needs.
+    ///
+    /// It holds this program, its libraries and kubectl, and has no base image. Push it to a
+    /// registry from which your nodes can pull, and name it with --harness-image.
+    Image(ImageArgs),
     /// Check a stored run or a history again, and exit with its verdict's code.
     Check {
         /// A run's folder, or a history file.

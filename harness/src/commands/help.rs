@@ -50,7 +50,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Commands that test an application", &["exec", "fault"]),
     ("Commands for a failed run", &["explain", "replay", "shrink", "cause", "bundle"]),
     ("Commands for stored runs", &["check", "report", "diff", "index", "confidence"]),
-    ("Commands for your setup", &["doctor", "heal", "config", "list", "completions", "man"]),
+    ("Commands for your setup", &["doctor", "heal", "image", "config", "list", "completions", "man"]),
     ("Commands for the harness's maintainers", &["matrix", "power-loss"]),
 ];
 

@@ -26,7 +26,7 @@ use harness_base::exit::Exit;
 use harness_security::secrets;
 
 use crate::dry_run::Description;
-use crate::{bench, bundle, hunt, matrix, runs};
+use crate::{bench, bundle, hunt, matrix, pods, runs};
 pub(crate) use command::{Cli, Command};
 pub use diff::DiffArgs;
 use harness_options::availability::{ClusterFlags, examine};
@@ -123,6 +123,7 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         },
         Command::Confidence(args) => harness_results::confidence::main(&args),
         Command::Index(args) => harness_index::main(&args),
+        Command::Image(args) => pods::image::build(&args)?,
         Command::Diff(args) => diff::diff(&args),
         Command::Completions { shell } => pages::completions(shell),
         Command::Man { command } => pages::manual(command.as_deref()),

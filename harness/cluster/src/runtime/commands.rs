@@ -3,17 +3,18 @@
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use harness_base::program;
 use harness_kafka::secure::concealed;
 use nemesis_core::ClusterError;
 
+use super::in_image::{Container, ImageDefaults};
 use super::layout::{Dirs, Layout};
 use super::plan::Node;
 use super::{data, refused};
-use crate::target_file::{Launch, Task};
+use crate::target_file::{CONTAINER_CONFIG, Launch, Task};
 
 /// Creates a node's directories and configuration files. Returns its command, and those of `init`
 /// and `task`.
@@ -35,6 +36,12 @@ pub fn prepare(
     let mut private = DirBuilder::new();
     private.recursive(true).mode(0o700);
     private.create(&config).map_err(failed)?;
+    if let Some(image) = ImageDefaults::of_this_image() {
+        let launch = prepare_container(layout, nodes, node, &config, &image)?;
+        let main = image.command_line(&launch);
+        let command = |line: &[String]| Container::command(&config, line);
+        return commands_of(node, &main, &launch, task, command);
+    }
     let dirs = Dirs {
         data: &Vec::from_iter(data.iter().map(|dir| dir.display().to_string())),
         config: &config.display().to_string(),
@@ -56,8 +63,53 @@ pub fn prepare(
         .process(id)
         .and_then(|process| process.user.as_deref());
     let command = |line: &[String]| command(&launch, &as_user(user, line), &file.dir);
-    let main = command(&line);
-    let main = main.ok_or_else(|| refused("starting", id, "its `command` is empty"))?;
+    commands_of(node, &line, &launch, task, command)
+}
+
+/// Describes a node's container in `folder`, where the harness is inside the broker's image.
+fn prepare_container(
+    layout: &Layout,
+    nodes: &[Node],
+    node: &Node,
+    folder: &Path,
+    image: &ImageDefaults,
+) -> Result<Launch, ClusterError> {
+    let id = node.id;
+    let failed = |error: io::Error| refused("writing the configuration", id, error);
+    let process = layout.process(id).ok_or(ClusterError::NoSuchNode(id))?;
+    let dirs = Dirs {
+        data: &process.data,
+        config: CONTAINER_CONFIG,
+        in_container: true,
+    };
+    let launch = layout.launch(nodes, node, &dirs)?;
+    let launch = launch.ok_or(ClusterError::NoSuchNode(id))?;
+    let on_host = layout.host_dirs(id).map_err(failed)?;
+    let container = Container {
+        data: process
+            .data
+            .iter()
+            .map(PathBuf::from)
+            .zip(on_host)
+            .collect(),
+        files: launch.files.clone(),
+        env: launch.env.clone(),
+        user: process.user.clone(),
+        directory: image.directory.clone(),
+    };
+    container.write(folder).map_err(failed)?;
+    Ok(launch)
+}
+
+fn commands_of(
+    node: &Node,
+    main: &[String],
+    launch: &Launch,
+    task: Task,
+    command: impl Fn(&[String]) -> Option<Command>,
+) -> Result<(Command, [Option<Command>; 2]), ClusterError> {
+    let main =
+        command(main).ok_or_else(|| refused("starting", node.id, "its `command` is empty"))?;
     Ok((
         main,
         [Some(&launch.init), launch.tasks.get(&task)].map(|line| command(line?)),

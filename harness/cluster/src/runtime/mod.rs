@@ -17,6 +17,7 @@ mod definition;
 pub mod disks;
 pub mod doctor;
 mod driverless;
+pub mod in_image;
 mod layout;
 mod node;
 mod plan;
@@ -80,6 +81,7 @@ impl RuntimeKind {
     pub fn of_target(file: &TargetFile, runtime: RuntimeName, image: Option<&str>) -> Self {
         match runtime {
             RuntimeName::Namespaces => Self::Namespaces,
+            _ if in_image::is_inside() => Self::Namespaces,
             RuntimeName::Auto if !file.has_image() && image.is_none() => Self::Namespaces,
             _ => Self::Docker,
         }
@@ -297,6 +299,9 @@ pub async fn missing_programs(
     image: Option<&str>,
 ) -> BTreeSet<String> {
     let mut missing = BTreeSet::new();
+    if in_image::is_inside() {
+        return missing;
+    }
     // Mistakes in its templates are reported elsewhere.
     for launch in target
         .rehearse(brokers, in_container, image, &[])

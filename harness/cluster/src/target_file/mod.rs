@@ -14,5 +14,5 @@ mod tests;
 
 pub(crate) use model::{CONTAINER_CONFIG, Process, Task};
 pub use model::{Differences, TargetFile};
-pub use render::TargetCluster;
-pub(crate) use render::{Instance, Launch, Site};
+pub(crate) use render::{Instance, Site};
+pub use render::{Launch, TargetCluster};

@@ -216,6 +216,24 @@ impl TargetFile {
         templates.any(|template| template.uses(variable))
     }
 
+    /// Whether a template may read this variable of the harness's environment.
+    #[must_use]
+    pub fn reads_environment(&self, name: &str) -> bool {
+        let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_';
+        let mut templates = self.processes().flat_map(Process::templates);
+        templates.any(|template| {
+            let words = template.source().split(is_separator);
+            let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+            template.uses("env") && words.windows(2).any(|pair| pair == ["env", name])
+        })
+    }
+
+    /// The id of the user of the broker's container, if the file gives it as a number.
+    #[must_use]
+    pub fn user_id(&self) -> Option<u32> {
+        self.broker.user.as_ref()?.split(':').next()?.parse().ok()
+    }
+
     /// Why this target cannot have a kind of fault that the runtime offers, if it cannot.
     #[must_use]
     pub fn why_not(&self, kind: FaultKind) -> Option<String> {

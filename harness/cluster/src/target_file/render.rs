@@ -108,7 +108,7 @@ impl TargetCluster {
     }
 
     /// The same, and returns what each node would run.
-    pub(crate) fn rehearse(
+    pub fn rehearse(
         &self,
         brokers: u32,
         in_container: bool,

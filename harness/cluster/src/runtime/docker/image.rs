@@ -8,7 +8,7 @@ use std::path::Path;
 
 use bollard::Docker;
 use bollard::query_parameters::{
-    BuildImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions,
+    BuildImageOptionsBuilder, ImportImageOptions, ListImagesOptionsBuilder, RemoveImageOptions,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -16,6 +16,7 @@ use futures_util::StreamExt;
 use super::engine;
 use crate::artifacts::{Artifacts, Executable, libraries};
 use crate::runtime::RuntimeError;
+use crate::runtime::in_image::ImageDefaults;
 
 /// Marks our images, so that old ones can be found.
 const LABEL: &str = "harness.image";
@@ -58,6 +59,28 @@ pub async fn prepare(docker: &Docker, artifacts: &Artifacts) -> Result<Images, R
         built(docker, &recipe(&artifacts.agent)?).await?
     };
     Ok(Images { broker, agent })
+}
+
+/// Loads an archive in the format of `docker save` into the engine.
+pub async fn load_image(archive: Vec<u8>) -> Result<(), String> {
+    let docker = engine::connect().await?;
+    let body = bollard::body_full(archive.into());
+    let mut steps = docker.import_image(ImportImageOptions::default(), body, None);
+    while let Some(step) = steps.next().await {
+        step.map_err(|error| engine::message(&error))?;
+    }
+    Ok(())
+}
+
+/// How an image is started; `None` unless this machine has an engine with that image.
+pub async fn image_defaults(image: &str) -> Option<ImageDefaults> {
+    let docker = engine::connect().await.ok()?;
+    let config = docker.inspect_image(image).await.ok()?.config?;
+    Some(ImageDefaults {
+        entrypoint: config.entrypoint.unwrap_or_default(),
+        command: config.cmd.unwrap_or_default(),
+        directory: config.working_dir.unwrap_or_default().into(),
+    })
 }
 
 fn recipe(program: &Executable) -> Result<Recipe, RuntimeError> {

@@ -59,6 +59,7 @@ use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namesp
 use super::{changes, disks, lock, refused, startup};
 use crate::artifacts::{Artifacts, Executable};
 
+pub use image::{image_defaults, load_image};
 pub use compose::ComposeDriver;
 pub use heal::{abandoned, heal};
 

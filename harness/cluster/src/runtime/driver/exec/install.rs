@@ -10,14 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use harness_base::program::quoted;
 use nemesis_core::agent::serve::{Greeting, PROTOCOL};
-use object::Endianness;
-use object::elf::FileHeader64;
-use object::read::elf::{FileHeader as _, ProgramHeader as _};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Child;
 use tokio::time::timeout;
 
 use super::session::Pipes;
+use crate::artifacts::portable::loaded_length;
 use crate::artifacts::{Executable, Role, libraries};
 
 /// Begins the lines that the shell prints for us. A login may print others.
@@ -187,14 +185,4 @@ fn files_of(program: &Executable) -> Result<(Vec<(String, Bytes)>, bool), String
         files.push((name, content.into()));
     }
     Ok((files, has_loader))
-}
-
-/// The end of a program's last segment. Symbols and debug information follow, and need no copy.
-fn loaded_length(content: &[u8]) -> Option<usize> {
-    let header = FileHeader64::<Endianness>::parse(content).ok()?;
-    let endian = header.endian().ok()?;
-    let segments = header.program_headers(endian, content).ok()?.iter();
-    let ends = segments.map(|it| it.p_offset(endian) + it.p_filesz(endian));
-    let end = usize::try_from(ends.max()?).ok()?;
-    Some(end.min(content.len()))
 }

@@ -1,0 +1,3 @@
+//! Runs the harness in pods of Kubernetes.
+
+pub(crate) mod image;
