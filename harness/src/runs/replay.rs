@@ -220,7 +220,7 @@ fn aim_as_recorded(faults: &mut [Fault], executed: &[ExecutedFault]) {
             // A service has no node number, and its role always picks the same instance.
             && done.measured["about"]["service"].is_null()
         {
-            *target = Target::Node { node: *node };
+            *target = Target::Broker { id: node.0 };
         }
     }
 }

@@ -86,7 +86,9 @@ fn effect(step: &Step) -> String {
         return format!("took effect: {}", action.describe());
     };
     let who = match action.target() {
-        None | Some(Target::Node { .. } | Target::Service { .. }) => nodes.clone(),
+        None | Some(Target::Node { .. } | Target::Broker { .. } | Target::Service { .. }) => {
+            nodes.clone()
+        }
         Some(role) => format!("{nodes} ({role})"),
     };
     let point = step.value["point"].as_str().unwrap_or_default();

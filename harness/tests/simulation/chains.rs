@@ -75,6 +75,27 @@ fn each_fault_waits_for_its_trigger_and_a_replay_repeats_the_run() {
 }
 
 #[test]
+fn a_schedule_names_a_broker_by_its_id() {
+    let kill = |id: u32| {
+        format!(
+            "[[fault]]\nat-ms = 500\nfor-ms = 100\nkind = 'kill'\n\
+             target = {{ role = 'broker', id = {id} }}\n"
+        )
+    };
+    let dir = tempfile::tempdir().expect("a folder");
+    let (code, errors) = run(dir.path(), &kill(2), "");
+    assert_eq!(code, 0, "{errors}");
+    let schedule = read(dir.path(), "out/latest/schedule.json");
+    let schedule: Json = serde_json::from_str(&schedule).expect("JSON");
+    assert_eq!(schedule["executed"][0]["targets"][0], 2);
+
+    let (code, errors) = run(dir.path(), &kill(0), "");
+    assert_eq!(code, 5, "{errors}");
+    let verdict = read(dir.path(), "out/latest/verdict.json");
+    assert!(verdict.contains("ids are 1, 2, 3"), "{verdict}");
+}
+
+#[test]
 fn a_chain_follows_one_broker_after_it_has_lost_its_role() {
     const ONE_BROKER: &str = r#"
         [[chain]]

@@ -54,13 +54,21 @@ pub enum Target {
         /// Which one.
         which: Replica,
     },
+    /// The broker with this id. [`Self::Node`] counts from 1 instead, whatever the ids are.
+    Broker {
+        /// Its id, as in Metadata responses.
+        id: u32,
+    },
 }
 
 impl Target {
     /// Whether it stands for whichever broker has a role, and not for a fixed node or a service.
     #[must_use]
     pub fn is_role(&self) -> bool {
-        !matches!(self, Self::Node { .. } | Self::Service { .. })
+        !matches!(
+            self,
+            Self::Node { .. } | Self::Broker { .. } | Self::Service { .. }
+        )
     }
 }
 
@@ -75,6 +83,7 @@ impl fmt::Display for Target {
             Self::GroupCoordinator => f.write_str("group coordinator"),
             Self::TransactionCoordinator => f.write_str("transaction coordinator"),
             Self::Node { node } => write!(f, "node {}", node.0),
+            Self::Broker { id } => write!(f, "broker {id}"),
             Self::Service { name, instance } => match instance {
                 Some(instance) => write!(f, "instance {instance} of service {name}"),
                 None => write!(f, "service {name}"),

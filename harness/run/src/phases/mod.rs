@@ -3,6 +3,7 @@
 //! In a simulation, the order in which this code spawns tasks and sends requests decides what every
 //! seed's history is. Prefer `biased` selects, which draw no random number.
 
+mod broker_ids;
 mod cases;
 mod changes;
 mod cleaning;
@@ -127,6 +128,7 @@ impl Session<'_> {
                 && !run.is_interrupted()
                 && self.config.workload.existing_topic().is_none()
                 && self.config.workload.flags.text(&CONFORM).is_none()
+                && !error.is::<broker_ids::UnknownBroker>()
                 && !error.is::<SeveralLeaders>();
             // An error code such as UNKNOWN_SERVER_ERROR leaves the reason to the log.
             if may_be_a_defect
@@ -198,6 +200,9 @@ impl Run<'_> {
         }
         if let Some(cases) = self.config.workload.flags.get(&CONFORM) {
             return self.conform(&cases).await;
+        }
+        if let Some(cluster) = self.backend.cluster() {
+            broker_ids::check(self.session.schedule, &cluster.nodes())?;
         }
         self.backend.prepare_nodes(self.session.schedule).await?;
         let workload = self.create_topics().await?;

@@ -92,6 +92,10 @@ impl Context {
                 record_role("node");
                 self.nth(*node)
             }
+            Target::Broker { id } => {
+                record_role("node");
+                NodeId(*id)
+            }
             Target::Service { name, instance } => {
                 record_role("service");
                 let mut instances = self.cluster.services();
