@@ -17,6 +17,7 @@ mod commands;
 mod compat;
 mod dry_run;
 mod hunt;
+mod machine;
 pub mod matrix;
 mod pods;
 mod runs;

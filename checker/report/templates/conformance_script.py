@@ -9,7 +9,7 @@ import time
 import uuid
 import zlib
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, NoReturn
 
 PREFIX = f"repro-{uuid.uuid4().hex[:6]}-"
 ERRORS: dict[int, str] = {}
@@ -27,10 +27,17 @@ API_VERSIONS_V0 = {"error_code": "int16", "api_keys": [API_RANGE]}
 LAYOUTS["ApiVersions", 0] = (18, False, {}, API_VERSIONS_V0)
 CONNECTIONS: dict[tuple[str, int], socket.socket] = {}
 WRITTEN: list[str] = []
+# The requests that prepare the check, and have got an unexpected error.
+REFUSED: list[str] = []
 
 
 class Failure(Exception):
     """The broker does not behave like Apache Kafka."""
+
+
+def cannot_tell(why: str) -> NoReturn:
+    print(why, file=sys.stderr)
+    sys.exit(2)
 
 
 def define(api: str, key: int, version: int, is_flexible: bool, *layouts: str) -> None:
@@ -132,8 +139,7 @@ def exchange(address: tuple[str, int], api: str, version: int, request: Any) -> 
     except (OSError, Failure) as error:
         del CONNECTIONS[address]
         if api != "ApiVersions" and is_unadvertised(address, key, version):
-            print(f"This broker does not advertise {api} v{version}.", file=sys.stderr)
-            sys.exit(2)
+            cannot_tell(f"This broker does not advertise {api} v{version}.")
         raise Failure(f"{api} v{version} gets no response") from error
     if response.integer(4) != 7:
         raise Failure("the response has another correlation id than its request")
@@ -187,18 +193,32 @@ def send(to: list[Any], api: str, version: int, request: Any, expected: str = "N
     """Sends a request, and repeats it after an error that passes by itself."""
     deadline = time.monotonic() + SECONDS
     while True:
-        address = address_of(to)
+        try:
+            address = address_of(to)
+        except Failure as failure:
+            cannot_tell(f"The {to[0]} cannot be found: {failure}.")
         response = exchange(address, api, version, request) if address else None
         is_final = error_of(response) == expected or error_of(response) not in RETRIABLE
         if address and (is_final or time.monotonic() > deadline):
             break
         # A topic that is created on request may wait longer for its leaders.
         if time.monotonic() > deadline + 2 * SECONDS:
-            raise Failure(f"no broker is the {to[0]}")
+            cannot_tell(f"No broker is the {to[0]}.")
         time.sleep(0.1)
     print(f"{api} v{version}: {error_of(response)}")
     if api == "Produce" and error_of(response) == "NONE":
         WRITTEN.append(request["topic_data"][0]["partition_data"][0]["records"])
+    return response
+
+
+def prepare(to: list[Any], api: str, version: int, request: Any, expected: str = "NONE") -> Any:
+    """Sends a request that leads up to the check. Its failure says nothing about the rule."""
+    try:
+        response = send(to, api, version, request, expected)
+    except Failure as failure:
+        cannot_tell(f"The check was not reached: {failure}.")
+    if error_of(response) not in ("NONE", expected):
+        REFUSED.append(f"{api} v{version} returned {error_of(response)}")
     return response
 
 
@@ -251,15 +271,15 @@ def eventually(check: Callable[[], None]) -> None:
 
 def main(case: Callable[[], None], expected: str) -> None:
     if len(sys.argv) != 2 or not sys.argv[1].rpartition(":")[2].isdigit():
-        print(f"usage: {sys.argv[0]} HOST:PORT", file=sys.stderr)
-        sys.exit(2)
+        cannot_tell(f"usage: {sys.argv[0]} HOST:PORT")
     try:
         case()
     except Failure as failure:
+        if REFUSED:
+            cannot_tell(f"The check could not be prepared: {REFUSED[0]}.")
         sys.exit(f"FAILS: {failure}. {expected}")
     except OSError as error:
-        print(f"A broker cannot be reached: {error}", file=sys.stderr)
-        sys.exit(2)
+        cannot_tell(f"A broker cannot be reached: {error}")
     print("PASSES")
 
 
@@ -285,8 +305,7 @@ def of_producer(producer_id: int, batch: str) -> str:
 
 def decompress(attributes: int, data: bytes) -> bytes:
     if attributes & 7 not in CODECS:
-        print(f"This script cannot read the codec {attributes & 7}.", file=sys.stderr)
-        sys.exit(2)
+        cannot_tell(f"This script cannot read the codec {attributes & 7}.")
     try:
         return CODECS[attributes & 7](data)
     except (OSError, EOFError, IndexError, zlib.error) as error:

@@ -2,13 +2,12 @@
 //! the work.
 //!
 //! * `args`, `help`: their flags; `setup`: from those to a hunt; `dry_run`: what it may do
-//! * `progress`, `machine`: their events on the terminal; `summary`: the result of a hunt
+//! * `progress`: their events on the terminal; `summary`: the result of a hunt
 //! * `stored_failure`: `shrink` and `cause`
 
 mod args;
 mod dry_run;
 pub(crate) mod help;
-mod machine;
 mod progress;
 mod setup;
 mod stored_failure;

@@ -10,7 +10,7 @@ use harness_hunt::draw::Capabilities;
 use harness_hunt::{Estimate, Event, Observer, Progress};
 use harness_options::flags::COORDINATORS_ON_DISK;
 
-use super::machine;
+use crate::machine;
 use crate::runs::console;
 
 /// Simulations are too many for a line each, so at least this long passes between two lines.
@@ -200,7 +200,10 @@ impl Terminal {
             && let Some(warning) = machine::overloaded()
         {
             self.has_warned_of_load = true;
-            self.say(&warning);
+            self.say(&format!(
+                "{warning}, so there are fewer runs, and a real broker may stall through no fault \
+                 of its own; stop other work, or lower --workloads-per-run or --input-rate"
+            ));
         }
     }
 

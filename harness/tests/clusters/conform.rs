@@ -347,6 +347,12 @@ fn the_script_of_a_failure_fails_on_that_broker_and_passes_on_a_correct_one() {
             });
         }
     });
+
+    let cannot_commit = Scripted::start(|api, _, _, _| (api == OffsetCommit).then(|| vec![0]));
+    let mut python = Command::new("python3");
+    python.arg(scripts.join("offsets_fetch_v1.py"));
+    python.arg(cannot_commit.proxy.address.to_string());
+    assert_runs(&mut python, 2, "The check was not reached");
 }
 
 #[test]

@@ -201,7 +201,8 @@ impl Reproduction {
     /// The body of the function `case`.
     fn body(&self) -> Option<String> {
         let (last, earlier) = self.steps.split_last()?;
-        let assign = |(number, step): (u32, &Step)| format!("response_{number} = {}", step.call());
+        let assign =
+            |(number, step): (u32, &Step)| format!("response_{number} = {}", step.call("prepare"));
         let mut lines = Vec::from_iter((1..).zip(earlier).map(assign));
         let check = self.check.lines(last);
         if last.reads && !matches!(self.check.rule, Rule::Unknown) {
@@ -217,11 +218,11 @@ impl Reproduction {
 }
 
 impl Step {
-    fn call(&self) -> String {
+    fn call(&self, function: &str) -> String {
         let error = self.error.as_deref();
         let error = error.map(|code| format!(", expected={}", string(code)));
         format!(
-            "send({}, {}, {}, {}{})",
+            "{function}({}, {}, {}, {}{})",
             literal(&self.to),
             string(&self.api),
             self.version,
@@ -239,7 +240,7 @@ impl Step {
 
 impl Check {
     fn lines(&self, last: &Step) -> Vec<String> {
-        let part = format!("part = at({}{})", last.call(), arguments(&self.path));
+        let part = format!("part = at({}{})", last.call("send"), arguments(&self.path));
         match &self.rule {
             Rule::Present => vec![part],
             Rule::Error { code } => {

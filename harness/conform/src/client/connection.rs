@@ -130,7 +130,9 @@ impl Pending {
             ApiKey::JoinGroup => JOINED_WITHIN,
             _ => RESPONSE_WITHIN,
         };
-        let (what, is_disconnect) = match timeout(within, step).await {
+        let ended = timeout(within, step).await;
+        let is_timeout = ended.is_err();
+        let (what, is_disconnect) = match ended {
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(RequestError::Protocol { why, .. })) => (why, false),
             Ok(Err(_)) => ("the broker closed the connection".to_owned(), true),
@@ -139,6 +141,7 @@ impl Pending {
         Err(Problem {
             may_be_transient: true,
             is_disconnect,
+            is_timeout,
             ..self.response.unreadable(what, "a response")
         })
     }

@@ -10,6 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::problem::{Outcome, Problem};
 use super::response::Response;
+use super::settings::Settings;
 use super::{Client, To, Topic, eventually, with};
 
 /// The usual session timeout, and the rebalance timeout. By default, no client's rebalance timeout
@@ -40,6 +41,26 @@ pub fn subscription(topic: &Topic) -> String {
 
 pub fn assignment(topic: &Topic, partitions: &[i32]) -> String {
     embedded(topic, Some(partitions))
+}
+
+/// Skips a case whose first JoinGroup has timed out, if the coordinator may be set to hold a new
+/// group's JoinGroup for longer than the rebalance timeout (KIP-134).
+fn skip_for_initial_delay(coordinator: Outcome<Settings>) -> Option<Problem> {
+    let why = match coordinator {
+        Ok(settings) => {
+            let delay_ms: i32 = settings.get(INITIAL_DELAY)?.parse().ok()?;
+            if delay_ms <= SESSION_MS {
+                return None;
+            }
+            format!("{INITIAL_DELAY}={delay_ms} is longer than a case waits")
+        }
+        Err(problem) if problem.is_denial => format!(
+            "the first JoinGroup of a group timed out, which is correct if {INITIAL_DELAY} is \
+             that long; grant DescribeConfigs on the cluster, so that the harness can tell"
+        ),
+        Err(_) => return None,
+    };
+    Some(Problem::new(Status::Skipped, why))
 }
 
 /// A consumer of one topic. Until it has joined, it is one that assigns partitions itself.
@@ -123,22 +144,19 @@ impl Member<'_> {
             "session_timeout_ms": session_ms, "rebalance_timeout_ms": SESSION_MS,
             "protocol_type": "consumer", "protocols": Json::from_iter(protocols),
         });
+        let has_joined = &self.client.has_joined_a_group;
         match self.send(JoinGroup, self.identified(body)).await {
-            Err(problem) if problem.may_be_transient && !problem.is_disconnect => {
-                Err(self.configured_delay().await.unwrap_or(problem))
+            Ok(response) => {
+                has_joined.set(has_joined.get() || response.error().is_none());
+                Ok(response)
             }
-            sent => sent,
+            Err(problem) if problem.is_timeout && !has_joined.get() => {
+                let other = Client::new(&self.client.suite, None);
+                let settings = other.coordinator_settings(&self.group).await;
+                Err(skip_for_initial_delay(settings).unwrap_or(problem))
+            }
+            Err(problem) => Err(problem),
         }
-    }
-
-    /// Skips the case if the coordinator is set to hold a new group's JoinGroup for longer than the
-    /// rebalance timeout (KIP-134).
-    async fn configured_delay(&self) -> Option<Problem> {
-        let other = Client::new(&self.client.suite, None);
-        let settings = other.coordinator_settings(&self.group).await.ok()?;
-        let delay_ms: i32 = settings.get(INITIAL_DELAY)?.parse().ok()?;
-        let why = format!("{INITIAL_DELAY}={delay_ms} is longer than a case waits");
-        (delay_ms > SESSION_MS).then(|| Problem::new(Status::Skipped, why))
     }
 
     /// One step of joining. It adopts the id and the generation of the response.
@@ -329,5 +347,24 @@ impl Member<'_> {
         partition
             .expect(json!({"committed_offset": offset}))
             .map(|()| partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_delay_that_is_long_or_may_not_be_read_explains_a_timeout() {
+        let skips = |settings| skip_for_initial_delay(settings).is_some();
+        let delay = |ms: i32| Settings::from([(INITIAL_DELAY.to_owned(), ms.to_string())]);
+        assert!(skips(Ok(delay(SESSION_MS + 1))));
+        assert!(!skips(Ok(delay(SESSION_MS))));
+        assert!(!skips(Ok(Settings::new())));
+
+        let mut problem = Problem::unsupported("no settings");
+        assert!(!skips(Err(problem.clone())));
+        problem.is_denial = true;
+        assert!(skips(Err(problem)));
     }
 }

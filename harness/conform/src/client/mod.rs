@@ -126,6 +126,8 @@ pub struct Client {
     deferred: RefCell<Vec<(To, ApiKey, Json)>>,
     /// A leader has moved, so a write may have been repeated, or an epoch be out of date.
     was_disturbed: Cell<bool>,
+    /// A JoinGroup has succeeded, so the initial rebalance delay is not too long for the case.
+    has_joined_a_group: Cell<bool>,
 }
 
 impl Client {
@@ -139,6 +141,7 @@ impl Client {
             idle: RefCell::default(),
             deferred: RefCell::default(),
             was_disturbed: Cell::default(),
+            has_joined_a_group: Cell::default(),
         };
         // Older versions have other message formats, or keep offsets in ZooKeeper.
         for (api, first) in [
@@ -298,7 +301,7 @@ impl Client {
                 if !pause(began).await {
                     let problem = response.failure(
                         format!("the error {code} for {} s", SETTLED_WITHIN.as_secs()),
-                        "it only for a moment",
+                        "that error only for a moment",
                     );
                     let problem = problem.checked_by(json!({"rule": "error", "code": "NONE"}));
                     let problem = problem.of_failed_request();

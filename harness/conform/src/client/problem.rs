@@ -32,6 +32,8 @@ pub struct Problem {
     pub may_be_transient: bool,
     /// The broker closed the connection instead of responding.
     pub is_disconnect: bool,
+    /// The response did not come in time.
+    pub is_timeout: bool,
     /// The user lacks a right.
     pub is_denial: bool,
     /// A quota has emptied a Fetch response.
@@ -60,6 +62,7 @@ impl Problem {
             harm: Harm::FailedRequest,
             may_be_transient: false,
             is_disconnect: false,
+            is_timeout: false,
             is_denial: false,
             is_throttled: false,
             defect: None,

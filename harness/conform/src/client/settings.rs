@@ -11,7 +11,7 @@ use super::{Client, Outcome, Response, To};
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-type Settings = BTreeMap<String, String>;
+pub(super) type Settings = BTreeMap<String, String>;
 
 impl Client {
     pub async fn topic_settings(&self, topic: &str) -> Outcome<Settings> {

@@ -1,4 +1,4 @@
-//! Warnings about what makes a hunt test far less than it could.
+//! Warnings about what makes a hunt test far less than it could, or a correct broker fail.
 
 use harness_base::in_order::cores;
 use harness_base::program::quoted;
@@ -8,7 +8,7 @@ use harness_kafka::secure::concealed;
 const OVERLOADED: f64 = 4.0;
 
 /// Says how to repeat the command line in an optimised build, unless this is one.
-pub(super) fn unoptimised() -> Option<String> {
+pub(crate) fn unoptimised() -> Option<String> {
     let words = std::env::args()
         .skip(1)
         .map(|it| quoted(&concealed::word(&it)).to_string());
@@ -21,7 +21,8 @@ pub(super) fn unoptimised() -> Option<String> {
     })
 }
 
-pub(super) fn overloaded() -> Option<String> {
+/// The start of a warning, to which the caller adds the consequence.
+pub(crate) fn overloaded() -> Option<String> {
     of_load(&std::fs::read_to_string("/proc/loadavg").ok()?, cores())
 }
 
@@ -29,11 +30,7 @@ fn of_load(loadavg: &str, cores: usize) -> Option<String> {
     // The average of five minutes, which the start of a cluster hardly moves.
     let load: f64 = loadavg.split(' ').nth(1)?.parse().ok()?;
     (load > OVERLOADED * cores as f64).then(|| {
-        format!(
-            "warning: the machine is overloaded (load average {load:.0} on {cores} cores), so \
-             there are fewer runs, and a real broker may stall through no fault of its own; stop \
-             other work, or lower --workloads-per-run or --input-rate"
-        )
+        format!("warning: the machine is overloaded (load average {load:.0} on {cores} cores)")
     })
 }
 
