@@ -43,23 +43,6 @@ const NEEDS: &[(&str, &str, &str)] = &[
         "inside sh -c 'mount -t tmpfs none /run && ip netns add n &&
             ip netns exec n unshare -pf --mount-proc true'",
     ),
-    // What the stand-in for Kubernetes runs.
-    (
-        "pod_tools",
-        "CLIENTS",
-        "for tool in ip ss iptables-restore nsenter; do command -v $tool || exit; done
-         python3 -c 'import sys; assert sys.version_info >= (3, 10)'",
-    ),
-    // Some kernels do not let `ss` end a connection.
-    (
-        "socket_destroy",
-        "SOCKET_DESTROY",
-        r#"inside sh -c 'ip link set lo up && python3 -c "$0"' 'import os, socket
-server = socket.create_server(("127.0.0.1", 9))
-client = socket.create_connection(("127.0.0.1", 9))
-os.system("ss -Kt dst 127.0.0.1:9")
-assert client.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)'"#,
-    ),
     ("kcat", "CLIENTS", "kcat -V"),
     ("python", "CLIENTS", "python3 -V"),
     (

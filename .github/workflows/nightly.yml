@@ -192,6 +192,15 @@ jobs:
           echo user_allow_other | sudo tee -a /etc/fuse.conf
       - run: ci/nightly faults
       - run: ci/rootless podman docker containers
+  kubernetes:
+    # Its nodes need cgroup v1, which hosted runners lack. The variable has the label of a runner
+    # that runs as root, with the tools that the top of ci/kubernetes/cluster lists.
+    if: vars.KUBERNETES_RUNNER != ''
+    runs-on: ${{ vars.KUBERNETES_RUNNER }}
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v6
+      - run: ci/nightly kubernetes
   odd:
     # Brokers that are odd and keep every promise: whoever accuses them is wrong.
     runs-on: ubuntu-latest

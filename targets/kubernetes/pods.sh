@@ -4,12 +4,30 @@
 set -euo pipefail
 shopt -s inherit_errexit
 
-# StatefulSets and Strimzi's pod sets put it on every pod.
-readonly NAME_LABEL=statefulset.kubernetes.io/pod-name
 # Seconds until a policy is enforced, and until a connection without an answer is taken for cut.
 readonly ENFORCED_WITHIN=15 SILENCE=2
+# Seconds for which a cut waits for a pod that is being replaced.
+readonly RETURNS_WITHIN=90
 
 fail() { echo "$*" >&2; exit 1; }
+
+list_pods() {
+  $KUBECTL get pods -l "$SELECTOR" --no-headers \
+    -o custom-columns=NAME:.metadata.name,IP:.status.podIP
+}
+
+field_of_pod() { $KUBECTL get pod "$pod" -o jsonpath="$1"; }
+
+# The label that holds a pod's name. StatefulSets set the first, and Strimzi the second.
+name_label() {
+  local labels label
+  labels=$(field_of_pod '{.metadata.labels}')
+  for label in statefulset.kubernetes.io/pod-name strimzi.io/pod-name; do
+    if [[ $labels == *"\"$label\":"* ]]; then echo "$label"; return; fi
+  done
+  fail "no policy can select $pod: give each pod its name as the label" \
+    "statefulset.kubernetes.io/pod-name"
+}
 
 # "NAME IP" of the pod of a broker.
 pod_of() {
@@ -34,15 +52,29 @@ find_processes() {
   done
 }
 
-# Inside: whether the machine at IP answers on PORT within SECONDS; a refusal is an answer.
+# Inside: whether IP accepts a connection on PORT within SECONDS: yes, no or refused.
 try_connection() {
   local error
   error=$(LC_ALL=C timeout "$3" bash -c ": <>/dev/tcp/$1/$2" 2>&1)
   case $?:$error in
-    0:* | *refused*) echo yes ;;
+    0:*) echo yes ;;
+    *refused*) echo refused ;;
     124:* | *unreachable* | *"No route"*) echo no ;;
     *) echo "$error" >&2; return 1 ;;
   esac
+}
+
+# Whether the pod reaches the pod NAME at IP. A refusal comes from that pod if its port is closed,
+# and otherwise from a network plugin that rejects packets instead of dropping them.
+reaches() {
+  local name=$1 ip=$2 result
+  result=$(inside try_connection "$ip" "$REPLICATION_PORT" "$SILENCE")
+  if [[ $result != refused ]]; then echo "$result"; return; fi
+  result=$(pod=$name inside try_connection "$ip" "$REPLICATION_PORT" "$SILENCE" || true)
+  if [[ $result != yes ]]; then echo yes; return; fi
+  # The port may have opened since the first attempt.
+  result=$(inside try_connection "$ip" "$REPLICATION_PORT" "$SILENCE")
+  echo "${result/refused/no}"
 }
 
 # Inside: connects to IP PORT, waits for a line, and says whether that connection still carries
@@ -73,10 +105,85 @@ broker_pid() {
 
 signal() { $KUBECTL exec "$pod" -c "$CONTAINER" -- bash -c "kill -$1 $2"; }
 
+# Inside: kills those of the processes that are stopped. A new pod may reuse their ids.
+kill_stopped() {
+  local pid
+  for pid; do
+    [[ $(<"/proc/$pid/stat") != *") T "* ]] || kill -KILL "$pid"
+  done
+}
+
+# Inside: whether one of the processes PIDS has an open file on the volume at one of the PATHS.
+has_open_file() {
+  local pids=$1 pid mount path key value info
+  shift
+  for pid in $pids; do
+    while read -r mount _ _ _ path _; do
+      [[ " $* " == *" $path "* ]] || continue
+      for info in /proc/"$pid"/fdinfo/*; do
+        while read -r key value; do
+          if [[ $key == mnt_id: && $value == "$mount" ]]; then echo yes; return; fi
+        done 2>/dev/null <"$info"
+      done
+    done <"/proc/$pid/mountinfo"
+  done
+  echo no
+}
+
+# Fails if deleting the pod would erase the data of the broker, whose processes are PIDS.
+require_persistent_data() {
+  [[ ${STATELESS:-} != true ]] || return 0
+  local pids=$1 kind query= found persistent name path paths=()
+  for kind in persistentVolumeClaim hostPath nfs; do
+    query+="{.spec.volumes[?(@.$kind)].name} "
+  done
+  query+="{range .spec.containers[?(@.name=='$CONTAINER')].volumeMounts[*]}"
+  found=$(field_of_pod "$query"'{"\n"}{.name} {.mountPath}{end}')
+  {
+    read -r persistent
+    while read -r name path; do
+      [[ " $persistent " != *" $name "* ]] || paths+=("${path%/}")
+    done
+  } <<<"$found"
+  found=$(inside has_open_file "$pids" "${paths[@]}")
+  [[ $found == yes ]] || fail "deleting $pod would erase its data, since the broker has no open" \
+    "file on a persistent volume: give it such a volume, or set keeps-data = false in driver.toml"
+}
+
+# The log ends with its pod. What this prints is stored with the output of the commands.
+print_log() { $KUBECTL logs "$pod" -c "$CONTAINER" "$@"; }
+
+# A new pod starts at once, but a container that has crashed only after a back-off of up to minutes.
+# So the pod is deleted first, which also keeps the kubelet from restarting the broker in it. That
+# sends SIGTERM, which the broker cannot handle while it is stopped.
+kill_broker() {
+  local pids
+  pids=$(broker_pid)
+  require_persistent_data "$pids"
+  print_log || true
+  signal STOP "$pids"
+  if ! $KUBECTL delete pod "$pod" --wait=false --grace-period=5; then
+    signal CONT "$pids"
+    return 1
+  fi
+  # The container may end before kubectl has a response. At the latest, the kubelet kills it.
+  inside kill_stopped $pids || true
+}
+
+stop_broker() {
+  local pids
+  pids=$(inside find_processes "$PROCESS")
+  [[ $pids ]] || fail "no process in $pod has the word $PROCESS in its command line (PROCESS)"
+  require_persistent_data "$pids"
+  print_log || true
+  $KUBECTL delete pod "$pod" --grace-period=20
+}
+
 # Lets the pod connect to DNS and to every pod but those named. Policies only add up what they
 # allow, and the operator's allow replication to come in: so this one is about what goes out.
 policy() {
-  local names spared=
+  local label names spared=
+  label=$(name_label)
   printf -v names '"%s",' "$@"
   [[ " $SPARES " != *" controller "* ]] || spared=", {\"port\": $CONTROLLER_PORT}"
   cat <<JSON
@@ -85,12 +192,12 @@ policy() {
   "kind": "NetworkPolicy",
   "metadata": {"name": "$policy", "labels": {"app.kubernetes.io/managed-by": "harness"}},
   "spec": {
-    "podSelector": {"matchLabels": {"$NAME_LABEL": "$pod"}},
+    "podSelector": {"matchLabels": {"$label": "$pod"}},
     "policyTypes": ["Egress"],
     "egress": [
       {"ports": [{"port": 53, "protocol": "UDP"}, {"port": 53}$spared]},
       {"to": [{"namespaceSelector": {}, "podSelector": {"matchExpressions": [
-        {"key": "$NAME_LABEL", "operator": "NotIn", "values": [${names%,}]}
+        {"key": "$label", "operator": "NotIn", "values": [${names%,}]}
       ]}}]}
     ]
   }
@@ -98,15 +205,55 @@ policy() {
 JSON
 }
 
+# Sets $pods, and $pod to the pod of broker $NODE_ID.
+find_pod() {
+  pods=$(list_pods) || return
+  pod=$(pod_of "$NODE_ID") || return
+  pod=${pod%% *}
+}
+
+# Whether the pod reaches all the brokers from which it is to be cut off.
+reaches_peers() {
+  local id peer
+  find_pod || return
+  for id in $PEER_IDS; do
+    peer=$(pod_of "$id") || return
+    if [[ $(inside try_connection "${peer##* }" "$REPLICATION_PORT" "$SILENCE") != yes ]]; then
+      echo "$pod does not reach ${peer%% *} on port $REPLICATION_PORT before the cut" >&2
+      return 1
+    fi
+  done
+}
+
+# Whether the pod reaches broker $PEER_ID. It fails while one of the two pods is being replaced.
+reaches_peer() {
+  local peer result
+  find_pod || return
+  peer=$(pod_of "$PEER_ID") || return
+  result=$(reaches "${peer%% *}" "${peer##* }")
+  [[ $result ]] && echo "$result"
+}
+
+# Repeats a function while it fails because a pod is missing, has no address or is starting.
+when_pods_are_back() {
+  local deadline=$((SECONDS + RETURNS_WITHIN))
+  while ((SECONDS < deadline)); do
+    if "$1" 2>/dev/null; then return; fi
+    sleep 1
+  done
+  "$1"
+}
+
 cut_links() {
-  local id peers name ip names=() filter= witness answer reached
+  local id peers name ip names=() filter= witness_name witness answer reached manifest
+  when_pods_are_back reaches_peers
   peers=$(for id in $PEER_IDS; do pod_of "$id"; done)
-  read -r _ witness <<<"$peers"
+  read -r witness_name witness <<<"$peers"
   # Who has lost every broker loses the dedicated controllers, too.
   [[ $ISOLATED != true ]] || peers=$(grep -v "^$pod " <<<"$pods")
   while read -r name ip; do
     names+=("$name")
-    filter+="${filter:+ or }dst $ip"
+    [[ $ip == "<none>" ]] || filter+="${filter:+ or }dst $ip"
   done <<<"$peers"
 
   # Brokers keep their connections, and Kubernetes leaves it to the network plugin whether a policy
@@ -115,58 +262,48 @@ cut_links() {
   exec 3<&"${COPROC[0]}" 4>&"${COPROC[1]}"
   read -r <&3 || fail "$pod does not reach $witness:$REPLICATION_PORT before the cut"
 
-  policy "${names[@]}" | $KUBECTL apply -f -
+  manifest=$(policy "${names[@]}")
+  $KUBECTL apply -f - <<<"$manifest"
   SECONDS=0
   while true; do
-    reached=$(inside try_connection "$witness" "$REPLICATION_PORT" "$SILENCE")
+    reached=$(reaches "$witness_name" "$witness")
     [[ $reached == yes ]] || break
     ((SECONDS < ENFORCED_WITHIN)) || fail "$pod still reaches $witness: the network plugin" \
       "enforces no policies, or another policy allows this pod's egress"
     sleep 0.2
   done
   if [[ $SEVER_IMAGE ]]; then
-    $KUBECTL debug "$pod" --image="$SEVER_IMAGE" --profile=netadmin --attach -- ss -Kt "$filter"
+    # Only root keeps NET_ADMIN, and the container would inherit the pod's user.
+    $KUBECTL debug "$pod" --image="$SEVER_IMAGE" --profile=netadmin --attach \
+      --custom <(echo '{"securityContext": {"runAsUser": 0, "runAsNonRoot": false}}') \
+      -- ss -Kt "$filter"
   fi
 
   echo >&4
   read -r answer <&3
   [[ $answer == cut ]] || fail "the policy spares established connections, so $pod is not cut" \
-    "off: SEVER_IMAGE has to name an image whose ss can end them (docs/kubernetes.md)"
+    "off: SEVER_IMAGE has to name an image whose ss can end them (docs/kubernetes-policies.md)"
 }
 
 # Not named after the pod, which may be gone when it is time to heal.
 policy="harness-cut-$(cksum <<<"$SELECTOR" | cut -d' ' -f1)-$NODE_ID"
-if [[ $1 == heal ]]; then
-  $KUBECTL delete networkpolicy "$policy" --ignore-not-found
-  exit
-fi
-
-pods=$($KUBECTL get pods -l "$SELECTOR" --no-headers \
-  -o custom-columns=NAME:.metadata.name,IP:.status.podIP)
-pod=$(pod_of "$NODE_ID")
-pod=${pod%% *}
-
 case $1 in
-  stop) $KUBECTL delete pod "$pod" --grace-period=20 ;;
-  kill)
-    # Deleting a pod, even by force, begins with SIGTERM.
-    pid=$(broker_pid)
-    # The container may end with its broker before kubectl has heard that all went well.
-    signal KILL "$pid" || (($? == 137))
-    # A new pod starts at once, a container that crashed only after a back-off of up to minutes.
-    $KUBECTL delete pod "$pod" --wait=false
-    ;;
-  pause) pid=$(broker_pid); signal STOP "$pid" ;;
+  stop) find_pod; stop_broker ;;
+  kill) find_pod; kill_broker ;;
+  pause) find_pod; pid=$(broker_pid); signal STOP "$pid" ;;
   resume)
+    find_pod
     # A liveness probe may have ended it meanwhile.
     pid=$(inside find_processes "$PROCESS")
     [[ -z $pid ]] || signal CONT "${pid//$'\n'/ }"
     ;;
   cut) cut_links ;;
-  reaches)
-    peer=$(pod_of "$PEER_ID")
-    inside try_connection "${peer##* }" "$REPLICATION_PORT" "$SILENCE"
+  heal) $KUBECTL delete networkpolicy "$policy" --ignore-not-found ;;
+  reaches) when_pods_are_back reaches_peer ;;
+  logs)
+    find_pod
+    print_log --previous 2>/dev/null || true
+    print_log
     ;;
-  logs) $KUBECTL logs "$pod" -c "$CONTAINER" ;;
   *) fail "there is no command $1" ;;
 esac
