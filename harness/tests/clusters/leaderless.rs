@@ -28,7 +28,7 @@ fn librdkafka_works_with_metadata_that_lists_one_zone_or_virtual_brokers() {
         // Metadata omits the coordinator, and a slow JoinGroup must succeed nevertheless.
         let mut command = harness(&format!(
             "{LIGHT} --runtime local --odd {shape} --leaderless --nemesis none --time 2 \
-             --no-restart --broker-config group.initial.rebalance.delay.ms=2000"
+             --no-restart --broker-config group-initial-rebalance-delay-ms=2000"
         ));
         let output = unless_vacuous(command.arg("--out").arg(out.path()));
         assert_exit(&output, 0, "declared to be leaderless");
