@@ -14,16 +14,19 @@ pub fn connections(
     ports: &[u16],
     peers: &[Ipv4Addr],
 ) -> io::Result<Vec<(SocketAddrV4, SocketAddrV4)>> {
-    let mut all = parse(&fs::read_to_string("/proc/self/net/tcp")?);
-    // Dual-stack listeners have their connections in `tcp6`, which a kernel without IPv6 lacks.
-    all.extend(parse(
-        &fs::read_to_string("/proc/self/net/tcp6").unwrap_or_default(),
-    ));
+    let mut all = parse(&table()?);
     all.retain(|(ours, theirs)| ports.contains(&ours.port()) && peers.contains(theirs.ip()));
     all.sort_unstable();
     all.dedup();
     all.truncate(CONNECTIONS_MAX);
     Ok(all)
+}
+
+/// The kernel's table of TCP sockets.
+pub fn table() -> io::Result<String> {
+    let table = fs::read_to_string("/proc/self/net/tcp")?;
+    // Dual-stack listeners have their connections in `tcp6`, which a kernel without IPv6 lacks.
+    Ok(table + &fs::read_to_string("/proc/self/net/tcp6").unwrap_or_default())
 }
 
 pub fn parse(table: &str) -> Vec<(SocketAddrV4, SocketAddrV4)> {

@@ -41,8 +41,7 @@ pub fn session_ports() -> Vec<u16> {
 pub fn resume_listeners(port: u16) {
     let listeners = sockets().filter(|it| it.listens && it.port == port);
     let listeners = Vec::from_iter(listeners.map(|it| it.file));
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    for pid in processes.filter_map(|it| it.file_name().to_str()?.parse().ok()) {
+    for pid in processes() {
         if open_files(pid).any(|file| listeners.contains(&file)) {
             // It may have exited, or belong to another user. `harness heal` resumes it then.
             let _ = kill(Pid::from_raw(pid), Signal::SIGCONT);
@@ -50,24 +49,35 @@ pub fn resume_listeners(port: u16) {
     }
 }
 
+/// The processes of this process namespace.
+pub fn processes() -> impl Iterator<Item = i32> {
+    numbered_entries("/proc")
+}
+
+/// The processes, threads or file descriptors that a directory of `/proc` lists.
+pub fn numbered_entries(directory: &str) -> impl Iterator<Item = i32> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
 /// Empty if the process is gone or cannot be read.
-fn open_files(pid: i32) -> impl Iterator<Item = PathBuf> {
+pub fn open_files(pid: i32) -> impl Iterator<Item = PathBuf> {
     let files = fs::read_dir(format!("/proc/{pid}/fd"))
         .into_iter()
         .flatten();
     files.filter_map(|file| fs::read_link(file.ok()?.path()).ok())
 }
 
-struct Socket {
+pub struct Socket {
     /// Its local port.
-    port: u16,
-    listens: bool,
+    pub port: u16,
+    pub listens: bool,
     /// Its name among a process's [`open_files`].
-    file: PathBuf,
+    pub file: PathBuf,
 }
 
 /// The TCP sockets of this network namespace.
-fn sockets() -> impl Iterator<Item = Socket> {
+pub fn sockets() -> impl Iterator<Item = Socket> {
     let socket = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         Some(Socket {

@@ -22,6 +22,8 @@ mod nfqueue;
 mod nft;
 #[doc(hidden)]
 pub mod pattern;
+#[doc(hidden)]
+pub mod pod;
 pub mod pressure;
 mod probe;
 pub mod process;

@@ -10,6 +10,7 @@ use nix::sched::{CloneFlags, unshare};
 
 use super::cli::{EnterArgs, HoldArgs, Invocation, LinkArgs};
 use super::link::Links;
+use super::pod::{self, PodArgs};
 use super::serve::ServeArgs;
 use super::{AgentReply, disk, echo, enter, hold, relay, serve, work};
 
@@ -19,8 +20,17 @@ const USAGE: u8 = 64;
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments = Vec::from_iter(arguments);
-    if arguments.get(1).is_some_and(|word| word == serve::COMMAND) {
-        return match ServeArgs::try_parse_from(&arguments[1..]).map(|args| serve::run(&args)) {
+    let served = match arguments.get(1).and_then(|word| word.to_str()) {
+        Some(serve::COMMAND) => {
+            Some(ServeArgs::try_parse_from(&arguments[1..]).map(|args| serve::run(&args)))
+        }
+        Some(pod::COMMAND) => {
+            Some(PodArgs::try_parse_from(&arguments[1..]).map(|args| pod::run(&args)))
+        }
+        _ => None,
+    };
+    if let Some(served) = served {
+        return match served {
             Ok(Ok(())) => ExitCode::SUCCESS,
             Ok(Err(error)) => {
                 // Nothing can be done if standard error is closed.

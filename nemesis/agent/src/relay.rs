@@ -11,16 +11,21 @@ use std::thread;
 pub fn run(first_port: u16, to: &[SocketAddrV4]) -> io::Result<()> {
     for (port, &to) in (first_port..=u16::MAX).zip(to) {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                // On a failure, the client just sees its connection close.
-                thread::spawn(move || forward(&client, to));
-            }
-        });
+        start(listener, to);
     }
     loop {
         thread::park();
     }
+}
+
+/// Forwards the connections of one listener, on a thread.
+pub fn start(listener: TcpListener, to: SocketAddrV4) {
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            // On a failure, the client just sees its connection close.
+            thread::spawn(move || forward(&client, to));
+        }
+    });
 }
 
 fn forward(client: &TcpStream, to: SocketAddrV4) -> io::Result<()> {

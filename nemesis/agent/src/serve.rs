@@ -63,7 +63,7 @@ pub type Request = (u64, Vec<String>);
 /// A request's id, and its result. Responses can overtake each other.
 pub type Response = (u64, AgentReply);
 
-enum Event {
+pub(crate) enum Event {
     Line(String),
     End,
 }
@@ -94,11 +94,7 @@ pub(crate) fn run(args: &ServeArgs) -> io::Result<()> {
     greeting.removed = work::execute(&AgentCommand::Status).rules.len();
     greeting.filter_error = heal_all().error;
     send(&greeting)?;
-    thread::spawn(move || {
-        let lines = io::stdin().lines().map_while(Result::ok).map(Event::Line);
-        // Nobody receives once the lease has ended.
-        let _ = lines.chain([Event::End]).try_for_each(|it| events.send(it));
-    });
+    forward_input(events);
 
     let mut spare = args.spare.clone();
     spare.extend([SSH_PORT].into_iter().chain(host::session_ports()));
@@ -123,6 +119,17 @@ pub(crate) fn run(args: &ServeArgs) -> io::Result<()> {
     }
 }
 
+/// Reads the standard input on a thread.
+pub(crate) fn forward_input(events: Sender<Event>) {
+    thread::spawn(move || {
+        let lines = io::stdin().lines().map_while(Result::ok).map(Event::Line);
+        // Nobody receives once the lease has ended.
+        let _ = lines
+            .chain([Event::End])
+            .try_for_each(|event| events.send(event));
+    });
+}
+
 /// Runs the holder on a thread, and returns when it can be reached.
 fn start_holder(events: Sender<Event>) -> io::Result<()> {
     let (report, started) = mpsc::channel();
@@ -137,7 +144,7 @@ fn start_holder(events: Sender<Event>) -> io::Result<()> {
 
 /// `None` when the lease has ended. It counts timeouts rather than time, so that an agent which was
 /// frozen with its broker first reads the heartbeats that arrived meanwhile.
-fn next_line(events: &Receiver<Event>) -> Option<String> {
+pub(crate) fn next_line(events: &Receiver<Event>) -> Option<String> {
     for _ in 0..LEASE.as_millis() / HEARTBEAT.as_millis() {
         match events.recv_timeout(HEARTBEAT) {
             Ok(Event::Line(line)) => return Some(line),
@@ -172,7 +179,7 @@ fn respond((id, arguments): Request, spare: &[u16], is_leased: &Mutex<bool>) {
 
 /// Parses a command, and exempts the ports that control the node from it. The other commands
 /// affect only the broker's ports.
-fn parse(arguments: Vec<String>, spare: &[u16]) -> Result<AgentRequest, String> {
+pub(crate) fn parse(arguments: Vec<String>, spare: &[u16]) -> Result<AgentRequest, String> {
     let words = [OsString::from("nemesis-agent")].into_iter();
     let parsed = Invocation::try_parse_from(words.chain(arguments.into_iter().map(Into::into)));
     let Invocation::Request(mut request) = parsed.map_err(|error| error.to_string())? else {
@@ -193,7 +200,7 @@ fn heal_all() -> AgentReply {
     work::execute(&AgentCommand::Heal { tag: None })
 }
 
-fn send(message: &impl Serialize) -> io::Result<()> {
+pub(crate) fn send(message: &impl Serialize) -> io::Result<()> {
     let mut line = serde_json::to_vec(message)?;
     line.push(b'\n');
     io::stdout().lock().write_all(&line)

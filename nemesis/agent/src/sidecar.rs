@@ -8,8 +8,8 @@ use std::ffi::OsString;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
 use std::process::ExitCode;
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use serde::{Deserialize, Serialize};
 
@@ -38,8 +38,8 @@ pub struct Survey {
 pub(crate) fn main(arguments: &[OsString]) -> Option<ExitCode> {
     let done = match arguments.get(1)?.to_str()? {
         "sidecar" => hold_until_end_of_input(),
-        "survey" => survey(false),
-        "survey-kafka" => survey(true),
+        "survey" => print_survey(false),
+        "survey-kafka" => print_survey(true),
         _ => return None,
     };
     if let Err(error) = &done {
@@ -68,12 +68,18 @@ fn hold_until_end_of_input() -> io::Result<()> {
     remove_rules()
 }
 
-fn survey(ask: bool) -> io::Result<()> {
-    let mut table = fs::read_to_string("/proc/self/net/tcp")?;
-    table += &fs::read_to_string("/proc/self/net/tcp6").unwrap_or_default();
+fn print_survey(ask: bool) -> io::Result<()> {
+    println!("{}", serde_json::json!(survey(ask, |_| true)?));
+    Ok(())
+}
+
+/// Surveys the listeners whose ports are wanted. With `ask`, each is asked for its Kafka APIs.
+pub(crate) fn survey(ask: bool, is_wanted: impl Fn(u16) -> bool) -> io::Result<Survey> {
+    let table = connections::table()?;
     let sockets = connections::in_state(&table, LISTEN).into_iter();
     let mut addresses = Vec::from_iter(sockets.map(|(local, _)| local));
     addresses.retain(|at| !at.ip().is_loopback() && *at.ip() != Ipv4Addr::new(0, 0, 0, 1));
+    addresses.retain(|at| is_wanted(at.port()));
     addresses.sort_unstable_by_key(SocketAddrV4::port);
     addresses.dedup_by_key(|at| at.port());
     let listeners = thread::scope(|scope| {
@@ -84,12 +90,10 @@ fn survey(ask: bool) -> io::Result<()> {
     });
     let mut connections = connections::parse(&table);
     connections.retain(|(_, remote)| !remote.ip().is_loopback());
-    let survey = Survey {
+    Ok(Survey {
         listeners,
         connections,
-    };
-    println!("{}", serde_json::json!(survey));
-    Ok(())
+    })
 }
 
 /// The API keys of a plaintext Kafka listener. Fails for any other protocol.

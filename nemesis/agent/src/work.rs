@@ -55,7 +55,7 @@ pub fn execute(command: &AgentCommand) -> AgentReply {
     done.unwrap_or_else(failure)
 }
 
-fn failure(error: io::Error) -> AgentReply {
+pub(crate) fn failure(error: io::Error) -> AgentReply {
     AgentReply {
         error: Some(error.to_string()),
         ..AgentReply::default()
