@@ -63,6 +63,7 @@ const NAMES: &[(&str, &str)] = &[
     ("http-cut-body", "cut-off HTTP transfer"),
     ("reassign", "reassignment"),
     ("upgrade", "broker upgrade"),
+    ("rollout-restart", "rollout restart"),
     ("add-broker", "added broker"),
     ("elect-leaders", "leader election"),
     ("kill-at-point", "aimed kill"),

@@ -112,6 +112,8 @@ pub enum ClusterChange {
     AddBroker,
     /// Moves all replicas off that broker, and removes it.
     DecommissionBroker,
+    /// Has Kubernetes replace every pod in turn, and waits until all are new and ready.
+    RolloutRestart,
 }
 
 impl ClusterChange {
@@ -124,6 +126,7 @@ impl ClusterChange {
             Self::FinishUpgrade => "finish-upgrade",
             Self::AddBroker => "add-broker",
             Self::DecommissionBroker => "decommission-broker",
+            Self::RolloutRestart => "rollout-restart",
         }
     }
 }

@@ -55,4 +55,6 @@ pub enum Capability {
     DiskPoints,
     /// Requests between brokers can be held.
     Holds,
+    /// The brokers are pods, whose controller can be asked to replace them.
+    Rollouts,
 }

@@ -126,7 +126,9 @@ impl<'a> Suspect<'a> {
 
     /// Whether it ends a broker's process.
     pub fn is_restart(&self) -> bool {
-        self.is_crash() || self.is(&["stop", "rolling-restart", "upgrade"]) && !self.is_of_service()
+        self.is_crash()
+            || self.is(&["stop", "rolling-restart", "rollout-restart", "upgrade"])
+                && !self.is_of_service()
     }
 
     pub fn is_of_service(&self) -> bool {

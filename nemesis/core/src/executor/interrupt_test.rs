@@ -239,7 +239,7 @@ impl Cluster for Recording {
             ClusterChange::Downgrade(node) => _ = state.upgraded.remove(&node),
             ClusterChange::AddBroker => state.has_added_broker = true,
             ClusterChange::DecommissionBroker => state.has_added_broker = false,
-            ClusterChange::FinishUpgrade => {}
+            ClusterChange::FinishUpgrade | ClusterChange::RolloutRestart => {}
         }
         Ok(())
     }

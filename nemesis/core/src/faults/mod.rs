@@ -338,4 +338,6 @@ register! {
         #[serde(default)]
         response: ResponseClass,
     };
+    /// Has the controller of a Kubernetes workload replace all its pods in turn.
+    RolloutRestart in rollout_restart = ROLLOUT_RESTART => RolloutRestart {};
 }
