@@ -100,6 +100,19 @@ pub trait Cluster: Send + Sync {
         Duration::from_secs(15)
     }
 
+    /// How much longer than usual a command for a process or an agent may take, because it has to
+    /// wait for a scheduler such as that of Kubernetes.
+    fn scheduling_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Returns when a node that was killed, stopped or paused cannot be kept so any longer, as when
+    /// Kubernetes has restarted it. Its fault then ends early.
+    async fn until_outage_ends(&self, node: NodeId) {
+        let _ = node;
+        std::future::pending().await
+    }
+
     /// How many brokers may be standbys, which run but do not listen for clients.
     fn standbys(&self) -> usize {
         0

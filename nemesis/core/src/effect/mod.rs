@@ -116,6 +116,11 @@ pub(crate) trait Effect: Send + Sync {
         std::future::pending().await
     }
 
+    /// Returns when something else has ended the active fault, and else never.
+    async fn until_ended(&self, _: &Context) {
+        std::future::pending().await
+    }
+
     /// Reverts the fault. It must be idempotent, and work even if the fault was never applied.
     async fn heal(&self, context: &Context) -> Result<(), Failure>;
 
@@ -141,6 +146,7 @@ pub(crate) async fn keep_active(
     tokio::select! {
         biased;
         () = end => {}
+        () = effect.until_ended(context) => {}
         () = repeat => {}
     }
 }
@@ -192,6 +198,17 @@ impl Context {
         Ok(())
     }
 
+    /// Like [`with_timeout`], for a command that may have to wait until its node is scheduled.
+    pub async fn command<T>(
+        &self,
+        node: NodeId,
+        what: &str,
+        command: impl Future<Output = Result<T, ClusterError>>,
+    ) -> Result<T, Failure> {
+        let limit = COMMAND_TIMEOUT + self.cluster.scheduling_time();
+        within(limit, node, what, command).await
+    }
+
     /// Removes whatever a node's agent installed for one fault.
     pub async fn remove_rules(&self, node: NodeId, tag: &str) -> Result<(), Failure> {
         let tag = Some(tag.to_owned());
@@ -214,7 +231,7 @@ impl Context {
     ) -> Result<AgentReply, Failure> {
         let request = request.into();
         let sent = self.cluster.agent_request(node, &request);
-        let response = with_timeout(node, request.name(), sent).await?;
+        let response = self.command(node, request.name(), sent).await?;
         if response.ok {
             return Ok(response);
         }
@@ -343,12 +360,21 @@ pub(crate) async fn with_timeout<T>(
     what: &str,
     command: impl Future<Output = Result<T, ClusterError>>,
 ) -> Result<T, Failure> {
-    match timeout(COMMAND_TIMEOUT, command).await {
+    within(COMMAND_TIMEOUT, node, what, command).await
+}
+
+async fn within<T>(
+    limit: Duration,
+    node: NodeId,
+    what: &str,
+    command: impl Future<Output = Result<T, ClusterError>>,
+) -> Result<T, Failure> {
+    match timeout(limit, command).await {
         Ok(done) => Ok(done?),
         Err(_) => Err(Failure::Cluster(ClusterError::TimedOut {
             what: what.to_owned(),
             node,
-            limit: COMMAND_TIMEOUT,
+            limit,
         })),
     }
 }

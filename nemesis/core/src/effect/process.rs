@@ -151,7 +151,9 @@ pub(crate) async fn restart_exited(context: &Context) -> Result<Vec<NodeId>, Fai
 }
 
 pub(crate) async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {
-    with_timeout(node, "start", context.cluster.start(node)).await
+    context
+        .command(node, "start", context.cluster.start(node))
+        .await
 }
 
 pub(crate) async fn start_all(context: &Context, nodes: &[NodeId]) -> Result<(), Failure> {

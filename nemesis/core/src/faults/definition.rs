@@ -138,7 +138,8 @@ pub(crate) struct Runtimes {
 
 impl Runtimes {
     /// How an external cluster gets the faults that an agent applies.
-    pub const AGENT: &str = "by an agent on each node: --compose, or a --driver with `exec`";
+    pub const AGENT: &str =
+        "by an agent on each node: --compose, --kubernetes, or a --driver with `exec`";
     /// How an external cluster gets request faults.
     pub const PROXY: &str = "the clients go through the proxy, which rewrites broker addresses";
     /// Faults that send signals to brokers.

@@ -4,7 +4,7 @@
 //! healed when the restarted broker responds.
 
 use async_trait::async_trait;
-use futures_util::future::try_join_all;
+use futures_util::future::{select_all, try_join_all};
 use rand::Rng;
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use crate::effect::process::{
     start, start_all, verify_all_responsive, verify_responsive, verify_stopped,
 };
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT};
 use crate::node::{Listener, NodeId};
 
 pub(super) const KILL: Definition = Definition {
@@ -64,7 +64,9 @@ struct KillEffect {
 #[async_trait]
 impl Effect for KillEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        with_timeout(self.node, "kill", context.cluster.kill(self.node)).await
+        context
+            .command(self.node, "kill", context.cluster.kill(self.node))
+            .await
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
@@ -87,6 +89,10 @@ impl Effect for KillEffect {
                 self.node
             ))),
         }
+    }
+
+    async fn until_ended(&self, context: &Context) {
+        context.cluster.until_outage_ends(self.node).await;
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
@@ -153,6 +159,11 @@ impl Effect for KillAllEffect {
             .each()
             .map(|kill| async move { kill.verify_active(context).await });
         Ok(json!({"killed": self.nodes, "each": try_join_all(seen).await?}))
+    }
+
+    async fn until_ended(&self, context: &Context) {
+        let ends = |node: &NodeId| context.cluster.until_outage_ends(*node);
+        select_all(self.nodes.iter().map(ends)).await;
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {

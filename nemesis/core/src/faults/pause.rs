@@ -13,7 +13,7 @@ use crate::cluster::{NodeState, ProcessCommand};
 use crate::draw::Role;
 use crate::effect::process::{state, verify_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT};
 use crate::node::NodeId;
 
 pub(super) const PAUSE: Definition = Definition {
@@ -54,7 +54,9 @@ struct PauseEffect {
 #[async_trait]
 impl Effect for PauseEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        with_timeout(self.node, "pause", context.cluster.pause(self.node)).await
+        context
+            .command(self.node, "pause", context.cluster.pause(self.node))
+            .await
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
@@ -81,8 +83,14 @@ impl Effect for PauseEffect {
         }))
     }
 
+    async fn until_ended(&self, context: &Context) {
+        context.cluster.until_outage_ends(self.node).await;
+    }
+
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
-        with_timeout(self.node, "resume", context.cluster.resume(self.node)).await
+        context
+            .command(self.node, "resume", context.cluster.resume(self.node))
+            .await
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {

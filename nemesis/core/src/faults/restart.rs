@@ -21,7 +21,7 @@ use crate::effect::process::{
     start, start_all, state, verify_all_responsive, verify_responsive, verify_stopped,
 };
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::{NodeId, in_schedule};
 use crate::shape::Target;
 
@@ -78,7 +78,9 @@ const TERMINATED: i32 = 128 + 15;
 /// Shuts a broker down gracefully, and returns its exit code.
 async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
     let grace = context.cluster.healing_limit().min(MAX_GRACE);
-    with_timeout(node, "stop", context.cluster.stop(node, grace)).await?;
+    context
+        .command(node, "stop", context.cluster.stop(node, grace))
+        .await?;
     match state(context, node).await? {
         NodeState::Stopped { code: Some(0) } => Ok(Some(0)),
         NodeState::Stopped { code } if code.is_none_or(|code| code == TERMINATED) => Ok(code),
@@ -139,6 +141,10 @@ impl Effect for StopEffect {
     async fn verify_active(&self, context: &Context) -> Measured {
         verify_stopped(context, self.node).await?;
         Ok(json!({"process": "ended", "exit-code": self.exit_code()}))
+    }
+
+    async fn until_ended(&self, context: &Context) {
+        context.cluster.until_outage_ends(self.node).await;
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
@@ -308,7 +314,9 @@ impl Effect for ChaseEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let mut node = self.first;
         for round in 1..=self.times {
-            with_timeout(node, "kill", context.cluster.kill(node)).await?;
+            context
+                .command(node, "kill", context.cluster.kill(node))
+                .await?;
             self.hit
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
@@ -341,6 +349,11 @@ impl Effect for ChaseEffect {
             hit.len()
         );
         Err(Failure::Measured(why))
+    }
+
+    async fn until_ended(&self, context: &Context) {
+        let last = self.hit().last().copied().unwrap_or(self.first);
+        context.cluster.until_outage_ends(last).await;
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
