@@ -16,10 +16,11 @@ use crate::{Choice, RunOptions, RuntimeName, flags};
 pub struct ClusterFlags(pub Settings);
 
 #[rustfmt::skip]
-static FLAGS: [&dyn AnyFlag; 11] = [
+static FLAGS: [&dyn AnyFlag; 14] = [
     &flags::DRIVER, &flags::COMPOSE, &flags::BOOTSTRAP, &flags::TARGET, &flags::IMAGE,
     &flags::RUNTIME, &flags::BROKERS, &flags::CLIENT_CONFIG_FILE, &flags::CLIENT_CONFIG,
-    &flags::COMPOSE_PROJECT, &flags::DURABILITY,
+    &flags::COMPOSE_PROJECT, &flags::DURABILITY, &flags::KUBERNETES, &flags::SELECTOR,
+    &flags::HARNESS_IMAGE,
 ];
 
 flags::clap_args!(
@@ -30,6 +31,7 @@ flags::clap_args!(
         let arg = match flag.name {
             "driver" => arg.help("The cluster of this driver.toml"),
             "compose" => arg.help("The cluster of this Compose file"),
+            "selector" => arg.help("The cluster in the pods of --kubernetes with these labels"),
             "bootstrap" => arg.help("The cluster at these addresses"),
             _ => arg,
         };
@@ -63,7 +65,15 @@ pub fn examine(settings: Settings, try_agents: bool) -> Result<Vec<Availability>
     args.set_nemesis(Vec::new(), Choice::Named);
     args.validate().map_err(usage)?;
     args.read_secrets().map_err(usage)?;
-    let open = driven::open_with(&mut args, false)?;
+    // Pods are tried as for a run, which needs the cluster for itself.
+    let tries_pods = try_agents && args.get(&flags::SELECTOR).is_some();
+    let open = driven::open_with(&mut args, tries_pods)?;
+    if let Some(open) = open
+        .as_ref()
+        .filter(|_| args.get(&flags::SELECTOR).is_some())
+    {
+        to_stderr!("{}", open.driver.describe(&[]).join("\n"));
+    }
     if open.is_none() {
         find_cluster(&mut args).map_err(|why| (Exit::Infrastructure, why))?;
     }

@@ -34,6 +34,9 @@ impl RunOptions {
             let needs_commands =
                 kind.needs(Capability::SecondRelease) || kind.needs(Capability::MembershipCommands);
             let needs = match () {
+                () if kind.needs(Capability::Rollouts) && self.get(&flags::SELECTOR).is_none() => {
+                    "--kubernetes and --selector (see docs/kubernetes.md)"
+                }
                 () if needs_commands && !has_commands => {
                     "--target kafka, or a target file or a driver with its commands (see \
                      docs/cluster-changes.md)"

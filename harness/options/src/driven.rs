@@ -1,4 +1,4 @@
-//! Opens `--driver` or `--compose` before the schedule is drawn, because it decides how many
+//! Opens the driver of a cluster before the schedule is drawn, because it decides how many
 //! brokers there are and which faults are possible.
 
 use checker_base::text::clip;
@@ -6,6 +6,7 @@ use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::threads::block_on;
 use harness_cluster::runtime::docker::ComposeDriver;
+use harness_cluster::runtime::driver::pods::Reach;
 use harness_run::OpenDriver;
 use harness_security::secrets;
 use nemesis_core::Capability;
@@ -70,6 +71,20 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
         return Err((Exit::Usage, why.to_owned()));
     }
     Ok(Some(open))
+}
+
+/// From where the cluster of `--selector` can be tested. Other clusters and dry runs need no pod.
+pub fn reach(args: &RunOptions) -> Result<Reach, (Exit, String)> {
+    let is_dry_run = args.get(&flags::DRY_RUN).is_some();
+    let Some(selection) = args.selected_pods().filter(|_| !is_dry_run) else {
+        return Ok(Reach::FromHere);
+    };
+    let mut args = args.clone();
+    args.read_secrets().map_err(|why| (Exit::Usage, why))?;
+    let connector = args.resolve(0).clients.access.connector.clone();
+    let tried = block_on(Reach::of(&selection, connector.as_deref()));
+    let tried = tried.map_err(|error| (Exit::Internal, error.to_string()))?;
+    tried.map_err(|why| (Exit::Infrastructure, why))
 }
 
 /// Stores and quotes the logs of a Compose project in which no cluster was found. Returns the run's

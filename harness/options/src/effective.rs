@@ -4,6 +4,7 @@ use clap::ValueEnum as _;
 use harness_base::flag::{Flag, Settings};
 use harness_cluster::artifacts::lacks_groups;
 use harness_cluster::runtime::disks;
+use harness_cluster::runtime::driver::pods::{Purpose, Selection};
 use harness_kafka::wire::odd::Oddity;
 use harness_run::MIN_ISR;
 use harness_workload::clients::Acks;
@@ -249,7 +250,20 @@ impl RunOptions {
     /// Whether the harness can control the broker processes of an external cluster.
     #[must_use]
     pub fn is_driven(&self) -> bool {
-        self.get(&flags::DRIVER).is_some() || self.get(&flags::COMPOSE).is_some()
+        self.get(&flags::DRIVER).is_some()
+            || self.get(&flags::COMPOSE).is_some()
+            || self.get(&flags::SELECTOR).is_some()
+    }
+
+    /// The cluster of `--kubernetes` and `--selector`.
+    pub(crate) fn selected_pods(&self) -> Option<Selection> {
+        let (namespace, selector) = (self.get(&flags::KUBERNETES)?, self.get(&flags::SELECTOR)?);
+        let mut selection = Selection::new(namespace, selector, self.get(&flags::HARNESS_IMAGE));
+        selection.has_shared_storage = self.has_shared_storage();
+        if self.get(&flags::CONFORM).is_some() {
+            selection.purpose = Purpose::Requests;
+        }
+        Some(selection)
     }
 
     /// The runtime, taking `--bootstrap`, `--driver` and `--compose` into account.

@@ -45,14 +45,14 @@ impl RunOptions {
                 "it needs --target kafka or --target FILE"
             }
             "runtime" if external && chosen => {
-                "--bootstrap, --driver and --compose name an external cluster"
+                "--bootstrap, --driver, --compose and --selector name an external cluster"
             }
             "cut-clients" if self.get(&flags::BOOTSTRAP).is_some() => {
                 "with --bootstrap no link can be cut"
             }
-            "compose-project" | "durable-services" if self.get(&flags::COMPOSE).is_none() => {
-                "it needs --compose"
-            }
+            "durable-services" if !self.discovers_services() => "it needs --compose or --selector",
+            "harness-image" if self.get(&flags::KUBERNETES).is_none() => "it needs --kubernetes",
+            "compose-project" if self.get(&flags::COMPOSE).is_none() => "it needs --compose",
             "prefix" if !external => "it names topics on an external cluster only",
             "topic" if !external => "a cluster that the harness starts has no topic yet",
             _ if self.is_decided_by_topic(flag) => "--topic uses an existing topic as it is",

@@ -15,6 +15,7 @@ static NOT_BY_NAME: Registry = &[
     &TIME, &TARGET, &RUNTIME, &IMAGE, &DURABILITY, &BROKERS, &BROKER_CONFIG, &REPLICATION_FACTOR,
     &MIN_INSYNC_REPLICAS, &TOPIC_CONFIG, &SEEDED_BUG, &BROKER_BINARY, &ODD, &SECURE, &FAIL_FAST,
     &BOOTSTRAP, &COMPOSE, &COMPOSE_PROJECT, &BROKER_CONFIG_FILE,
+    &KUBERNETES, &SELECTOR, &HARNESS_IMAGE,
     &DRIVER, &CLIENT_CONFIG_FILE, &CLIENT_CONFIG, &PREFIX, &PARTITIONS, &MESSAGES, &CONSUMERS,
     &PRODUCERS, &BATCH, &RATE, &SIZE, &TRICKLES, &HOT, &REPEAT, &TRANSACTIONS, &ACKS,
     &NO_IDEMPOTENCE, &PIPELINE, &DELIVERY_TIMEOUT, &ZOMBIES, &REQUEST_TIMEOUT, &SUB_VIA, &MEMBERS,
@@ -153,6 +154,7 @@ impl RunOptions {
         cluster.driver = self.get(&DRIVER);
         cluster.compose = self.get(&COMPOSE);
         cluster.compose_project = self.get(&COMPOSE_PROJECT);
+        cluster.kubernetes = self.selected_pods();
         cluster.driver_faults = self.driven.clone();
 
         let topic = &mut config.topic;

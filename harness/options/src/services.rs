@@ -41,9 +41,13 @@ impl RunOptions {
         layout
     }
 
-    /// A Compose project's services are known only once it is open. Faults are checked again then.
+    pub(super) fn discovers_services(&self) -> bool {
+        self.get(&flags::COMPOSE).is_some() || self.get(&flags::SELECTOR).is_some()
+    }
+
+    /// Such services are known only once the driver is open. Faults are checked again then.
     fn has_unknown_services(&self) -> bool {
-        self.get(&flags::COMPOSE).is_some() && self.driver_services.is_none()
+        self.discovers_services() && self.driver_services.is_none()
     }
 
     fn durable_services(&self) -> Vec<String> {

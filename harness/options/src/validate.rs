@@ -148,6 +148,19 @@ impl RunOptions {
         })
     }
 
+    fn validate_kubernetes(&self) -> Result<(), String> {
+        let why = match (self.get(&flags::KUBERNETES), self.get(&flags::SELECTOR)) {
+            (Some(_), None) => {
+                "--kubernetes needs --selector LABELS, which names the pods of the cluster to test"
+            }
+            (None, Some(_)) => {
+                "--selector needs --kubernetes CONTEXT/NAMESPACE; no context is assumed"
+            }
+            _ => return Ok(()),
+        };
+        Err(why.to_owned())
+    }
+
     fn validate_external(&self) -> Result<(), String> {
         if self.runtime() != RuntimeName::External {
             return Ok(());
@@ -204,6 +217,7 @@ impl RunOptions {
     /// Rejects conflicting or unsupported flags. The error names them and the fix.
     pub fn validate(&self) -> Result<(), String> {
         check_image(self.target(), self.get(&flags::IMAGE).is_some())?;
+        self.validate_kubernetes()?;
         self.validate_target_file()?;
         self.validate_broker_binary()?;
         self.validate_changes()?;

@@ -10,6 +10,7 @@ use harness_base::exit::Exit;
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeName;
+use harness_cluster::runtime::driver::pods::Selection;
 use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
@@ -163,6 +164,8 @@ pub struct ClusterConfig {
     pub driver: Option<PathBuf>,
     pub compose: Option<PathBuf>,
     pub compose_project: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kubernetes: Option<Selection>,
     /// The faults that the driver or the compose project offers.
     pub driver_faults: Option<Vec<FaultKind>>,
     /// The driver, if the caller has opened it already.
@@ -217,6 +220,7 @@ impl Default for ClusterConfig {
             driver: None,
             compose: None,
             compose_project: None,
+            kubernetes: None,
             driver_faults: None,
             open_driver: None,
         }
@@ -289,6 +293,9 @@ impl Config {
     /// Opens the configured driver, if there is one. With `lock`, no other run can use its cluster
     /// until the last clone is dropped. An error comes with the exit code that it calls for.
     pub fn open_driver(&self, lock: bool) -> Result<Option<OpenDriver>, (Exit, String)> {
+        if let Some(selection) = self.cluster.kubernetes.clone() {
+            return OpenDriver::of_pods(selection, &self.clients.access, lock).map(Some);
+        }
         let (file, compose) = (&self.cluster.driver, &self.cluster.compose);
         let for_disks = FaultKind::every().any(|it| it.needs_data() && self.has_fault(it));
         OpenDriver::open(

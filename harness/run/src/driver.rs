@@ -9,6 +9,7 @@ use harness_base::exit::Exit;
 use harness_base::threads::block_on;
 use harness_cluster::artifacts::Executable;
 use harness_cluster::runtime::docker::ComposeDriver;
+use harness_cluster::runtime::driver::pods::{PodDriver, Purpose, Selection};
 use harness_cluster::runtime::driver::{Driver, FileDriver};
 use harness_kafka::kafka::Brokers;
 use harness_kafka::secure::Access;
@@ -16,7 +17,7 @@ use nemesis_core::FaultKind;
 
 use crate::locks::Locks;
 
-/// The driver of `--driver` or `--compose`, which has found its brokers.
+/// The driver of `--driver`, `--compose` or `--kubernetes`, which has found its brokers.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct OpenDriver {
@@ -73,17 +74,37 @@ impl OpenDriver {
                 Arc::new(found.map_err(|why| (Exit::Infrastructure, why.to_string()))?)
             }
         };
+        Self::of(driver, locks, lock).map(Some)
+    }
+
+    /// Without `lock`, the pods are only looked at.
+    pub(crate) fn of_pods(
+        mut selection: Selection,
+        access: &Access,
+        lock: bool,
+    ) -> Result<Self, (Exit, String)> {
+        if !lock {
+            selection.purpose = Purpose::Description;
+        }
+        let found = block_on(PodDriver::open(selection, access.connector.as_deref()));
+        let found = found.map_err(|error| (Exit::Internal, error.to_string()))?;
+        let driver = found.map_err(|why| (Exit::Infrastructure, why))?;
+        Self::of(Arc::new(driver), Locks::default(), lock)
+    }
+
+    fn of(driver: Arc<dyn Driver>, mut locks: Locks, lock: bool) -> Result<Self, (Exit, String)> {
+        let in_use = |why| (Exit::Usage, why);
         let nodes = block_on(driver.nodes()).and_then(|nodes| nodes.map_err(anyhow::Error::msg));
         let nodes = nodes.context(driver.name());
         let nodes = nodes.map_err(|error| (Exit::Infrastructure, format!("{error:#}")))?;
         for node in nodes.iter().filter(|_| lock) {
             locks.broker(&node.address).map_err(in_use)?;
         }
-        Ok(Some(Self {
+        Ok(Self {
             driver,
             brokers: u32::try_from(nodes.len()).unwrap_or(u32::MAX),
             _locks: Arc::new(locks),
-        }))
+        })
     }
 }
 

@@ -55,6 +55,9 @@ pub(crate) fn compared(config: &Config, schedule: &Schedule, settings: &Json) ->
         "client-security": access.connector.as_ref().map(ToString::to_string),
     });
     all.extend(unrecorded.as_object().cloned().unwrap_or_default());
+    if let Some(selection) = &cluster.kubernetes {
+        all.insert("kubernetes".to_owned(), json!(selection.to_string()));
+    }
     if let Some(file) = &cluster.target_file {
         all.insert("target-file".to_owned(), json!(content(file)));
     }

@@ -94,6 +94,17 @@ impl Connector {
         }
     }
 
+    /// A copy for a tunnel that has identified the broker already, such as `kubectl port-forward`.
+    /// The certificate must be trusted, but need not name the tunnel's local end.
+    #[must_use]
+    pub fn for_tunnel(&self) -> Self {
+        Self {
+            tls: self.tls.as_ref().map(Tls::without_name_check),
+            mechanism: self.mechanism.clone(),
+            ..self.without_login()
+        }
+    }
+
     /// Whether TLS is enabled.
     #[must_use]
     pub fn has_tls(&self) -> bool {

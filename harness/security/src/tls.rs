@@ -34,6 +34,8 @@ const SHA1_SIGNATURES: [&[u8]; 2] = [
 #[derive(Clone)]
 pub struct Tls {
     connector: TlsConnector,
+    /// The same, but it accepts a trusted certificate for any name.
+    for_any_name: TlsConnector,
     /// A summary for display.
     pub described: String,
 }
@@ -54,7 +56,8 @@ impl Tls {
                 Checks::Nothing => " (certificates are not checked)",
             }
         );
-        let verifier = Verifier::new(trusted(properties)?, checks);
+        let trusted = trusted(properties)?;
+        let verifier = Verifier::new(trusted.clone(), checks);
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_protocol_versions(&versions(properties)?)
             .expect("ring has ciphers for both versions")
@@ -64,10 +67,25 @@ impl Tls {
             Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
             None => builder.with_no_client_auth(),
         };
+        let mut for_any_name = config.clone();
+        if checks == Checks::All {
+            let verifier = Arc::new(Verifier::new(trusted, Checks::NotTheName));
+            for_any_name.dangerous().set_certificate_verifier(verifier);
+            // A connection that must check the name may not resume a session that did not.
+            for_any_name.resumption = rustls::client::Resumption::disabled();
+        }
         Ok(Self {
             connector: Arc::new(config).into(),
+            for_any_name: Arc::new(for_any_name).into(),
             described,
         })
+    }
+
+    pub fn without_name_check(&self) -> Self {
+        Self {
+            connector: self.for_any_name.clone(),
+            ..self.clone()
+        }
     }
 
     /// Performs the TLS handshake, expecting a certificate for `host`.

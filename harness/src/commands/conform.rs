@@ -45,11 +45,13 @@ Exit codes:
   70  internal error: a bug in the harness";
 
 /// The flags of `run` that `-h` shows.
-const COMMON: [&str; 9] = [
+const COMMON: [&str; 11] = [
     "target",
     "runtime",
     "bootstrap",
     "compose",
+    "kubernetes",
+    "selector",
     "driver",
     "client-config-file",
     "dry-run",

@@ -84,6 +84,11 @@ pub fn doctor(cluster: Settings) -> Result<Description, (Exit, String)> {
             file.display()
         ));
     }
+    if let Some(selector) = cluster.get(&flags::SELECTOR) {
+        steps.push(format!(
+            "try the image in a pod, and add ephemeral containers to the pods of `{selector}`"
+        ));
+    }
     if let Some(bootstrap) = cluster.get(&flags::BOOTSTRAP) {
         steps.push(format!("ask the cluster at {bootstrap} for its brokers"));
     }

@@ -186,6 +186,7 @@ impl Line<'_> {
             flags::BOOTSTRAP.name,
             flags::DRIVER.name,
             flags::COMPOSE.name,
+            flags::SELECTOR.name,
         ];
         let is_set = |flag: &str| all.contains_key(flag) || of_runs.contains_key(flag);
         let taker = Taker {

@@ -376,6 +376,7 @@ impl<'a> Footprint<'a> {
             FaultKind::Reassign => "the replicas of its own topic, and of no other".to_owned(),
             FaultKind::ElectLeaders => "the leaders of its own topics".to_owned(),
             FaultKind::Upgrade => "EVERY BROKER, WHICH MAY NOT BE UNDONE".to_owned(),
+            FaultKind::RolloutRestart => "EVERY POD, through an annotation".to_owned(),
             FaultKind::AddBroker => "THE SET OF BROKERS".to_owned(),
             _ if kind.is_of_application() => "your application".to_owned(),
             _ if kind.is_of_clients() => "its own clients".to_owned(),

@@ -32,7 +32,7 @@ Exit codes:
   70  internal error: a bug in the harness";
 
 /// The flags of `run` that `-h` shows.
-const COMMON: [&str; 12] = [
+const COMMON: [&str; 14] = [
     "nemesis",
     "dry-run",
     "seed",
@@ -42,6 +42,8 @@ const COMMON: [&str; 12] = [
     "runtime",
     "bootstrap",
     "compose",
+    "kubernetes",
+    "selector",
     "driver",
     "client-config-file",
     "no-restart",

@@ -17,6 +17,14 @@ pub fn empty_result(to: SocketAddrV4) -> ProbeResult {
     }
 }
 
+/// The result for a port on which nothing listens.
+pub fn refused(to: SocketAddrV4) -> ProbeResult {
+    ProbeResult {
+        error: Some("refused".to_owned()),
+        ..empty_result(to)
+    }
+}
+
 /// Times `connect` and, if there is a request, the first byte of its response.
 pub async fn measure<S: AsyncRead + AsyncWrite + Unpin>(
     to: SocketAddrV4,

@@ -178,19 +178,23 @@ harness_base::flags! {
     /// also from `.env`, or else the file's only running project.
     COMPOSE_PROJECT: Optional<String> = Flag::parsed("compose-project", "NAME").of_cluster();
 
-    /// The services of --compose that keep what they have acknowledged through a kill. Only those
-    /// does a hunt kill.
+    /// The services of --compose or --selector that keep what they have acknowledged through a
+    /// kill. Only those does a hunt kill.
     DURABLE_SERVICES: Optional<String> = Flag::parsed("durable-services", "NAME,..").of_cluster();
 
     /// The Kubernetes namespace to work in, with its context from `kubectl config get-contexts`
     /// (docs/kubernetes.md). The current context is never assumed.
     KUBERNETES: Optional<Namespace> = Flag::parsed("kubernetes", "CONTEXT/NAMESPACE")
         .customized(|arg| arg.conflicts_with_all([BOOTSTRAP.name, COMPOSE.name, DRIVER.name]))
+        .brief("The Kubernetes namespace to work in")
         .of_cluster();
 
     /// Test the cluster in the pods of --kubernetes that have these labels, as in `kubectl get pods
     /// -l`. Include its dedicated controllers. Implies --runtime external.
-    SELECTOR: Optional<String> = Flag::parsed("selector", "LABELS").of_cluster();
+    SELECTOR: Optional<String> = Flag::text("selector", "LABELS", parse_selector)
+        .shown(String::clone)
+        .brief("Test the cluster in the pods with these labels")
+        .of_cluster();
 
     /// The image of this harness, by the name under which the nodes of --kubernetes can pull it.
     HARNESS_IMAGE: Flag<String> =
@@ -216,6 +220,13 @@ harness_base::flags! {
     /// The prefix of topic names, group ids and transactional ids on an external cluster.
     PREFIX: Flag<String> =
         Flag::text("prefix", "TEXT", parse_prefix).default("harness-").of_cluster();
+}
+
+fn parse_selector(text: &str) -> Result<String, String> {
+    match text.trim() {
+        "" => Err("an empty selector would match every pod; give one such as app=kafka".to_owned()),
+        labels => Ok(labels.to_owned()),
+    }
 }
 
 const fn pairs(name: &'static str) -> Repeated<Setting> {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use checker_history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, NOTE, TESTBED_FAILURE};
+use harness_cluster::runtime::driver::NodeEvent;
 use nemesis_core::{NodeId, NodeState};
 use serde_json::json;
 
@@ -74,6 +75,7 @@ impl Run<'_> {
     /// still shows whether they lost anything. Returns whether there were any.
     pub(super) async fn restart_exited(&mut self) -> bool {
         self.record_crashes();
+        self.record_node_events().await;
         // After a failure, a broker may be down because a fault could not be healed.
         let must_run = self.summary.testbed_failures.is_empty() && !self.unavailable;
         let Some(cluster) = self.backend.cluster().filter(|_| must_run) else {
@@ -100,5 +102,25 @@ impl Run<'_> {
             }
         }
         any
+    }
+
+    /// Records what the platform of an external cluster has done to its nodes.
+    async fn record_node_events(&mut self) {
+        let Some(driven) = &self.testbed.driven else {
+            return;
+        };
+        for event in driven.settle().await {
+            match event {
+                NodeEvent::Note(sentence) => self.session.recorder.observe(NOTE, sentence),
+                NodeEvent::TestbedFailure(why) => self.testbed_failed(why),
+                NodeEvent::Exit { node, what } => {
+                    self.emit(Event::BrokerFailed(&what));
+                    let recorder = &self.session.recorder;
+                    recorder.observe_with(BROKER_EXIT, &what, json!({"broker": node.0}));
+                    self.summary.exits.push(what);
+                }
+                _ => {}
+            }
+        }
     }
 }

@@ -206,16 +206,14 @@ impl Testbed {
                 bootstrap,
                 ..Self::around(driven.clone(), Program::Kafka, client_access)?
             };
-            if access.connector.is_some() {
-                // Connect by host name, because the certificates contain the names.
-                let by_name = testbed
-                    .brokers
-                    .ids()
-                    .into_iter()
-                    .zip(named.split(',').map(str::to_owned));
-                testbed.brokers = Arc::new(Brokers::new(by_name).secured(access.connector.clone()));
-                testbed.direct = testbed.brokers.clone();
-            }
+            // Connect by host name: certificates contain the names, and addresses may change.
+            let by_name = testbed
+                .brokers
+                .ids()
+                .into_iter()
+                .zip(named.split(',').map(str::to_owned));
+            testbed.brokers = Arc::new(Brokers::new(by_name).secured(access.connector.clone()));
+            testbed.direct = testbed.brokers.clone();
             // Such a cluster may list any brokers.
             if !config.is_leaderless() {
                 testbed.check_ids(&named).await?;

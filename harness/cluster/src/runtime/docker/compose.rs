@@ -1,15 +1,13 @@
 //! Drives an external cluster that is defined by a Compose file (`--compose FILE`).
 //!
 //! [`selection`] picks the running containers of one project. Then [`discovery`] finds the
-//! brokers, and [`project`] and [`ports`] the other roles. Network faults go through [`agents`].
+//! brokers, and [`project`] the other roles. Network faults go through [`agents`].
 //! Disk faults act on a [`copy`] of the project, which a [`session`] owns.
 
-mod addresses;
 mod agents;
 mod containers;
 mod copy;
 mod discovery;
-mod ports;
 mod project;
 mod restarts;
 mod rewrite;
@@ -352,6 +350,9 @@ impl Driver for ComposeDriver {
                 || kind.needs(Capability::MembershipCommands) =>
             {
                 return Some("it needs the commands of a --driver or a --target FILE".to_owned());
+            }
+            _ if kind.needs(Capability::Rollouts) => {
+                return Some("it needs --kubernetes".to_owned());
             }
             _ if !kind.needs_agent() && !kind.needs_data() => return None,
             (Err(why), _) => why.clone(),

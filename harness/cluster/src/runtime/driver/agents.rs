@@ -62,6 +62,7 @@ impl Driven {
         let state = self.state_by(broker, &result).await;
         if probe.say.is_none() && matches!(state, NodeState::Stopped { .. }) {
             result.connect_us = None;
+            result.error.get_or_insert_with(|| "closed".to_owned());
         }
         Ok(result)
     }
@@ -77,8 +78,7 @@ impl Driven {
             return Ok(self.probe(broker, limit).await);
         }
         let to = self.endpoint(node, Listener::Client)?;
-        let mut refused = probing::empty_result(to);
-        refused.error = Some("refused".to_owned());
+        let refused = probing::refused(to);
         // The network namespace of a stopped container is gone, and so is its agent.
         if self.driver.is_stopped(&broker.entry).await {
             return Ok(refused);
@@ -100,10 +100,11 @@ impl Driven {
 
     /// Sends ApiVersions to a broker from the harness.
     pub(super) async fn probe(&self, broker: &Broker, limit: Duration) -> ProbeResult {
+        let at = broker.look_up().await;
         if let Some(tls) = &self.tls {
-            return admission::probe(broker.at, &broker.entry.address, tls, limit).await;
+            return admission::probe(at, &broker.entry.address, tls, limit).await;
         }
-        let command = api_versions(broker.at, limit);
+        let command = api_versions(at, limit);
         let probing = tokio::task::spawn_blocking(move || work::execute(&command)).await;
         let mut probes = probing.expect("a probe does not panic").probes;
         probes.pop().expect("one address has one result")

@@ -34,7 +34,7 @@ impl Cluster for Driven {
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
         match self.driver.network(node) {
             Some(network) => Ok(network.address),
-            None => self.broker(node).map(|broker| *broker.at.ip()),
+            None => self.broker(node).map(|broker| *broker.at().ip()),
         }
     }
 
@@ -43,7 +43,7 @@ impl Cluster for Driven {
         let first = self.brokers.first();
         let known = first.and_then(|broker| self.driver.network(broker.node));
         let advertised = Ports {
-            client: first.map_or(0, |broker| broker.at.port()),
+            client: first.map_or(0, |broker| broker.at().port()),
             ..Ports::REFERENCE
         };
         known.map_or(advertised, |network| network.ports)
@@ -58,7 +58,7 @@ impl Cluster for Driven {
         }
         let broker = self.broker(node)?;
         if listener == Listener::Client {
-            return Ok(broker.at);
+            return Ok(broker.at());
         }
         Err(refused(
             format!("finding the {listener} port"),
@@ -73,7 +73,17 @@ impl Cluster for Driven {
     }
 
     fn healing_limit(&self) -> Duration {
-        self.start_limit.get().copied().unwrap_or(START_TIMEOUT)
+        let limit = self.start_limit.get().copied().unwrap_or(START_TIMEOUT);
+        // A new pod also waits for its readiness probe, and for its peers' DNS caches.
+        limit.max(self.driver.scheduling_time() / 2)
+    }
+
+    fn scheduling_time(&self) -> Duration {
+        self.driver.scheduling_time()
+    }
+
+    async fn until_outage_ends(&self, node: NodeId) {
+        self.driver.until_outage_ends(node).await;
     }
 
     fn question(&self) -> (Listener, String) {
@@ -245,7 +255,7 @@ impl Runtime for Driven {
     }
 
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        self.broker(node).map(|broker| SocketAddr::V4(broker.at))
+        self.broker(node).map(|broker| SocketAddr::V4(broker.at()))
     }
 
     fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {

@@ -9,7 +9,7 @@ use nemesis_core::journal::{Found, Lease};
 use nemesis_core::{Cluster as _, ClusterChange, FaultKind, NodeId};
 use serde_json::Value as Json;
 
-use super::{Driven, Driver, FileDriver, STARTED_KIND};
+use super::{Driven, Driver, FileDriver, STARTED_KIND, pods};
 use crate::runtime::docker::ComposeDriver;
 use crate::runtime::{Healed, RuntimeError};
 use harness_kafka::secure::{Access, Source};
@@ -50,7 +50,18 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
     if !path.exists() {
         return Ok(());
     }
-    let (driver, access) = match restored(&path) {
+    let stored = read(&path);
+    if let Ok(stored) = &stored
+        && stored["driver"] == pods::STORED_NAME
+    {
+        // Kubernetes restarts the brokers, whose addresses need not be reachable from here.
+        let removed = pods::heal(stored, open).await;
+        healed
+            .removed
+            .extend(removed.map_err(RuntimeError::at("healing the pods"))?);
+        return Ok(());
+    }
+    let (driver, access) = match stored.and_then(|stored| restored(&stored)) {
         Ok(restored) => restored,
         // No fault is in effect, so a driver file that has gone must not block later runs.
         Err(_) if open.is_empty() => return Ok(()),
@@ -121,14 +132,17 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
     Ok(())
 }
 
-fn restored(path: &Path) -> Result<(Arc<dyn Driver>, Access), String> {
+fn read(path: &Path) -> Result<Json, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-    let stored: Json = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+    serde_json::from_str(&text).map_err(|error| error.to_string())
+}
+
+fn restored(stored: &Json) -> Result<(Arc<dyn Driver>, Access), String> {
     let source: Source = serde_json::from_value(stored["client"].clone()).unwrap_or_default();
     let access = source.read().map_err(|error| error.0)?;
     match stored["driver"].as_str() {
-        Some("compose") => Ok((Arc::new(ComposeDriver::restored(&stored)?), access)),
-        Some("file") => Ok((Arc::new(FileDriver::restored(&stored)?), access)),
+        Some("compose") => Ok((Arc::new(ComposeDriver::restored(stored)?), access)),
+        Some("file") => Ok((Arc::new(FileDriver::restored(stored)?), access)),
         other => Err(format!("there is no driver {other:?}")),
     }
 }

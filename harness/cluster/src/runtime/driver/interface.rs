@@ -5,6 +5,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use nemesis_core::agent::disk::{PointReport, PointRequest};
@@ -69,6 +70,18 @@ impl NodeNetwork {
     pub fn new(address: Ipv4Addr, ports: Ports) -> Self {
         Self { address, ports }
     }
+}
+
+/// Something that has happened to a node, and that only its driver has seen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NodeEvent {
+    /// A sentence for the verdict.
+    Note(String),
+    /// A broker has failed by itself, and its platform has restarted it.
+    Exit { node: NodeId, what: String },
+    /// The platform has not brought a node back.
+    TestbedFailure(String),
 }
 
 /// Lists an external cluster's brokers, and controls their processes.
@@ -153,6 +166,30 @@ pub trait Driver: Send + Sync {
     /// broker can look as if it were paused.
     async fn is_stopped(&self, _node: &NodeEntry) -> bool {
         false
+    }
+
+    /// A broker's state, given the one that a probe of its advertised address implies.
+    async fn state(&self, node: &NodeEntry, probed: NodeState) -> NodeState {
+        match probed {
+            NodeState::Paused if self.is_stopped(node).await => NodeState::Stopped { code: None },
+            state => state,
+        }
+    }
+
+    /// See [`Cluster::scheduling_time`].
+    fn scheduling_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// See [`Cluster::until_outage_ends`].
+    async fn until_outage_ends(&self, _node: NodeId) {
+        std::future::pending().await
+    }
+
+    /// Waits for the nodes that their platform is restarting by itself, and returns what has
+    /// happened since the last call.
+    async fn settle(&self) -> Vec<NodeEvent> {
+        Vec::new()
     }
 
     /// Whether `kill` is known to end the brokers themselves. If not, a restart proves nothing.

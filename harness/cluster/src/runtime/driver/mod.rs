@@ -5,6 +5,7 @@
 //! paused if it accepts them but does not respond, and running if it responds to ApiVersions.
 //! Network faults go through [`agents`], or partitions alone through a [`firewall`].
 
+pub(super) mod addresses;
 mod agents;
 mod cluster;
 mod commands;
@@ -14,6 +15,8 @@ mod firewall;
 mod heal;
 mod interface;
 mod network;
+pub mod pods;
+pub(super) mod ports;
 mod shell;
 
 use std::collections::BTreeSet;
@@ -29,7 +32,7 @@ use nemesis_core::agent::ProbeResult;
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
 use nemesis_core::{Cluster, ClusterError, Firewall, Journal, NodeId, NodeState, Platform};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::file::NodeEntry;
 use super::{Definition, Runtime, RuntimeError, data, lock, refused};
@@ -39,7 +42,7 @@ use harness_kafka::wire::Addresses;
 pub use super::driverless::ProxiedCluster;
 pub use commands::FileDriver;
 pub use heal::heal;
-pub use interface::{Driver, DriverRun, NodeNetwork};
+pub use interface::{Driver, DriverRun, NodeEvent, NodeNetwork};
 
 /// An external cluster is named by its addresses, so it is never probed for or started.
 pub(super) const RUNTIME: Definition = Definition {
@@ -47,7 +50,7 @@ pub(super) const RUNTIME: Definition = Definition {
     heal: |journal, healed| Box::pin(heal::heal_run(journal, healed)),
     ..Definition::new(
         "external",
-        "An external cluster: at --bootstrap, or controlled by --driver or --compose",
+        "An external cluster: at --bootstrap, or controlled by --driver, --compose or --kubernetes",
         Platform::External,
     )
 };
@@ -60,6 +63,7 @@ const EFFECT_TIMEOUT: Duration = Duration::from_secs(10);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The graceful shutdown at the end of a run is waited for this long.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 /// A broker that is silent for this long may have exited, so the end of its log is printed.
 const WARN_AFTER: Duration = Duration::from_secs(5);
@@ -69,11 +73,27 @@ const STARTED: u32 = 0;
 /// The kind of that lease.
 pub const STARTED_KIND: &str = "started";
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Broker {
     node: NodeId,
-    at: SocketAddrV4,
+    /// What its advertised address resolved to last.
+    resolved: Mutex<SocketAddrV4>,
     entry: NodeEntry,
+}
+
+impl Broker {
+    fn at(&self) -> SocketAddrV4 {
+        *lock(&self.resolved)
+    }
+
+    /// Resolves its name again, because a pod or a container may return with another address. While
+    /// the name is unknown, as that of a pod which is not ready can be, the last address is kept.
+    async fn look_up(&self) -> SocketAddrV4 {
+        if let Ok(Ok(at)) = timeout(LOOKUP_TIMEOUT, network::ipv4(&self.entry.address)).await {
+            *lock(&self.resolved) = at;
+        }
+        self.at()
+    }
 }
 
 /// An external cluster that a [`Driver`] controls.
@@ -251,7 +271,7 @@ impl Driven {
                     NodeState::Stopped { .. } => "does not accept connections",
                 };
                 let why = match self.broker(node) {
-                    Ok(Broker { at, .. }) => format!("the broker at {at} {seen}"),
+                    Ok(broker) => format!("the broker at {} {seen}", broker.at()),
                     Err(_) => format!("the service is {state:?}"),
                 };
                 let why = format!("the command succeeded, but {why}");
@@ -388,12 +408,12 @@ impl Driven {
 
     /// The state that a probe implies, corrected by the driver.
     async fn state_by(&self, broker: &Broker, probe: &ProbeResult) -> NodeState {
-        match state_of(probe) {
-            NodeState::Paused if self.driver.is_stopped(&broker.entry).await => {
-                NodeState::Stopped { code: None }
-            }
-            state => state,
-        }
+        self.driver.state(&broker.entry, state_of(probe)).await
+    }
+
+    /// See [`Driver::settle`].
+    pub async fn settle(&self) -> Vec<NodeEvent> {
+        self.driver.settle().await
     }
 
     /// See [`Driver::role_of`].
@@ -424,7 +444,11 @@ async fn resolve(entry: NodeEntry) -> Result<Broker, RuntimeError> {
     let at = network::ipv4(&entry.address).await;
     let at = at.map_err(RuntimeError::at(format!("broker {}", entry.id)))?;
     let node = NodeId(entry.id);
-    Ok(Broker { node, at, entry })
+    Ok(Broker {
+        node,
+        resolved: Mutex::new(at),
+        entry,
+    })
 }
 
 fn listed(nodes: &[NodeId]) -> String {

@@ -77,17 +77,18 @@ const HEAD: &str = "\
 [Faults](faults.md) says what these mean for a broker. `harness list nemeses --target FILE` says \
 which ones your cluster can have, and why not the others; it also takes the other flags below.
 
-| kind | `--target` | `--compose` | `--driver` | `--bootstrap` | `--runtime local` | \
-`--runtime sim` |
-|---|---|---|---|---|---|---|
+| kind | `--target` | `--compose` | `--kubernetes` | `--driver` | `--bootstrap` | \
+`--runtime local` | `--runtime sim` |
+|---|---|---|---|---|---|---|---|
 ";
 
-fn place(kind: FaultKind) -> [&'static str; 6] {
+fn place(kind: FaultKind) -> [&'static str; 7] {
     let has = |platform| kind.fidelity(platform).is_some();
     let has_commands =
         kind.needs(Capability::SecondRelease) || kind.needs(Capability::MembershipCommands);
     let [target, compose, driver, bootstrap] = match () {
         () if !has(Platform::External) => ["with libfaketime", "-", "-", "-"],
+        () if kind.needs(Capability::Rollouts) => ["-"; 4],
         () if has_commands => ["with its commands", "-", "with its commands", "-"],
         () if kind.needs_data() => ["yes", "on a copy", "-", "-"],
         () if kind.is_of_http() => ["on a service", "on a service", "-", "-"],
@@ -102,10 +103,16 @@ fn place(kind: FaultKind) -> [&'static str; 6] {
         () if !kind.commands().is_empty() => ["yes", "yes", "yes", "-"],
         () => ["yes"; 4],
     };
+    let kubernetes = match () {
+        () if kind.needs(Capability::Rollouts) => "yes",
+        () if kind.needs_data() => "-",
+        () => compose,
+    };
     let yes = |platform| if has(platform) { "yes" } else { "-" };
     [
         target,
         compose,
+        kubernetes,
         driver,
         bootstrap,
         yes(Platform::Local),

@@ -21,10 +21,10 @@ use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use tokio::sync::Mutex;
 
-use super::addresses::{self, AddressBook};
 use super::containers::{self, inspect};
 use super::sidecar::{Launcher, Network, Sidecar};
 use crate::runtime::docker::signals;
+use crate::runtime::driver::addresses::{AddressBook, remember};
 use crate::runtime::lock;
 
 /// How often to look for containers that have exited or restarted by themselves.
@@ -251,7 +251,7 @@ impl Agents {
             let found = inspect(docker, &stand_in.name).await?;
             (stand_in, found)
         };
-        let addresses = addresses::of(&endpoints(owner));
+        let addresses = containers::addresses_of(&endpoints(owner));
         lock(&self.book).0.insert(node.address, addresses);
         state.agent = Some(agent);
         let restored = self.restore_rules(node, &state).await;
@@ -324,24 +324,6 @@ async fn watch(agents: Weak<Agents>) {
         // The next command reports a failure that persists.
         let _ = join_all(agents.nodes.iter().map(|node| agents.refresh(node))).await;
     }
-}
-
-/// Records what a command leaves in effect. Half-open connections do not outlive a namespace.
-fn remember(rules: &mut BTreeMap<String, AgentCommand>, command: &AgentCommand) {
-    let tag = match command {
-        AgentCommand::Cut(it) => &it.tag,
-        AgentCommand::Silence(it) => &it.tag,
-        AgentCommand::Delay(it) => &it.tag,
-        AgentCommand::Impair(it) => &it.tag,
-        AgentCommand::Reset(it) => &it.tag,
-        AgentCommand::Press(it) => &it.tag,
-        AgentCommand::Intercept(it) => &it.tag,
-        AgentCommand::Heal { tag } => {
-            return rules.retain(|own, _| tag.as_ref().is_some_and(|tag| tag != own));
-        }
-        _ => return,
-    };
-    rules.insert(tag.clone(), command.clone());
 }
 
 fn started_at(found: &ContainerInspectResponse) -> Option<String> {

@@ -5,14 +5,15 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use bollard::Docker;
-use bollard::models::{ContainerInspectResponse, ContainerSummary};
+use bollard::models::{ContainerInspectResponse, ContainerSummary, EndpointSettings};
 use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt as _;
 use nemesis_core::cluster::ProcessCommand;
 
-use super::addresses::{self, Addresses};
 use crate::runtime::docker::engine::{self, ignore_already_in_state};
 use crate::runtime::docker::signals;
+use crate::runtime::driver::addresses::Addresses;
+use crate::runtime::driver::ports::Host;
 
 /// The label that lists a container's Compose files.
 pub const FILES: &str = "com.docker.compose.project.config_files";
@@ -22,6 +23,15 @@ pub const PROJECT: &str = "com.docker.compose.project";
 pub const SERVICE: &str = "com.docker.compose.service";
 /// The time allowed for a graceful shutdown.
 const GRACE_SECONDS: i32 = 10;
+
+/// The IPv4 addresses of a container's endpoints.
+pub fn addresses_of<'a>(
+    all: impl IntoIterator<Item = (&'a String, &'a EndpointSettings)>,
+) -> Addresses {
+    let address = |end: &EndpointSettings| end.ip_address.as_ref()?.parse().ok();
+    let named = |(name, end): (&String, _)| Some((name.clone(), address(end)?));
+    all.into_iter().filter_map(named).collect()
+}
 
 /// A running container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +58,14 @@ impl Container {
         self.addresses.values().any(|own| *own == ip)
     }
 
+    pub fn host(&self) -> Host {
+        Host {
+            name: self.name.clone(),
+            service: self.service.clone(),
+            addresses: self.addresses.values().copied().collect(),
+        }
+    }
+
     fn of(found: ContainerSummary) -> Self {
         let name = engine::name_of(&found);
         let networks = found.network_settings.and_then(|it| it.networks);
@@ -62,7 +80,7 @@ impl Container {
             name,
             image: found.image_id.unwrap_or_default(),
             ports: ports.collect(),
-            addresses: addresses::of(&networks),
+            addresses: addresses_of(&networks),
             gateways: gateways.filter_map(|ip| ip?.parse().ok()).collect(),
             has_ipv6: ipv6.any(|ip| !ip.is_empty()),
             labels,

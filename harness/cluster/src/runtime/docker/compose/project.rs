@@ -11,8 +11,8 @@ use nemesis_core::{Capability, FaultKind, NodeId, Ports, Service};
 
 use super::containers::{self, Container};
 use super::discovery::{Member, REQUEST_TIMEOUT};
-use super::ports::{self, PortRoles, Surveyed};
 use super::sidecar::Launcher;
+use crate::runtime::driver::ports::{self, PortRoles, Surveyed};
 
 /// The containers of a project, and the brokers among them.
 #[derive(Clone, Debug, Default)]
@@ -179,20 +179,20 @@ impl Project {
             let is_inside =
                 |ip: Ipv4Addr| ip.is_loopback() || self.containers.iter().any(|it| it.has(ip));
             let leaving = one.outbound().filter(|to| !is_inside(*to.ip()));
-            outbound.extend(leaving.map(|to| (one.container.name.clone(), *to.ip(), to.port())));
+            outbound.extend(leaving.map(|to| (one.host.name.clone(), *to.ip(), to.port())));
         }
         self.roles = Some(ports::roles(&all));
         (self.sees_clients, self.outbound) = (sees_clients, outbound);
         Ok(())
     }
 
-    async fn survey_one<'a>(
+    async fn survey_one(
         &self,
         launcher: &Launcher,
-        container: &'a Container,
-    ) -> Result<Surveyed<'a>, String> {
+        container: &Container,
+    ) -> Result<Surveyed, String> {
         let mut surveyed = Surveyed {
-            container,
+            host: container.host(),
             survey: Default::default(),
             client: None,
             settings: Vec::new(),
@@ -215,8 +215,11 @@ impl Project {
         surveyed.settings = environment.unwrap_or_default();
         surveyed.settings.extend(inspected.args.unwrap_or_default());
         let proxy = member.proxy.as_ref().and_then(|name| self.index_of(name));
-        let forwarded =
-            proxy.and_then(|at| surveyed.ports_used_by([&self.containers[at]]).pop_first());
+        let forwarded = proxy.and_then(|at| {
+            surveyed
+                .ports_used_by([&self.containers[at].host()])
+                .pop_first()
+        });
         surveyed.client = forwarded.or(self.published_target(member));
         Ok(surveyed)
     }

@@ -4,7 +4,7 @@
 //! does with its pod, is started again.
 
 mod install;
-mod session;
+pub(super) mod session;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, UdpSocket};

@@ -20,7 +20,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 const LAST_LINES: usize = 4;
 
 /// A running `exec` command. Dropping it closes its input, which ends the shell and the agent.
-pub(super) struct Pipes {
+pub struct Pipes {
     child: Child,
     pub input: ChildStdin,
     output: Split<BufReader<ChildStdout>>,
@@ -82,7 +82,7 @@ enum Message {
 
 /// An agent that has sent its greeting. Dropping it ends the agent.
 #[derive(Debug)]
-pub(super) struct Session {
+pub struct Session {
     messages: mpsc::UnboundedSender<Message>,
     /// Why the agent ended, once it has.
     ended: watch::Receiver<Option<String>>,
@@ -100,13 +100,21 @@ impl Session {
     }
 
     pub async fn send(&self, request: &AgentRequest) -> Result<AgentReply, String> {
+        self.send_arguments(request.arguments()).await
+    }
+
+    pub async fn send_arguments(&self, arguments: Vec<String>) -> Result<AgentReply, String> {
         let (respond, response) = oneshot::channel();
         // If the session has ended, this drops `respond`.
-        let _ = (self.messages).send(Message::Request(request.arguments(), respond));
+        let _ = (self.messages).send(Message::Request(arguments, respond));
         match response.await {
             Ok(response) => Ok(response),
             Err(_) => Err(self.ended().await),
         }
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.messages.is_closed()
     }
 
     /// Waits until the agent has ended, and returns why.

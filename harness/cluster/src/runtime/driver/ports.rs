@@ -1,16 +1,14 @@
 //! Tells the roles of the brokers' ports from a survey of the containers' sockets, because a
-//! Compose file declares at most the client port.
+//! Compose file or a pod may declare only the client port.
 //!
 //! The evidence is the APIs that a port advertises, and which containers are connected to it. A
 //! role without evidence stays unknown, and the faults that need it are refused.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use nemesis_core::Ports;
 use nemesis_core::agent::sidecar::Survey;
-
-use super::containers::Container;
 
 const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
@@ -20,9 +18,24 @@ const VOTE: i16 = 52;
 /// A broker of Apache Kafka with KRaft has it.
 const DESCRIBE_QUORUM: i16 = 55;
 
-/// A container with its sockets.
-pub struct Surveyed<'a> {
-    pub container: &'a Container,
+/// A container or a pod.
+#[derive(Clone, Debug, Default)]
+pub struct Host {
+    pub name: String,
+    /// Its service in a Compose file, or its workload in Kubernetes.
+    pub service: String,
+    pub addresses: Vec<Ipv4Addr>,
+}
+
+impl Host {
+    fn has(&self, address: Ipv4Addr) -> bool {
+        self.addresses.contains(&address)
+    }
+}
+
+/// A host with its sockets.
+pub struct Surveyed {
+    pub host: Host,
     pub survey: Survey,
     /// The client port inside the container, for a broker.
     pub client: Option<u16>,
@@ -30,7 +43,7 @@ pub struct Surveyed<'a> {
     pub settings: Vec<String>,
 }
 
-impl Surveyed<'_> {
+impl Surveyed {
     fn ports_with(&self, wanted: impl Fn(&[i16]) -> bool) -> Vec<u16> {
         let matching = self.survey.listeners.iter().filter(|it| wanted(&it.1));
         matching.map(|it| it.0).collect()
@@ -53,9 +66,9 @@ impl Surveyed<'_> {
     /// Its ports that any of `peers` is connected to.
     pub fn ports_used_by<'a>(
         &self,
-        peers: impl IntoIterator<Item = &'a Container> + Clone,
+        peers: impl IntoIterator<Item = &'a Host> + Clone,
     ) -> BTreeSet<u16> {
-        let is_peer = |ip| !self.container.has(ip) && peers.clone().into_iter().any(|p| p.has(ip));
+        let is_peer = |ip| !self.host.has(ip) && peers.clone().into_iter().any(|p| p.has(ip));
         let connections = self.survey.connections.iter();
         let inbound = connections.filter(|(_, remote)| is_peer(*remote.ip()));
         let ports = inbound.map(|(local, _)| local.port());
@@ -64,13 +77,13 @@ impl Surveyed<'_> {
 
     /// Its port that the settings of a broker name, as in `http://minio:9000`. An idle broker has
     /// no connection to its object store.
-    fn port_named_by(&self, brokers: &[&Surveyed<'_>]) -> Option<u16> {
+    fn port_named_by(&self, brokers: &[&Surveyed]) -> Option<u16> {
         let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.:".contains(letter);
         let settings = brokers.iter().flat_map(|broker| &broker.settings);
         settings
             .flat_map(|setting| setting.split(is_separator))
             .filter_map(|word| word.split_once(':'))
-            .filter(|(host, _)| *host == self.container.service || *host == self.container.name)
+            .filter(|(host, _)| *host == self.host.service || *host == self.host.name)
             .filter_map(|(_, port)| port.parse::<u16>().ok())
             .find(|port| self.listens_at(*port))
     }
@@ -95,14 +108,14 @@ pub struct PortRoles {
 }
 
 /// Assigns the roles. An unknown port is 0.
-pub fn roles(all: &[Surveyed<'_>]) -> PortRoles {
+pub fn roles(all: &[Surveyed]) -> PortRoles {
     let brokers = Vec::from_iter(all.iter().filter(|it| it.client.is_some()));
-    let broker_containers = Vec::from_iter(brokers.iter().map(|it| it.container));
-    let used = |of: &Surveyed<'_>| of.ports_used_by(broker_containers.iter().copied());
+    let broker_containers = Vec::from_iter(brokers.iter().map(|it| &it.host));
+    let used = |of: &Surveyed| of.ports_used_by(broker_containers.iter().copied());
     // A Raft leader connects to its followers, so one broker's evidence counts for all.
     let in_use = BTreeSet::from_iter(brokers.iter().flat_map(|it| used(it)));
     let knows_replication = brokers.iter().all(|it| replication(it, &in_use).is_some());
-    let unexplained = |broker: &Surveyed<'_>| {
+    let unexplained = |broker: &Surveyed| {
         let mut ports = broker.ports_with(<[i16]>::is_empty);
         ports.retain(|port| in_use.contains(port) && Some(*port) != broker.client);
         ports
@@ -112,7 +125,7 @@ pub fn roles(all: &[Surveyed<'_>]) -> PortRoles {
     let services = all.iter().filter(|it| it.client.is_none());
     let zookeeper = services.flat_map(used).next().filter(|_| uses_zookeeper);
     let elsewhere = all.iter().find_map(Surveyed::kraft_port).or(zookeeper);
-    let ports = |it: &Surveyed<'_>| {
+    let ports = |it: &Surveyed| {
         let Some(client) = it.client else {
             let first = it.survey.listeners.first().map(|it| it.0);
             let port = used(it).first().copied().or(it.kraft_port());
@@ -142,14 +155,14 @@ pub fn roles(all: &[Surveyed<'_>]) -> PortRoles {
                 || service.port_named_by(&brokers).is_some()
         });
     PortRoles {
-        supporting: supporting.map(|it| it.container.service.clone()).collect(),
+        supporting: supporting.map(|it| it.host.service.clone()).collect(),
         ports: all.iter().map(ports).collect(),
         knows_replication,
     }
 }
 
 /// The port at which followers fetch.
-fn replication(broker: &Surveyed<'_>, in_use: &BTreeSet<u16>) -> Option<u16> {
+fn replication(broker: &Surveyed, in_use: &BTreeSet<u16>) -> Option<u16> {
     let only = |ports: &[u16]| ports.first().copied().filter(|_| ports.len() == 1);
     let serves = |keys: &[i16]| keys.contains(&FETCH) && !keys.contains(&VOTE);
     let dedicated = broker.ports_with(|keys| serves(keys) && !keys.contains(&PRODUCE));
@@ -172,12 +185,12 @@ mod tests {
     use super::*;
 
     /// The (replication, controller) ports of the first container, and whether the first is known.
-    /// Containers are (client port, listeners, ports that the next container is connected to).
+    /// Hosts are (client port, listeners, ports that the next container is connected to).
     fn roles_of(project: &[(Option<u16>, Value, &[u16])]) -> (u16, u16, bool) {
         let ip = |index: usize| format!("10.0.0.{}", index % project.len() + 2);
-        let containers = Vec::from_iter((0..project.len()).map(|index| Container {
-            addresses: [(String::new(), ip(index).parse().unwrap())].into(),
-            ..Container::default()
+        let containers = Vec::from_iter((0..project.len()).map(|index| Host {
+            addresses: vec![ip(index).parse().unwrap()],
+            ..Host::default()
         }));
         let mut all = Vec::new();
         for (index, (client, listeners, used)) in project.iter().enumerate() {
@@ -185,7 +198,7 @@ mod tests {
             let connections = Vec::from_iter(used.iter().map(ends));
             let survey = json!({"listeners": listeners, "connections": connections});
             all.push(Surveyed {
-                container: &containers[index],
+                host: containers[index].clone(),
                 survey: serde_json::from_value(survey).unwrap(),
                 client: *client,
                 settings: Vec::new(),
@@ -238,16 +251,16 @@ mod tests {
             ("idle", json!([]), json!([])),
             ("controller", json!([1, 52]), json!([])),
         ];
-        let containers = Vec::from_iter(project.iter().zip(2u8..).map(|(it, host)| Container {
+        let containers = Vec::from_iter(project.iter().zip(2u8..).map(|(it, host)| Host {
             service: it.0.to_owned(),
-            addresses: [(String::new(), std::net::Ipv4Addr::new(10, 0, 0, host))].into(),
-            ..Container::default()
+            addresses: vec![Ipv4Addr::new(10, 0, 0, host)],
+            ..Host::default()
         }));
         let mut all = Vec::new();
         for ((name, keys, connections), container) in project.iter().zip(&containers) {
             let survey = json!({"listeners": [[80, keys]], "connections": connections});
             all.push(Surveyed {
-                container,
+                host: container.clone(),
                 survey: serde_json::from_value(survey).unwrap(),
                 client: (*name == "broker").then_some(80),
                 settings: vec!["URLS=http://idle:80/a,my-grafana:80,grafana:81".to_owned()],

@@ -6,18 +6,10 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use bollard::models::EndpointSettings;
 use nemesis_core::agent::{AgentCommand, ProbeResult};
 
 /// A container's addresses, by network.
 pub type Addresses = BTreeMap<String, Ipv4Addr>;
-
-/// The IPv4 addresses of a container's endpoints.
-pub fn of<'a>(all: impl IntoIterator<Item = (&'a String, &'a EndpointSettings)>) -> Addresses {
-    let address = |end: &EndpointSettings| end.ip_address.as_ref()?.parse().ok();
-    let named = |(name, end): (&String, _)| Some((name.clone(), address(end)?));
-    all.into_iter().filter_map(named).collect()
-}
 
 /// The current addresses of all nodes, by their fixed addresses.
 #[derive(Clone, Debug, Default)]
@@ -87,6 +79,24 @@ impl AddressBook {
         };
         to.iter().filter_map(best).collect()
     }
+}
+
+/// Records what a command leaves in effect. Half-open connections do not outlive a namespace.
+pub fn remember(rules: &mut BTreeMap<String, AgentCommand>, command: &AgentCommand) {
+    let tag = match command {
+        AgentCommand::Cut(it) => &it.tag,
+        AgentCommand::Silence(it) => &it.tag,
+        AgentCommand::Delay(it) => &it.tag,
+        AgentCommand::Impair(it) => &it.tag,
+        AgentCommand::Reset(it) => &it.tag,
+        AgentCommand::Press(it) => &it.tag,
+        AgentCommand::Intercept(it) => &it.tag,
+        AgentCommand::Heal { tag } => {
+            return rules.retain(|own, _| tag.as_ref().is_some_and(|tag| tag != own));
+        }
+        _ => return,
+    };
+    rules.insert(tag.clone(), command.clone());
 }
 
 #[cfg(test)]

@@ -1,0 +1,280 @@
+//! Finds the brokers, and a listener whose advertised addresses respond from here.
+//!
+//! Each port that a pod or its Services declare is asked for Metadata through `kubectl
+//! port-forward`, which changes nothing. Tests never use such a tunnel: it ends with its pod, and
+//! would add faults of its own.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
+use harness_kafka::kafka::{BrokerView, Conn, RequestError, describe_cluster};
+use harness_security::Connector;
+use nemesis_core::agent::pod::ProcessRequest;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::containers::{Launcher, ask};
+use super::objects::{List, Pod, Service};
+use super::selection::{Purpose, RETRY_BACKOFF, Selection};
+use crate::kubernetes::Right;
+
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// Parts of the names that operators and charts give to the port between brokers.
+pub const REPLICATION_NAMES: [&str; 3] = ["replication", "interbroker", "inter-broker"];
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
+/// A pod can be ready a little before its broker is listed.
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(15);
+const USUAL_PORT: u16 = 9092;
+const PODS_AT_ONCE: usize = 4;
+
+/// A port of a pod that has responded to Metadata.
+#[derive(Clone, Debug, Default)]
+pub struct Listener {
+    pub pod: String,
+    pub port: u16,
+    /// Sorted by id.
+    pub brokers: Vec<BrokerView>,
+}
+
+/// A cluster, as it can be seen without agents.
+#[derive(Clone, Debug, Default)]
+pub struct Outline {
+    pub pods: Vec<Pod>,
+    /// The names of the pods that run brokers.
+    pub broker_pods: BTreeSet<String>,
+    /// Those that are more likely meant for clients come first.
+    pub listeners: Vec<Listener>,
+    pub missing_rights: Vec<Right>,
+}
+
+impl Outline {
+    pub async fn find(
+        selection: &Selection,
+        connector: Option<&Connector>,
+    ) -> Result<Self, String> {
+        let mut outline = Self {
+            missing_rights: selection.check_rights().await?,
+            pods: selection.ready_pods().await?,
+            ..Self::default()
+        };
+        let services: List<Service> = selection.kubectl().json(&["get", "services"]).await?;
+        let mut finder = Finder {
+            selection,
+            connector: connector.map(Connector::for_tunnel),
+            services: services.items,
+            launcher: None,
+        };
+        if outline.sample(&finder).await.is_ok() {
+            return Ok(outline);
+        }
+        if outline.listeners.is_empty() {
+            finder.check_refusals()?;
+            if selection.purpose != Purpose::Description {
+                let launcher = Launcher::tried(selection, &outline.pods, &outline.missing_rights);
+                finder.launcher = Some(launcher.await?);
+            }
+        }
+        let deadline = Instant::now() + FORMATION_TIMEOUT;
+        loop {
+            outline.listeners = finder.ask_all(&outline.pods).await;
+            let responding = outline.listeners.iter().map(|found| found.pod.clone());
+            outline.broker_pods = responding.collect();
+            match outline.check(selection) {
+                Err(_) if Instant::now() < deadline => sleep(RETRY_BACKOFF).await,
+                checked => return checked.map(|()| outline),
+            }
+        }
+    }
+
+    /// Asks one pod of each workload, which is enough if the others are like it.
+    async fn sample(&mut self, finder: &Finder<'_>) -> Result<(), String> {
+        let mut groups = BTreeSet::new();
+        let mut samples = self.pods.clone();
+        samples.retain(|pod| groups.insert(pod.group().to_owned()));
+        self.listeners = finder.ask_all(&samples).await;
+        samples.retain(|pod| self.listeners.iter().any(|found| found.pod == pod.name()));
+        let is_broker = |pod: &&Pod| samples.iter().any(|sample| sample.group() == pod.group());
+        let brokers = self.pods.iter().filter(is_broker);
+        self.broker_pods = brokers.map(|pod| pod.name().to_owned()).collect();
+        self.check(finder.selection)
+    }
+
+    /// Checks that the pods are one whole cluster.
+    fn check(&self, selection: &Selection) -> Result<(), String> {
+        let Some(fullest) = self
+            .listeners
+            .iter()
+            .max_by_key(|found| found.brokers.len())
+        else {
+            return Err(format!(
+                "no pod of {selection} responds to a Metadata request; select the brokers' pods, \
+                 declare their client port as a containerPort, and give --client-config-file if \
+                 they need TLS or SASL"
+            ));
+        };
+        let addresses_of = |pod: &str| {
+            let listeners = self.listeners.iter().filter(|found| found.pod == pod);
+            let brokers = listeners.flat_map(|found| &found.brokers);
+            BTreeSet::from_iter(brokers.map(|broker| broker.address.clone()))
+        };
+        let known = addresses_of(&fullest.pod);
+        let is_foreign = |found: &&Listener| addresses_of(&found.pod).is_disjoint(&known);
+        if let Some(foreign) = self.listeners.iter().find(is_foreign) {
+            return Err(format!(
+                "the selector {selection} matches two clusters, since the pods {} and {} list \
+                 different brokers; add a label that only one cluster has",
+                foreign.pod, fullest.pod
+            ));
+        }
+        let (listed, selected) = (fullest.brokers.len(), self.broker_pods.len());
+        if listed != selected {
+            return Err(format!(
+                "the selector {selection} matches the pods of {selected} brokers, but pod {} \
+                 lists {listed}; it must match every broker of one cluster",
+                fullest.pod
+            ));
+        }
+        Ok(())
+    }
+
+    /// The best listener at which every broker responds from here. A rejected login is an error.
+    pub async fn reachable(
+        &self,
+        connector: Option<&Connector>,
+    ) -> Result<Option<Listener>, String> {
+        let mut rejection = None;
+        let mut complete = self.listeners.clone();
+        complete.retain(|listener| listener.brokers.len() == self.broker_pods.len());
+        // A Service gets its endpoint a moment after the pod is ready.
+        for wait in [Duration::ZERO, RETRY_BACKOFF * 2] {
+            sleep(wait).await;
+            let tries = complete.iter().map(|listener| {
+                let brokers = listener.brokers.iter();
+                join_all(brokers.map(|broker| brokers_at(&broker.address, connector)))
+            });
+            for (listener, responses) in complete.iter().zip(join_all(tries).await) {
+                let agreeing = responses
+                    .iter()
+                    .flatten()
+                    .filter(|all| **all == listener.brokers);
+                if agreeing.count() == responses.len() {
+                    return Ok(Some(listener.clone()));
+                }
+                let mut errors = responses.into_iter().filter_map(Result::err);
+                let denied = errors.find(|error| matches!(error, RequestError::Denied { .. }));
+                rejection = rejection.or(denied);
+            }
+        }
+        rejection.map_or(Ok(None), |error| Err(error.to_string()))
+    }
+}
+
+async fn brokers_at(
+    address: &str,
+    connector: Option<&Connector>,
+) -> Result<Vec<BrokerView>, RequestError> {
+    let mut connection = Conn::secured(address, connector, REQUEST_TIMEOUT).await?;
+    let mut view = describe_cluster(&mut connection, None, REQUEST_TIMEOUT).await?;
+    view.brokers.sort_by_key(|broker| broker.id);
+    Ok(view.brokers)
+}
+
+struct Finder<'a> {
+    selection: &'a Selection,
+    connector: Option<Connector>,
+    services: Vec<Service>,
+    /// If there is one, agents find the ports.
+    launcher: Option<Launcher>,
+}
+
+impl Finder<'_> {
+    fn check_refusals(&self) -> Result<(), String> {
+        let refusals = Vec::from_iter(self.connector.iter().flat_map(Connector::take_refusals));
+        if refusals.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "no port of the pods of {} accepts the client's settings through `kubectl \
+             port-forward`: {}",
+            self.selection,
+            refusals.join("; ")
+        ))
+    }
+
+    async fn ask_all(&self, pods: &[Pod]) -> Vec<Listener> {
+        let asked = stream::iter(pods).map(|pod| self.ask_pod(pod));
+        asked.buffered(PODS_AT_ONCE).concat().await
+    }
+
+    async fn ask_pod(&self, pod: &Pod) -> Vec<Listener> {
+        let responses = match &self.launcher {
+            Some(launcher) => self.ask_by_agent(launcher, pod).await.unwrap_or_default(),
+            None => {
+                let ports = self.declared_ports(pod).into_iter();
+                join_all(ports.map(|port| self.ask_port(pod, port))).await
+            }
+        };
+        let mut listeners = Vec::from_iter(responses.into_iter().flatten());
+        let mut containers = pod.spec.containers.iter();
+        let internal = containers.find_map(|container| container.port_named(&REPLICATION_NAMES));
+        listeners.sort_by_key(|found| (Some(found.port) == internal, found.port != USUAL_PORT));
+        listeners
+    }
+
+    fn declared_ports(&self, pod: &Pod) -> BTreeSet<u16> {
+        let own = pod
+            .spec
+            .containers
+            .iter()
+            .flat_map(|container| &container.ports);
+        let mut ports = BTreeSet::from_iter(own.map(|port| port.container_port));
+        for Service { spec } in &self.services {
+            let has_label = |(name, value)| pod.metadata.labels.get(name) == Some(value);
+            if !spec.selector.is_empty() && spec.selector.iter().all(has_label) {
+                let targets = spec
+                    .ports
+                    .iter()
+                    .filter_map(|port| port["targetPort"].as_u64());
+                ports.extend(targets.flat_map(u16::try_from));
+            }
+        }
+        ports
+    }
+
+    /// For ports that are not declared, or not bound to the loopback address, where tunnels end.
+    async fn ask_by_agent(&self, launcher: &Launcher, pod: &Pod) -> Option<Vec<Option<Listener>>> {
+        let inspected = launcher.inspect(pod, None).await.ok()?;
+        let session = &inspected.session;
+        let relayed = |port: u16| async move {
+            let relay = ProcessRequest::Relay(SocketAddrV4::new(pod.address()?, port));
+            let listener = self.ask_port(pod, ask(session, relay).await.ok()?).await?;
+            Some(Listener { port, ..listener })
+        };
+        let listeners = inspected.inspection.survey.listeners.iter();
+        let responses = join_all(listeners.map(|(port, _)| relayed(*port))).await;
+        session.close().await;
+        Some(responses)
+    }
+
+    /// Each port has a tunnel of its own, because kubectl exits when a connection is refused.
+    async fn ask_port(&self, pod: &Pod, port: u16) -> Option<Listener> {
+        let ports = format!(":{port}");
+        let arguments = ["port-forward", "--address=127.0.0.1", pod.name(), &ports];
+        let mut tunnel = self.selection.spawn(&arguments).ok()?;
+        let mut lines = BufReader::new(tunnel.stdout.take()?).lines();
+        // It prints `Forwarding from 127.0.0.1:41234 -> 9092`.
+        let line = timeout(TUNNEL_TIMEOUT, lines.next_line())
+            .await
+            .ok()?
+            .ok()??;
+        let address = line
+            .split(' ')
+            .find(|word| word.starts_with("127.0.0.1:"))?;
+        let brokers = brokers_at(address, self.connector.as_ref()).await.ok()?;
+        let pod = pod.name().to_owned();
+        (!brokers.is_empty()).then_some(Listener { pod, port, brokers })
+    }
+}

@@ -1,0 +1,163 @@
+//! The pods that `--kubernetes` and `--selector` name, and the rights that the driver uses on them.
+
+use std::fmt;
+use std::process::Stdio;
+use std::time::Duration;
+
+use nix::sys::prctl;
+use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep};
+
+use super::objects::{List, Pod};
+use crate::kubernetes::{Kubectl, Namespace, Right};
+
+const ROLE: &str = "harness";
+const READY_TIMEOUT: Duration = Duration::from_secs(40);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+pub(super) const CREATE_PODS: Right = Right::new("create", "", "pods");
+pub(super) const PATCH_PODS: Right = Right::new("patch", "", "pods");
+pub(super) const GET_SETS: Right = Right::new("get", "apps", "statefulsets");
+pub(super) const PATCH_SETS: Right = Right::new("patch", "apps", "statefulsets");
+const LIST_PODS: Right = Right::new("list", "", "pods");
+const GET_PODS: Right = Right::new("get", "", "pods");
+const LIST_SERVICES: Right = Right::new("list", "", "services");
+const FORWARD_PORTS: Right = Right::new("create", "", "pods/portforward");
+
+/// Every right that the driver uses.
+pub const RIGHTS: &[Right] = &[
+    GET_PODS,
+    LIST_PODS,
+    LIST_SERVICES,
+    FORWARD_PORTS,
+    Right::new("watch", "", "pods"),
+    Right::new("delete", "", "pods"),
+    Right::new("get", "", "pods/log"),
+    Right::new("create", "", "pods/exec"),
+    Right::new("get", "", "pods/ephemeralcontainers"),
+    Right::new("patch", "", "pods/ephemeralcontainers"),
+    CREATE_PODS,
+    PATCH_PODS,
+    GET_SETS,
+    PATCH_SETS,
+];
+const TO_FIND_BROKERS: [Right; 4] = [GET_PODS, LIST_PODS, LIST_SERVICES, FORWARD_PORTS];
+const OPTIONAL: [Right; 4] = [CREATE_PODS, PATCH_PODS, GET_SETS, PATCH_SETS];
+
+/// What a driver is opened for, which decides what it may do to the pods.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Purpose {
+    /// A dry run, which adds no agent.
+    Description,
+    /// Only requests are sent. Agents are added if the brokers cannot be found without them.
+    Requests,
+    #[default]
+    Faults,
+}
+
+/// A cluster in Kubernetes, as the user names it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct Selection {
+    pub namespace: Namespace,
+    pub selector: String,
+    /// The image of the agents.
+    pub image: String,
+    #[serde(skip)]
+    pub purpose: Purpose,
+    /// The user has declared that the records are not on the brokers' own disks.
+    #[serde(skip)]
+    pub has_shared_storage: bool,
+}
+
+impl fmt::Display for Selection {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "`{}` in {}", self.selector, self.namespace)
+    }
+}
+
+impl Selection {
+    #[must_use]
+    pub fn new(namespace: Namespace, selector: String, image: String) -> Self {
+        Self {
+            namespace,
+            selector,
+            image,
+            purpose: Purpose::default(),
+            has_shared_storage: false,
+        }
+    }
+
+    pub(super) fn kubectl(&self) -> Kubectl {
+        Kubectl::new(self.namespace.clone())
+    }
+
+    pub(super) fn argument(&self) -> String {
+        format!("--selector={}", self.selector)
+    }
+
+    /// Starts a kubectl that runs until it is dropped, or the harness dies.
+    pub(super) fn spawn(&self, arguments: &[&str]) -> Result<Child, String> {
+        let mut command = Command::from(self.kubectl().command(arguments));
+        command.stdin(Stdio::piped()).kill_on_drop(true);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        // SAFETY: between fork and exec, only one system call is made.
+        unsafe {
+            command.pre_exec(|| Ok(prctl::set_pdeathsig(Signal::SIGKILL)?));
+        }
+        let child = command.spawn();
+        child.map_err(|error| format!("kubectl cannot be started: {error}"))
+    }
+
+    /// Fails if a right is missing that the purpose needs, and returns the other missing ones.
+    pub(super) async fn check_rights(&self) -> Result<Vec<Right>, String> {
+        let missing = self.kubectl().missing_rights(RIGHTS).await?;
+        let mut needed = missing.clone();
+        needed.retain(|right| match self.purpose {
+            Purpose::Faults => !OPTIONAL.contains(right),
+            Purpose::Description | Purpose::Requests => TO_FIND_BROKERS.contains(right),
+        });
+        match needed.is_empty() {
+            true => Ok(missing),
+            false => Err(self.kubectl().explain_missing(ROLE, &needed)),
+        }
+    }
+
+    /// The matching pods, without those of Jobs and those that have finished.
+    pub(super) async fn pods(&self) -> Result<Vec<Pod>, String> {
+        let arguments = ["get", "pods", &self.argument()];
+        let mut pods = self.kubectl().json::<List<Pod>>(&arguments).await?.items;
+        pods.retain(|pod| pod.workload().is_none_or(|owner| owner.kind != "Job"));
+        pods.retain(|pod| !pod.has_finished());
+        Ok(pods)
+    }
+
+    /// Waits until every matching pod passes its readiness probe.
+    pub(super) async fn ready_pods(&self) -> Result<Vec<Pod>, String> {
+        let deadline = Instant::now() + READY_TIMEOUT;
+        loop {
+            let pods = self.pods().await?;
+            if pods.is_empty() {
+                let Namespace { context, name } = &self.namespace;
+                return Err(format!(
+                    "no pod matches the selector {self}; `kubectl --context {context} -n {name} \
+                     get pods --show-labels` lists the labels"
+                ));
+            }
+            let Some(unready) = pods.iter().find(|pod| !pod.is_ready()) else {
+                return Ok(pods);
+            };
+            if Instant::now() >= deadline {
+                let why = unready.why_not_ready();
+                return Err(format!(
+                    "{why}; every pod of {self} must be ready before a test"
+                ));
+            }
+            sleep(RETRY_BACKOFF * 2).await;
+        }
+    }
+}
