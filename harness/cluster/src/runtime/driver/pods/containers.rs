@@ -168,7 +168,7 @@ impl Launcher {
         let capabilities: &[&str] = match duty {
             _ if self.restriction.is_some() => &[],
             Duty::Network { .. } => &["NET_ADMIN"],
-            Duty::Process { .. } => &["SYS_PTRACE", "SYS_RESOURCE", "KILL", "DAC_OVERRIDE"],
+            Duty::Process { .. } => &["SYS_PTRACE", "KILL", "DAC_OVERRIDE"],
         };
         let command = [&AGENT[..], &["wait", name]].concat();
         json!({
