@@ -25,7 +25,7 @@ fn run(flags: &str, out: &Path) -> Output {
 fn librdkafka_works_with_metadata_that_lists_one_zone_or_virtual_brokers() {
     for shape in ["one-zone", "virtual-brokers"] {
         let out = tempfile::tempdir().expect("temp dir");
-        // Metadata omits the coordinator, and a slow JoinGroup must succeed nevertheless.
+        // With that delay, a JoinGroup has to outlast a refresh of the metadata.
         let mut command = harness(&format!(
             "{LIGHT} --runtime local --odd {shape} --leaderless --nemesis none --time 2 \
              --no-restart --broker-config group-initial-rebalance-delay-ms=2000"

@@ -11,14 +11,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::admin::{delete_groups, describe_topic};
+use super::coordinator::locate;
 use super::node_ids::NodeIds;
 use super::offsets::{leads_nothing, list_offsets_in_epoch, list_offsets_of_follower};
 use super::quota::QuotaWait;
 use super::settings::{BROKER, TOPIC, settings_of};
 use super::{
-    ClusterView, Conn, CoordinatorKey, CreateTopic, DescribeQuorumUnsupported, PartitionOffsets,
-    PartitionView, QuorumLeader, RequestError, create_topic, delete_topics, describe_cluster,
-    find_coordinator, list_offsets, quorum, quorum_leader, touch_topic,
+    BrokerView, ClusterView, Conn, CoordinatorKey, CreateTopic, DescribeQuorumUnsupported,
+    PartitionOffsets, PartitionView, QuorumLeader, RequestError, create_topic, delete_topics,
+    describe_cluster, list_offsets, quorum, quorum_leader, touch_topic,
 };
 
 /// The minimum timeout of each step of TLS and SASL.
@@ -271,10 +272,22 @@ impl Brokers {
     ) -> Option<i32> {
         let queries = self.slots.values().map(|slot| async move {
             let conn = &mut *self.opened(slot, within).await.ok()?;
-            find_coordinator(conn, coordinator_key, within).await.ok()?
+            let found = locate(conn, coordinator_key, within).await.ok()??;
+            Some(self.node_behind(&found))
         });
         let responses = futures_util::future::join_all(queries).await;
-        most_common(responses.into_iter().flatten().collect()).map(|it| self.ids.node_of(it))
+        most_common(responses.into_iter().flatten().collect())
+    }
+
+    /// The node that a response names. A virtual broker is known only by its address.
+    fn node_behind(&self, broker: &BrokerView) -> i32 {
+        let node = self.node_of(broker.id);
+        if self.slots.contains_key(&node) {
+            return node;
+        }
+        let address = self.route_to(&broker.address);
+        let at_address = self.slots.iter().find(|(_, slot)| slot.address == address);
+        at_address.map_or(node, |(node, _)| *node)
     }
 
     /// One broker's offsets for the partitions of a topic.

@@ -115,8 +115,6 @@ const SESSION_TIMEOUT_MS: &str = "6000";
 /// The session timeout in simulations. Longer than a leader election and shorter than a fault, so
 /// that some members keep their generation under a new coordinator, and some lose it.
 pub const SESSION: Duration = Duration::from_secs(3);
-/// How often a group member refreshes the metadata of a leaderless cluster.
-const LEADERLESS_REFRESH_MS: u64 = 15_000;
 /// librdkafka's default of `message.max.bytes`.
 const MESSAGE_MAX_BYTES: u64 = 1_000_000;
 /// librdkafka wants `receive.message.max.bytes` to exceed `fetch.max.bytes` by this.
@@ -401,18 +399,6 @@ impl ClientSettings {
     #[must_use]
     pub fn member(&self, group: &str) -> ClientConfig {
         let mut config = self.reader();
-        if self.manners.uses_any_broker {
-            // Metadata may omit the coordinator. librdkafka then closes the connection to it at
-            // each refresh, so a whole rebalance must fit between two refreshes.
-            let (interval, age) = (LEADERLESS_REFRESH_MS, 3 * LEADERLESS_REFRESH_MS);
-            self.adapt(
-                &mut config,
-                "topic.metadata.refresh.interval.ms",
-                Some(interval),
-                u64::max,
-            );
-            self.adapt(&mut config, "metadata.max.age.ms", Some(age), u64::max);
-        }
         config.set("group.id", group);
         // In the consumer protocol these are settings of the brokers.
         if !self.uses_consumer_protocol() {

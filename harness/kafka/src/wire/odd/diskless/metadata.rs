@@ -2,7 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, MetadataResponse};
+use kafka_protocol::messages::{
+    BrokerId, CreateTopicsRequest, FindCoordinatorResponse, MetadataResponse,
+};
 
 use crate::wire::odd::{Odd, Oddity};
 
@@ -42,6 +44,23 @@ pub(super) fn rewrite(response: &mut MetadataResponse, odd: &Odd, own_port: u16)
     if odd.is(Oddity::OneZone) || odd.is(Oddity::VirtualBrokers) {
         response.controller_id = serving[0].node_id;
         response.brokers = serving;
+    }
+}
+
+/// Gives each coordinator an id that Metadata lists. librdkafka drops any other broker at its next
+/// Metadata response, and with it a pending JoinGroup.
+pub(super) fn name_virtual_coordinators(response: &mut FindCoordinatorResponse) {
+    let rename = |id: &mut BrokerId| {
+        if id.0 >= 0 {
+            *id = BrokerId(*VIRTUAL_IDS.start());
+        }
+    };
+    // Up to version 3 there is a single coordinator.
+    if response.coordinators.is_empty() {
+        rename(&mut response.node_id);
+    }
+    for coordinator in &mut response.coordinators {
+        rename(&mut coordinator.node_id);
     }
 }
 

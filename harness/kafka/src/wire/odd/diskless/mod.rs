@@ -138,6 +138,12 @@ impl Gateway {
                 metadata::rewrite(&mut response, &self.odd, self.router.own_port());
                 request.encode_response(&response)
             }
+            Some(ApiKey::FindCoordinator) if self.odd.is(Oddity::VirtualBrokers) => {
+                let frame = self.router.ask_own_broker(&request.frame).await?;
+                let mut response = request.decode_response(&frame)?;
+                metadata::name_virtual_coordinators(&mut response);
+                request.encode_response(&response)
+            }
             Some(ApiKey::CreateTopics) if self.odd.is(Oddity::OneReplica) => {
                 let mut body: CreateTopicsRequest = request.body()?;
                 metadata::ask_for_one_replica(&mut body);
