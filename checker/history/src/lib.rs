@@ -10,6 +10,7 @@ pub mod application;
 pub mod arena;
 pub mod batch;
 pub mod build;
+pub mod client_library;
 pub mod compression;
 pub mod conformance;
 pub mod declarations;
