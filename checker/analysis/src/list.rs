@@ -87,6 +87,8 @@ macro_rules! every_anomaly {
             duplicate_output: DuplicateOutput;
             reordered_output: ReorderedOutput;
             unexpected_output: UnexpectedOutput;
+            client_failed: ClientFailed;
+            client_stalled: ClientStalled;
             application_failed: ApplicationFailed;
             application_stalled: ApplicationStalled;
             wrong_fetch: WrongFetch;

@@ -139,6 +139,7 @@ pub(crate) mod source {
                                 `retention.ms`; KIP-107 (DeleteRecords)";
     pub const COMPACTION: &str = "Kafka documentation, design 4.8 (log compaction)";
     pub const APPLICATION: &str = "the application's own promise, in the run's settings";
+    pub const CLIENT_LIBRARY: &str = "what applications expect of a client library";
     pub const KIP_98: &str = "KIP-98 (idempotent and transactional producers)";
     pub const KIP_101: &str = "KIP-101 (truncation by leader epoch instead of high watermark)";
     pub const KIP_320: &str = "KIP-320 (fencing by leader epoch)";

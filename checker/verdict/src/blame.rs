@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::faults::is_of;
 
-/// Whose failure an incident of the application is.
+/// Whose failure an incident of an application or a client library is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -20,6 +20,8 @@ pub enum Blame {
     Broker,
     /// The brokers, a known flaw of the protocol or the set-up could explain it too.
     Open,
+    /// It rests on the reports of a client library, and no other client saw anything like it.
+    Library,
 }
 
 /// The reason for a [`Blame`].

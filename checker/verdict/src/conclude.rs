@@ -16,7 +16,7 @@ use checker_history::History;
 use crate::faults::{Fault, faults};
 use crate::messages::{Explained, Messages, Missing};
 use crate::sentence::{self, Summary};
-use crate::{Conclusion, Counts, Incident, Verdict, application, incident, story};
+use crate::{Conclusion, Counts, Incident, Verdict, application, client_library, incident, story};
 pub(crate) use counts::{client_counts, info_txn_causes};
 use decision::Decision;
 pub(crate) use listings::{list, totals};
@@ -160,6 +160,7 @@ impl CheckedHistory<'_> {
             because: &decision.causes,
             unreplicated: history.replication_factor() == Some(1) && !was_moved,
         });
+        let of_cluster = client_library::amend(of_cluster, conclusion, self.facts, incidents);
         application::amend(of_cluster, conclusion, self.facts, self.findings, incidents)
     }
 

@@ -7,6 +7,7 @@ mod application;
 mod blame;
 mod check;
 mod check_file;
+mod client_library;
 mod compaction;
 mod conclude;
 mod conformance;

@@ -1,6 +1,7 @@
 //! Failures of the test bed, after which a run proves nothing about the broker.
 
 use checker_history::History;
+use checker_history::client_library::{CLIENT_FAILED, CLIENT_STALLED};
 use checker_history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, TESTBED_FAILURE};
 
 use crate::faults::Fault;
@@ -25,7 +26,14 @@ pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
     }
     let mut observations = history.observations();
     // No fault can be verified as healed while a broker is down, and that is the broker's failure.
-    if !observations.any(|one| [BROKER_UNAVAILABLE, BROKER_EXIT].contains(&one.kind)) {
+    // Nor can a fault of a client whose replacement does not work.
+    let explanations = [
+        BROKER_UNAVAILABLE,
+        BROKER_EXIT,
+        CLIENT_FAILED,
+        CLIENT_STALLED,
+    ];
+    if !observations.any(|one| explanations.contains(&one.kind)) {
         failures.extend(unhealed(history, faults));
     }
     let entered = |name: &str| history.phases.iter().any(|phase| phase.name == name);

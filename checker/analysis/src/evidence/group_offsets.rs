@@ -12,6 +12,7 @@
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
+use checker_history::client_library::may_have_retried;
 use checker_history::{
     Detail, Function, GroupOffsets as RecordedOffsets, History, KeyId, Op, OpId, Outcome,
     ProcessId, RunKind,
@@ -208,7 +209,8 @@ impl<'h> GroupOffsets<'h> {
             self.note_no_offsets(&recorded.group, entry(id, op, -1, source));
         }
         // A request that was retried may still be in the socket that its client has abandoned.
-        let was_retried = history.unanswered(op).is_some_and(|it| !it.is_empty());
+        let was_retried = history.unanswered(op).is_some_and(|it| !it.is_empty())
+            || may_have_retried(history, op);
         let is_resent = self.late_commits.may_affect(op);
         let counted = history.unanswered_count(op, "OffsetCommit");
         let requests = counted.filter(|_| !is_resent).unwrap_or(u64::MAX);

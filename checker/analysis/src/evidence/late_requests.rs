@@ -1,6 +1,7 @@
 //! The periods in which the nemesis delays or duplicates one type of request. A copy of a request
 //! that was sent then may reach the broker after its operation has completed.
 
+use checker_history::client_library::may_have_retried;
 use checker_history::{FaultStage, History, NemesisStep, Op};
 
 const DELAY: &str = "delay-request";
@@ -108,6 +109,7 @@ impl InTransit {
             apis.filter(|it| *it == self.api).count(),
         ) {
             (Some(count), _) => count,
+            (None, 0) if may_have_retried(history, op) => self.delays.affected(op).max(1),
             (None, 0) => 0,
             // A client that does not count them may have sent all that the nemesis delayed.
             (None, listed) => self.delays.affected(op).max(listed as u64),
@@ -158,6 +160,35 @@ mod tests {
         let lines: String = lines.iter().map(|line| format!("{line}\n")).collect();
         let findings = own(&format!("0 ok send x=1@0 x=2@1 x=3@2\n{lines}"));
         findings.total(Kind::CommittedOffsetRegression)
+    }
+
+    #[test]
+    fn a_client_that_cannot_tell_may_have_retried_only_during_a_fault() {
+        let step = |step| {
+            let value = json!({"fault": "pause", "id": 1, "step": step});
+            json!({"process": "nemesis", "type": "info", "f": "pause", "value": value})
+        };
+        let regressions = |verified_at| {
+            let mut lines = vec![step("asked")];
+            for (f, offset) in [
+                ("commit-offsets", 1),
+                ("commit-offsets", 3),
+                ("fetch-offsets", 1),
+            ] {
+                let value = json!({"group": "g", "offsets": {"x": offset}});
+                for kind in ["invoke", "ok"] {
+                    let mut event = json!({"process": 1, "type": kind, "f": f, "value": value});
+                    event["unanswered"] = json!("unknown");
+                    lines.push(event);
+                }
+            }
+            lines.insert(verified_at, step("verified"));
+            let lines: String = lines.iter().map(|line| format!("{line}\n")).collect();
+            own(&format!("0 ok send x=1@0 x=2@1 x=3@2\n{lines}"))
+                .total(Kind::CommittedOffsetRegression)
+        };
+        assert_eq!(regressions(1), 1, "it ended before the first commit");
+        assert_eq!(regressions(2), 0, "it ended during the first commit");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! It uses no facts, elections or deletion bounds. It looks up the events that the reason names,
 //! and verifies that they are of the right kind, on the right partition, and in the right order.
 
+use checker_history::client_library::may_have_retried;
 use checker_history::{Acks, Function, History, NemesisStep, Op, OpId, Outcome, RunKind, Sample};
 
 use super::{Event, Excuse, Reason};
@@ -242,7 +243,8 @@ fn late_commit(case: &Case) -> Claim {
 }
 
 fn may_be_in_transit(history: &History, op: &Op) -> bool {
-    let is_unanswered = history.unanswered(op).is_some_and(|it| !it.is_empty());
+    let is_unanswered =
+        history.unanswered(op).is_some_and(|it| !it.is_empty()) || may_have_retried(history, op);
     let has_counts =
         (history.detail(op)).is_some_and(|it| it.other.contains_key("unanswered-counts"));
     let resends = |step: &NemesisStep| {

@@ -116,7 +116,9 @@ impl<'a> Circumstances<'a> {
             // The workload's mistake, and not the cluster's.
             Kind::NonUniqueWrite => false,
             // A command may fail because its cluster is gone.
-            Kind::ApplicationFailed if !self.testbed_failures.is_empty() => false,
+            Kind::ApplicationFailed | Kind::ClientFailed if !self.testbed_failures.is_empty() => {
+                false
+            }
             _ => !kind.is(Tag::Liveness),
         })
     }

@@ -9,6 +9,7 @@ use super::cause::{Circumstances, Diagnosis};
 use super::draft::{Draft, OUTCOME, What, partition, plural};
 use super::faults::{self, Suspect};
 use super::groups::{Family, Group};
+use super::library::{self, Attribution};
 use super::records::{Fate, Sightings};
 use super::stuck::Stuck;
 use super::{Incident, Sources, Step, actors, effects, fetches, other, replicas};
@@ -62,6 +63,16 @@ impl Draft {
 }
 
 impl Part<'_> {
+    /// Decides between the broker and a client library, if one is under test.
+    pub fn attributed(mut self, attribution: Option<&Attribution>) -> Self {
+        if let Some(attribution) = attribution.filter(|_| self.blame.is_none()) {
+            let blame = attribution.blame(self.group, &self.draft);
+            self.diagnosis = library::diagnose(self.diagnosis, blame, self.group.lead());
+            self.blame = Some(blame);
+        }
+        self
+    }
+
     /// Whether it is about the records of a partition, and not about a group or an application.
     fn is_of_log(&self) -> bool {
         let lead = self.group.lead();
@@ -94,6 +105,7 @@ impl Part<'_> {
         let names_same_bug = self.diagnosis.ticket == other.diagnosis.ticket;
         is_alike
             && names_same_bug
+            && self.blame == other.blame
             && self.group.key.and(other.group.key).is_some()
             && (is_one_event || recurs && self.diagnosis.likely == other.diagnosis.likely)
     }
@@ -239,7 +251,7 @@ impl Joined<'_> {
             .alike
             .iter()
             .all(|it| it.draft.what == first.draft.what);
-        match first.draft.what {
+        let wordings = match first.draft.what {
             What::Records { noun, verb } => {
                 let noun = if is_same { noun } else { "message" };
                 let records = plural(count, noun, &format!("{noun}s"));
@@ -255,8 +267,13 @@ impl Joined<'_> {
             What::Findings { is_exact } => {
                 other::what(first.group.lead(), (is_exact, count), place)
             }
-            What::Worded(ref wordings) => wordings.clone(),
+            What::Worded(ref wordings) => return wordings.clone(),
+        };
+        if first.blame != Some(Blame::Library) {
+            return wordings;
         }
+        let blamed = |wording| format!("in the client library, {wording}");
+        wordings.into_iter().map(blamed).collect()
     }
 
     fn headline(&self, place: Option<&str>, has_faults: bool) -> String {

@@ -17,6 +17,7 @@ mod fetches;
 mod groups;
 mod join;
 mod leaders;
+mod library;
 mod other;
 mod records;
 mod replicas;
@@ -24,7 +25,7 @@ mod rewrite;
 mod stuck;
 
 use checker_analysis::facts::Facts;
-use checker_analysis::{Evidence, Findings};
+use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::moment;
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +73,7 @@ pub struct Incident {
     pub faults: Vec<String>,
     /// Its first finding of each type, as `checker explain` names it: `lost-write/3`.
     pub findings: Vec<String>,
-    /// Whose failure it is, if it is an incident of a user's application.
+    /// Whose failure it is, if a user's application or a client library is under test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blame: Option<Blame>,
     /// If progress has ended: what is stuck, where, since when, and with which last response.
@@ -189,16 +190,21 @@ pub(crate) fn incidents(sources: &Sources) -> Vec<Incident> {
     let mut groups = groups::of(sources, members);
     groups.truncate(GROUPS_MAX);
     let sightings = records::Sightings::collect(sources.facts, &groups);
+    let attribution = library::Attribution::of(sources, &groups);
     let tell = |group| {
         let draft = match groups::Group::family(group) {
             Family::Rewrite => rewrite::tell(sources, group, &sightings),
             Family::Only(kind) if kind.is_of_application() => {
                 Some(application::tell(sources, group))
             }
+            Family::Only(Kind::ClientFailed | Kind::ClientStalled) => {
+                Some(library::tell(sources, group))
+            }
             Family::Watermark | Family::Only(_) => None,
         };
         let draft = draft.unwrap_or_else(|| other::tell(sources, group, &sightings));
-        draft.examine(sources, group, &sightings)
+        let part = draft.examine(sources, group, &sightings);
+        part.attributed(attribution.as_ref())
     };
     join::join(sources, groups.iter().map(tell))
 }

@@ -1,0 +1,36 @@
+//! `client-stalled`: a client of the library under test did not work again after the faults.
+//!
+//! Only the test bed sees the process, so it records this as an observation.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::promise::{Allowed, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "client-stalled",
+    title: "Stalled client",
+    meaning: "A client of the library under test hung or kept failing after the faults.",
+    cause: "The library retries with stale metadata, or waits without a timeout.",
+    sketch: "healed  ·  send  ·  no response",
+    rank: 665,
+    describe: Some(observed::describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a client works again once the faults are healed",
+        source::CLIENT_LIBRARY,
+    ),
+    tags: &[Tag::Liveness, Tag::Keyless],
+    counted: Counted::Once("a client did not work again after the faults"),
+    picture: Picture::Recovery,
+    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::ClientStalled, findings);
+}
